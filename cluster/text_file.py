@@ -44,18 +44,18 @@ def decode(data: bytes) -> str:
             why = f"byte 0x{body[error.start]:02x} is not valid UTF-8; save the file as UTF-8"
         raise TextError(line, why) from None
     text = _LINE_END.sub("\n", text)
-    if found := _CONTROL.search(text):
-        why = f"control character 0x{ord(found[0]):02x}; delete it"
-        if found[0] == "\0":
+    if match := _CONTROL.search(text):
+        why = f"control character 0x{ord(match[0]):02x}; delete it"
+        if match[0] == "\0":
             why = "there is a zero byte, as in UTF-16 without a byte-order mark; save the file as UTF-8"
-        raise TextError(text.count("\n", 0, found.start()) + 1, why)
+        raise TextError(text.count("\n", 0, match.start()) + 1, why)
     return text
 
 
 def line_suffix(error: ValueError) -> str:
     """Return `, line 7` if the error has a line number, for messages that must not quote the line's content."""
-    found = re.search(r"\bline (\d+)", str(error))
-    return f", line {found[1]}" if found else ""
+    match = re.search(r"\bline (\d+)", str(error))
+    return f", line {match[1]}" if match else ""
 
 
 def read(path: str | os.PathLike[str]) -> str:

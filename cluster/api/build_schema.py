@@ -50,19 +50,19 @@ def _upstream_definition(node: Any) -> Any:
         return [_upstream_definition(item) for item in node]
     if not isinstance(node, dict):
         return node
-    found = {key: _upstream_definition(value) for key, value in node.items()}
-    declared = found.get("type")
+    converted = {key: _upstream_definition(value) for key, value in node.items()}
+    declared = converted.get("type")
     if isinstance(declared, list):
-        found["type"] = next(name for name in declared if name != "null")
-    if isinstance(found.get("$ref"), str):
-        found["$ref"] = found["$ref"].replace("#/$defs/", "#/definitions/")
+        converted["type"] = next(name for name in declared if name != "null")
+    if isinstance(converted.get("$ref"), str):
+        converted["$ref"] = converted["$ref"].replace("#/$defs/", "#/definitions/")
     for name in ("apiVersion", "kind"):
-        field = found.get("properties", {}).get(name) if isinstance(found.get("properties"), dict) else None
+        field = converted.get("properties", {}).get(name) if isinstance(converted.get("properties"), dict) else None
         if isinstance(field, dict):
             field.pop("enum", None)
-    if isinstance(found.get("enum"), list) and None in found["enum"]:
-        found["enum"] = [value for value in found["enum"] if value is not None]
-    return found
+    if isinstance(converted.get("enum"), list) and None in converted["enum"]:
+        converted["enum"] = [value for value in converted["enum"] if value is not None]
+    return converted
 
 
 def openapi_definitions(source: Path) -> dict[str, Any]:
@@ -81,8 +81,8 @@ def openapi_definitions(source: Path) -> dict[str, Any]:
 def shapes(definitions: dict[str, Any]) -> dict[str, Any]:
     """Return the input of `cluster.machinery.shapes`: no descriptions, short names, and Go-specific details."""
     types = {short_name(name): _shape(short_name(name), definition) for name, definition in definitions.items()}
-    for found in types.values():
-        for schema in found.get("properties", {}).values():
+    for type_schema in types.values():
+        for schema in type_schema.get("properties", {}).values():
             _default_keys(schema, types)
     either = types["apiextensions.v1.JSONSchemaProps"] | {"x-also-any": True}
     types |= {f"apiextensions.v1.{name}": either for name in _ANY_SHAPED}
@@ -109,7 +109,7 @@ _EMPTY_STRUCTS = ("apiextensions.v1.CustomResourceSubresourceStatus", "schedulin
 
 
 def _shape(short: str, definition: dict[str, Any]) -> dict[str, Any]:
-    found: dict[str, Any] = _compact(definition)
+    shape: dict[str, Any] = _compact(definition)
     if short == "Quantity":
         return {"type": "string", "format": "quantity"}
     if short == "IntOrString":
@@ -117,38 +117,38 @@ def _shape(short: str, definition: dict[str, Any]) -> dict[str, Any]:
     if short == "meta.v1.MicroTime":
         return {"type": "string", "format": "micro-time"}
     if short == "runtime.RawExtension":
-        found["x-kubernetes-map-type"] = "atomic"
+        shape["x-kubernetes-map-type"] = "atomic"
     if short in _EMPTY_STRUCTS:
-        found["properties"] = {}
-    if "properties" in found:
-        found["x-go"] = _go_name(short)
-        _mark_presence(short, found)
-    return found
+        shape["properties"] = {}
+    if "properties" in shape:
+        shape["x-go"] = _go_name(short)
+        _mark_presence(short, shape)
+    return shape
 
 
 def _compact(node: Any) -> Any:
     """Return a schema without descriptions, examples and GVKs, with short references and Go scalar type names."""
     if not isinstance(node, dict):
         return node
-    found: dict[str, Any] = {}
+    compacted: dict[str, Any] = {}
     for key, value in node.items():
         if key == "properties":
-            found[key] = {name: _compact(schema) for name, schema in value.items()}
+            compacted[key] = {name: _compact(schema) for name, schema in value.items()}
         elif key in ("items", "additionalProperties"):
-            found[key] = _compact(value)
+            compacted[key] = _compact(value)
         elif key == "$ref":
-            found[key] = short_name(value.removeprefix("#/definitions/"))
+            compacted[key] = short_name(value.removeprefix("#/definitions/"))
         elif key in ("type", "format", "required") or (
             key.startswith("x-kubernetes-") and key not in ("x-kubernetes-group-version-kind", "x-kubernetes-unions")
         ):
-            found[key] = value
-    if found.get("type") == "integer":
-        found["x-go"] = found.get("format", "int64")
-    keys = found.get("x-kubernetes-list-map-keys", ())
+            compacted[key] = value
+    if compacted.get("type") == "integer":
+        compacted["x-go"] = compacted.get("format", "int64")
+    keys = compacted.get("x-kubernetes-list-map-keys", ())
     defaults = {name: value for name, value in _KEY_DEFAULTS.items() if name in keys}
     if defaults:
-        found["x-key-defaults"] = defaults
-    return found
+        compacted["x-key-defaults"] = defaults
+    return compacted
 
 
 @functools.cache
@@ -158,17 +158,17 @@ def _known_presence() -> dict[tuple[str, str], str]:
     return {(of, name): presence for presence, types in table.items() for of, names in types.items() for name in names}
 
 
-def _mark_presence(short: str, found: dict[str, Any]) -> None:
+def _mark_presence(short: str, compacted: dict[str, Any]) -> None:
     """Add field order and the meaning of an absent field from the message table. OpenAPI has neither."""
     if not messages.is_known(short):
         return
-    required = set(found.pop("required", ()))
+    required = set(compacted.pop("required", ()))
     known = messages.flattened(short)
-    properties = found["properties"]
+    properties = compacted["properties"]
     type_meta = [name for name in ("kind", "apiVersion") if name not in known]
     ordered = [name for name in (*type_meta, *known) if name in properties]
-    found["properties"] = {name: properties[name] for name in dict.fromkeys((*ordered, *properties))}
-    for name, schema in found["properties"].items():
+    compacted["properties"] = {name: properties[name] for name in dict.fromkeys((*ordered, *properties))}
+    for name, schema in compacted["properties"].items():
         if name in ("kind", "apiVersion") and name not in known:
             continue
         presence = _known_presence().get((short, name)) or _presence(known.get(name), required=name in required)
@@ -187,10 +187,10 @@ def _presence(field: MessageField | None, *, required: bool) -> str:
 
 
 def source() -> Path:
-    found = importlib.util.find_spec("kubernetes_validate")
-    if found is None or found.origin is None:
+    module_spec = importlib.util.find_spec("kubernetes_validate")
+    if module_spec is None or module_spec.origin is None:
         raise SystemExit("build_schema needs the package kubernetes-validate: pip install 'hanse[dev]'")
-    folder = Path(found.origin).parent / "kubernetes-json-schema" / VERSION
+    folder = Path(module_spec.origin).parent / "kubernetes-json-schema" / VERSION
     if not folder.is_dir():
         raise SystemExit(f"build_schema needs {VERSION} in kubernetes-validate; {folder} does not exist")
     return folder

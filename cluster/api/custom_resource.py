@@ -96,10 +96,10 @@ class CustomResource(Resource):
         schema = (self.schema.get("properties") or {}).get("status")
         if schema is None or "status" not in obj:
             return []
-        found = validate(schema, obj["status"], "", old.get("status"))
+        errors = validate(schema, obj["status"], "", old.get("status"))
         return [
-            FieldError(one.reason, "status" if one.field == "<nil>" else f"status.{one.field}", one.message)
-            for one in found
+            FieldError(error.reason, "status" if error.field == "<nil>" else f"status.{error.field}", error.message)
+            for error in errors
         ]
 
     def _scale_errors(self, obj: Object, *keys: str) -> list[FieldError]:
@@ -153,9 +153,9 @@ def nested_int(obj: Object, path: str) -> int | None:
     return value
 
 
-def as_text(found: list[Any]) -> str:
+def as_text(values: list[Any]) -> str:
     """Return the first value as a string: strings unchanged, other values as JSON, empty if there is none."""
-    if not found or found[0] is None:
+    if not values or values[0] is None:
         return ""
-    value = found[0]
+    value = values[0]
     return value if isinstance(value, str) else orjson.dumps(value).decode()

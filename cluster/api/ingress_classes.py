@@ -19,8 +19,9 @@ def is_managed_ingress(ingress: Object, classes: Mapping[str, Object]) -> bool:
     if named:
         return _is_managed_class(classes.get(named)) if named in classes else named == CLASS
     return any(
-        _is_managed_class(each) and (each["metadata"].get("annotations") or {}).get(IS_DEFAULT) == "true"
-        for each in classes.values()
+        _is_managed_class(ingress_class)
+        and (ingress_class["metadata"].get("annotations") or {}).get(IS_DEFAULT) == "true"
+        for ingress_class in classes.values()
     )
 
 

@@ -42,14 +42,14 @@ class _Field(NamedTuple):
 
 @functools.cache
 def _types() -> dict[str, tuple[_Field, ...]]:
-    found = {}
+    fields_by_type = {}
     for of, row in orjson.loads(_TABLE.read_bytes()).items():
         fields = []
         for cell in row.split():
             name, key, kind = cell.split(":")
             fields.append(_Field(name, key or name[:1].lower() + name[1:], kind))
-        found[of] = tuple(fields)
-    return found
+        fields_by_type[of] = tuple(fields)
+    return fields_by_type
 
 
 def internal(type_name: str, value: Any) -> Any:
@@ -86,7 +86,7 @@ def _without_empty(value: Any) -> Any:
 
 
 def _struct(type_name: str, value: Any) -> Object:
-    found: Object = {}
+    converted: Object = {}
     if type_name in _UNIONS:
         value = _UNIONS[type_name](value)
     if type_name == "core.PodSpec":
@@ -94,10 +94,10 @@ def _struct(type_name: str, value: Any) -> Object:
         value = {**value, "securityContext": context}
     for name, key, kind in _types()[type_name]:
         if name:
-            found[name] = internal(kind, value.get(key))
+            converted[name] = internal(kind, value.get(key))
         else:  # metadata is embedded, so that its fields are the object's own
-            found |= _without_empty(value.get(key) or {})
-    return found
+            converted |= _without_empty(value.get(key) or {})
+    return converted
 
 
 def shown(type_name: str, value: Any) -> Verbatim:

@@ -39,46 +39,46 @@ def references_of(pod: Object) -> PodReferences:
 
     A mirror Pod yields none, because a kubelet could otherwise grant itself access by creating one.
     """
-    found = PodReferences()
+    references = PodReferences()
     metadata, spec = pod.get("metadata") or {}, pod.get("spec") or {}
     namespace = metadata.get("namespace") or ""
     if "kubernetes.io/config.mirror" in (metadata.get("annotations") or {}):
-        return found
-    found.note("serviceaccounts", namespace, spec.get("serviceAccountName"))
+        return references
+    references.note("serviceaccounts", namespace, spec.get("serviceAccountName"))
     for reference in spec.get("imagePullSecrets") or ():
-        found.note("secrets", namespace, reference.get("name"))
+        references.note("secrets", namespace, reference.get("name"))
     for container in containers_of(spec):
-        _container(found, namespace, container)
+        _container(references, namespace, container)
     for volume in spec.get("volumes") or ():
-        _volume(found, namespace, metadata.get("name") or "", volume)
+        _volume(references, namespace, metadata.get("name") or "", volume)
     for claim in spec.get("resourceClaims") or ():
-        found.note("resourceclaims", namespace, claim.get("resourceClaimName"))
+        references.note("resourceclaims", namespace, claim.get("resourceClaimName"))
     for claim in (pod.get("status") or {}).get("resourceClaimStatuses") or ():
-        found.note("resourceclaims", namespace, claim.get("resourceClaimName"))
-    return found
+        references.note("resourceclaims", namespace, claim.get("resourceClaimName"))
+    return references
 
 
-def _container(found: PodReferences, namespace: str, container: Object) -> None:
+def _container(references: PodReferences, namespace: str, container: Object) -> None:
     for source in container.get("envFrom") or ():
-        found.note("secrets", namespace, (source.get("secretRef") or {}).get("name"))
-        found.note("configmaps", namespace, (source.get("configMapRef") or {}).get("name"))
+        references.note("secrets", namespace, (source.get("secretRef") or {}).get("name"))
+        references.note("configmaps", namespace, (source.get("configMapRef") or {}).get("name"))
     for variable in container.get("env") or ():
         source = variable.get("valueFrom") or {}
-        found.note("secrets", namespace, (source.get("secretKeyRef") or {}).get("name"))
-        found.note("configmaps", namespace, (source.get("configMapKeyRef") or {}).get("name"))
+        references.note("secrets", namespace, (source.get("secretKeyRef") or {}).get("name"))
+        references.note("configmaps", namespace, (source.get("configMapKeyRef") or {}).get("name"))
 
 
-def _volume(found: PodReferences, namespace: str, pod_name: str, volume: Object) -> None:
-    found.note("secrets", namespace, (volume.get("secret") or {}).get("secretName"))
-    found.note("configmaps", namespace, (volume.get("configMap") or {}).get("name"))
-    found.note("persistentvolumeclaims", namespace, (volume.get("persistentVolumeClaim") or {}).get("claimName"))
+def _volume(references: PodReferences, namespace: str, pod_name: str, volume: Object) -> None:
+    references.note("secrets", namespace, (volume.get("secret") or {}).get("secretName"))
+    references.note("configmaps", namespace, (volume.get("configMap") or {}).get("name"))
+    references.note("persistentvolumeclaims", namespace, (volume.get("persistentVolumeClaim") or {}).get("claimName"))
     if "ephemeral" in volume and pod_name:
-        found.note("persistentvolumeclaims", namespace, f"{pod_name}-{volume.get('name')}")
+        references.note("persistentvolumeclaims", namespace, f"{pod_name}-{volume.get('name')}")
     for source in (volume.get("projected") or {}).get("sources") or ():
-        found.note("secrets", namespace, (source.get("secret") or {}).get("name"))
-        found.note("configmaps", namespace, (source.get("configMap") or {}).get("name"))
-    found.note("secrets", namespace, (volume.get("azureFile") or {}).get("secretName"))
+        references.note("secrets", namespace, (source.get("secret") or {}).get("name"))
+        references.note("configmaps", namespace, (source.get("configMap") or {}).get("name"))
+    references.note("secrets", namespace, (volume.get("azureFile") or {}).get("secretName"))
     for kind in ("csi", "cephfs", "flexVolume", "rbd", "scaleIO", "iscsi", "storageos"):
         source = volume.get(kind) or {}
         field_name = "nodePublishSecretRef" if kind == "csi" else "secretRef"
-        found.note("secrets", namespace, (source.get(field_name) or {}).get("name"))
+        references.note("secrets", namespace, (source.get(field_name) or {}).get("name"))

@@ -79,8 +79,8 @@ def _field_encoder(field: messages.MessageField) -> _Encode:
         return lambda entries: b"".join(
             [_field(field.number, _field(1, key.encode()) + item(value)) for key, value in entries.items()]
         )
-    one = _value_encoder(field.number, field.type)
-    return (lambda values: b"".join(map(one, values))) if field.many else one
+    encode_value = _value_encoder(field.number, field.type)
+    return (lambda values: b"".join(map(encode_value, values))) if field.many else encode_value
 
 
 def _value_encoder(number: int, kind: str) -> _Encode:

@@ -166,10 +166,12 @@ def _device_usage(claim: Object) -> Usage:
     usage: Usage = {}
     for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
         most: Usage = {}
-        for one in request.get("firstAvailable") or [request.get("exactly") or {}]:
-            count = {"ExactCount": one.get("count") or 0, "All": MOST_DEVICES}.get(str(one.get("allocationMode")), 0)
-            if one.get("deviceClassName"):
-                _raise_to(most, {f"{one['deviceClassName']}{DEVICE_CLASS_SUFFIX}": Quantity.parse(str(count))})
+        for alternative in request.get("firstAvailable") or [request.get("exactly") or {}]:
+            count = {"ExactCount": alternative.get("count") or 0, "All": MOST_DEVICES}.get(
+                str(alternative.get("allocationMode")), 0
+            )
+            if alternative.get("deviceClassName"):
+                _raise_to(most, {f"{alternative['deviceClassName']}{DEVICE_CLASS_SUFFIX}": Quantity.parse(str(count))})
         _add(usage, most)
     return usage
 

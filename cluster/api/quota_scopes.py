@@ -19,7 +19,9 @@ def scopes_match(quota: Object, qualified: str, obj: Object) -> bool:
         return True
     if qualified == "pods":
         return all(_pod_in_scope(requirement, obj) for requirement in requirements)
-    return qualified == "persistentvolumeclaims" and all(_claim_in_scope(one, obj) for one in requirements)
+    return qualified == "persistentvolumeclaims" and all(
+        _claim_in_scope(requirement, obj) for requirement in requirements
+    )
 
 
 def _pod_in_scope(requirement: Object, pod: Object) -> bool:

@@ -61,8 +61,8 @@ class Resource:
     @property
     def shape(self) -> Shape:
         """The compiled schema of the resource's objects."""
-        found: Shape = _schemas().shape(self.api_version, self.kind)
-        return found
+        shape: Shape = _schemas().shape(self.api_version, self.kind)
+        return shape
 
     def subresource(self, name: str) -> Subresource | None:
         return next((s for s in self.subresources if s.name == name), None)
@@ -129,10 +129,10 @@ def by_kind(api_version: str, kind: str) -> Resource | None:
 @functools.cache
 def named(qualified: str) -> Resource:
     """`named("deployments.apps")`. Raises KeyError for a name that no group serves."""
-    found = next((r for r in ALL if r.qualified == qualified), None)
-    if found is None:
+    resource = next((r for r in ALL if r.qualified == qualified), None)
+    if resource is None:
         raise KeyError(f"unknown built-in resource {qualified!r}")
-    return found
+    return resource
 
 
 PODS = named("pods")

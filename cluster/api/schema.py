@@ -109,10 +109,10 @@ class Schemas:
 
     def type_shape(self, name: str) -> Shape:
         """The shape of a type by its short name, `core.v1.PodSpec`. Raises KeyError."""
-        found = self._shapes.get(name)
-        if found is None:
-            found = self._shapes[name] = Shape(self._types[name], self.type_shape)
-        return found
+        shape = self._shapes.get(name)
+        if shape is None:
+            shape = self._shapes[name] = Shape(self._types[name], self.type_shape)
+        return shape
 
     def type_schema(self, name: str) -> Mapping[str, Any]:
         """The schema of a type, its parts under `$ref` by name. Raises KeyError."""
@@ -130,12 +130,12 @@ class Schemas:
         return self._find_shape(api_version, kind) or ANY
 
     def _find_shape(self, api_version: str, kind: str) -> Shape | None:
-        found = self._custom.get((api_version, kind)) or self._built_in.get((api_version, kind))
-        if found is None:
+        shape = self._custom.get((api_version, kind)) or self._built_in.get((api_version, kind))
+        if shape is None:
             name = self._kinds.get(f"{api_version}/{kind}")
             if name is not None:
-                found = self._built_in[api_version, kind] = self.type_shape(name)
-        return found
+                shape = self._built_in[api_version, kind] = self.type_shape(name)
+        return shape
 
     def add_custom(self, api_version: str, kind: str, schema: Mapping[str, Any]) -> Shape:
         """Register a CRD version. `schema` is its openAPIV3Schema."""
@@ -188,7 +188,7 @@ class Schemas:
         return sorted(errors, key=_as_pruned) if shape.lenient else errors
 
     def _type_meta(self, expected: TypeMeta, obj: Object) -> tuple[str, str]:
-        found = []
+        values = []
         for name, default in (("apiVersion", expected.api_version), ("kind", expected.kind)):
             value = obj.get(name)
             if value is None or value == "":
@@ -199,8 +199,8 @@ class Schemas:
                     f"version/kind; json parse error: json: cannot unmarshal {go_kind(value)} into Go struct field "
                     f".{name} of type string"
                 )
-            found.append(value)
-        return found[0], found[1]
+            values.append(value)
+        return values[0], values[1]
 
 
 def _as_pruned(error: str) -> tuple[int, str]:

@@ -68,7 +68,7 @@ def _number(path: str) -> Callable[[Object], str]:
 
 def _first_non_empty(*paths: str) -> Callable[[Object], str]:
     reads = [_text(path) for path in paths]
-    return lambda obj: next((found for read in reads if (found := read(obj))), "")
+    return lambda obj: next((value for read in reads if (value := read(obj))), "")
 
 
 _EVENT_REFERENCE = ("kind", "namespace", "name", "uid", "apiVersion", "resourceVersion", "fieldPath")

@@ -277,11 +277,11 @@ class Apiserver:
         kind = self.registry.find(group, version, plural)
         return by_path(group, version, plural) if kind is None else kind.resource
 
-    def _is_remote(self, found: Route) -> bool:
+    def _is_remote(self, route: Route) -> bool:
         """Return whether another server, rather than the watch cache, has the requested resource."""
-        if self.aggregator.remote and self.aggregator.find(found) is not None:
+        if self.aggregator.remote and self.aggregator.find(route) is not None:
             return True
-        return (found.group, found.resource) in self.profile.viewed
+        return (route.group, route.resource) in self.profile.viewed
 
     @contextlib.asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
@@ -432,7 +432,7 @@ def _allocator(options: Options, store: ObjectStore, registry: Registry) -> Allo
 
 def _strategies(profile: Profile, allocator: Allocator | None) -> MakeStrategy:
     """Return the strategy factory: the defaults with the profile's overrides. The profile's API groups are reserved."""
-    made: dict[str, MakeStrategy] = {
+    factories: dict[str, MakeStrategy] = {
         **OWN_STRATEGIES,
         "services": partial(ServiceStrategy, allocator=allocator),
         "customresourcedefinitions.apiextensions.k8s.io": partial(DefinitionStrategy, reserved=profile.groups),
@@ -440,7 +440,7 @@ def _strategies(profile: Profile, allocator: Allocator | None) -> MakeStrategy:
 
     def strategy(resource: Resource) -> Strategy:
         other = profile.strategies.get(resource.qualified)
-        return other(resource) if other is not None else strategy_for(resource, made)
+        return other(resource) if other is not None else strategy_for(resource, factories)
 
     return strategy
 

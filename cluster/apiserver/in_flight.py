@@ -111,13 +111,13 @@ class InFlight:
     def _is_busy(self) -> bool:
         return self._arriving > 0 or any(self._running.values())
 
-    def ended(self, found: Route, status: int, seconds: float) -> None:
+    def ended(self, route: Route, status: int, seconds: float) -> None:
         """Record a response in the metrics."""
-        self.metrics.count(found, status, seconds)
+        self.metrics.count(route, status, seconds)
 
-    def ended_with(self, found: Route, status: int) -> Callable[[float], None]:
+    def ended_with(self, route: Route, status: int) -> Callable[[float], None]:
         """Return a faster form of `ended` for one route and status. Call it with the duration in seconds."""
-        return self.metrics.counter(found, status)
+        return self.metrics.counter(route, status)
 
     async def drained(self, seconds: float) -> bool:
         """Wait until no request is running. Return False on timeout."""

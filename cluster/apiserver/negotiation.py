@@ -80,7 +80,7 @@ def not_acceptable(available: str) -> NotAcceptable:
 
 def clauses(accept: str) -> list[tuple[str, dict[str, str]]]:
     """Return the media types by weight. At equal weight, the one with fewer wildcards comes first."""
-    found: list[tuple[float, int, str, dict[str, str]]] = []
+    parsed: list[tuple[float, int, str, dict[str, str]]] = []
     for clause in accept.split(","):
         media, *rest = (part.strip() for part in clause.split(";"))
         parameters = dict(part.split("=", 1) for part in rest if "=" in part)
@@ -89,6 +89,6 @@ def clauses(accept: str) -> list[tuple[str, dict[str, str]]]:
         except ValueError:
             weight = 0.0
         if media and weight > 0:
-            found.append((-weight, media.count("*"), media.lower(), parameters))
-    found.sort(key=lambda clause: clause[:2])
-    return [(media, parameters) for _, _, media, parameters in found]
+            parsed.append((-weight, media.count("*"), media.lower(), parameters))
+    parsed.sort(key=lambda clause: clause[:2])
+    return [(media, parameters) for _, _, media, parameters in parsed]

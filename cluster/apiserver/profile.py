@@ -34,7 +34,7 @@ class Pages(Protocol):
     def serves(self, path: str) -> bool:
         """Return whether this handler serves the path."""
 
-    async def serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
+    async def serve(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         """Raises ApiError."""
 
 
@@ -99,10 +99,13 @@ class Profile:
     @property
     def resources(self) -> tuple[Resource, ...]:
         """All built-in resources, as reported in discovery."""
-        if not any((one.group, one.plural) in self.viewed for one in ALL):
+        if not any((resource.group, resource.plural) in self.viewed for resource in ALL):
             return ALL
         return tuple(
-            replace(one, verbs=one.verbs & READS) if (one.group, one.plural) in self.viewed else one for one in ALL
+            replace(resource, verbs=resource.verbs & READS)
+            if (resource.group, resource.plural) in self.viewed
+            else resource
+            for resource in ALL
         )
 
 

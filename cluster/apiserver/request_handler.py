@@ -83,16 +83,16 @@ class RequestHandler:
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         began = time.perf_counter()
-        found: Route | None = None
+        request_route: Route | None = None
         try:
-            found = route(request.method, request.rel_url.raw_path, request.rel_url.raw_query_string)
-            if found.verb == "watch" or found.subresource in _LONG_RUNNING:
-                response = await self._serve(request, found)
+            request_route = route(request.method, request.rel_url.raw_path, request.rel_url.raw_query_string)
+            if request_route.verb == "watch" or request_route.subresource in _LONG_RUNNING:
+                response = await self._serve(request, request_route)
             else:
                 ended = self._in_flight.delay_drain()  # the request takes a slot only once it is authorized
                 try:
-                    async with asyncio.timeout(seconds_allowed(found, self._request_timeout)):
-                        response = await self._serve(request, found)
+                    async with asyncio.timeout(seconds_allowed(request_route, self._request_timeout)):
+                        response = await self._serve(request, request_route)
                 finally:
                     ended()
         except ApiError as error:
@@ -108,70 +108,72 @@ class RequestHandler:
         view = _response_view(request)
         if view.yaml:
             response = await responses.as_yaml(response, f"address {request.remote}")
-        elif view.protobuf and found is not None and self._encodes(found, response):
+        elif view.protobuf and request_route is not None and self._encodes(request_route, response):
             response = await responses.as_protobuf(response, f"address {request.remote}")
-        elif found is not None and self._indents(request, found, response):
+        elif request_route is not None and self._indents(request, request_route, response):
             await responses.indent(response, f"address {request.remote}")
-        if found is not None:
-            self._in_flight.ended(found, response.status, time.perf_counter() - began)
+        if request_route is not None:
+            self._in_flight.ended(request_route, response.status, time.perf_counter() - began)
         if self._in_flight.draining and not response.prepared:
             response.force_close()
         return response
 
-    def _encodes(self, found: Route, response: web.StreamResponse) -> bool:
+    def _encodes(self, request_route: Route, response: web.StreamResponse) -> bool:
         """Return whether this server chooses the response's format. Proxied responses are passed on unchanged."""
-        proxied = found.subresource in _LONG_RUNNING or self._aggregator.find(found) is not None
+        proxied = request_route.subresource in _LONG_RUNNING or self._aggregator.find(request_route) is not None
         return not proxied and response.status != web.HTTPNotAcceptable.status_code
 
-    def _indents(self, request: web.BaseRequest, found: Route, response: web.StreamResponse) -> bool:
-        if not indentation.is_wanted(found.query, request.headers):
+    def _indents(self, request: web.BaseRequest, request_route: Route, response: web.StreamResponse) -> bool:
+        if not indentation.is_wanted(request_route.query, request.headers):
             return False
         # Documents with an ETag have one form.
-        is_api = found.path.startswith("/api") and "ETag" not in response.headers
-        return response.status >= web.HTTPBadRequest.status_code or (is_api and self._encodes(found, response))
+        is_api = request_route.path.startswith("/api") and "ETag" not in response.headers
+        return response.status >= web.HTTPBadRequest.status_code or (is_api and self._encodes(request_route, response))
 
-    async def _serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
-        if self._public is not None and not found.resource and (page := self._public.find(request)) is not None:
+    async def _serve(self, request: web.BaseRequest, request_route: Route) -> web.StreamResponse:
+        if self._public is not None and not request_route.resource and (page := self._public.find(request)) is not None:
             return page  # unauthenticated, because a browser needs the page before it can log in
         user = await (
-            self._user(request, found) if self._audit is None else self._audited_user(request, found, self._audit)
+            self._user(request, request_route)
+            if self._audit is None
+            else self._audited_user(request, request_route, self._audit)
         )
-        attributes = request_attributes(found, user, found.name)
+        attributes = request_attributes(request_route, user, request_route.name)
         decision = await self._authorizer.authorize(attributes)
         if self._audit is not None:
             self._audit.decided(request, decision)
         if not decision.allowed:
             raise forbidden_error(attributes, decision.reason)
-        if found.verb == "watch" or found.subresource in _LONG_RUNNING:
-            return await self._run(request, attributes, found)
-        slot = await self._in_flight.enter(attributes, seconds_allowed(found, self._request_timeout))
-        if self._aggregator.remote and self._aggregator.find(found) is not None:
+        if request_route.verb == "watch" or request_route.subresource in _LONG_RUNNING:
+            return await self._run(request, attributes, request_route)
+        slot = await self._in_flight.enter(attributes, seconds_allowed(request_route, self._request_timeout))
+        if self._aggregator.remote and self._aggregator.find(request_route) is not None:
             # Release the seat, so that a slow extension API server does not block other requests.
             slot.delegate()
         try:
-            response = await self._run(request, attributes, found)
+            response = await self._run(request, attributes, request_route)
         finally:
             slot.leave()
         if slot.flow is not None and not response.prepared:
             response.headers.update(slot.flow.headers)
         return response
 
-    async def _run(self, request: web.BaseRequest, attributes: Attributes, found: Route) -> web.StreamResponse:
+    async def _run(self, request: web.BaseRequest, attributes: Attributes, request_route: Route) -> web.StreamResponse:
         user = attributes.user
         if self._aggregator.remote:
-            other = self._aggregator.find(found)
+            other = self._aggregator.find(request_route)
             if other is not None:
                 _send_continue(request)
-                return await other.serve(request, found, user)
-        if not found.resource:
-            return await self._pages.serve(request, found, user)
-        if not segments_are_safe(found):
-            raise BadRequest(f"the path {found.path!r} contains an invalid object name")
-        long_running = found.verb == "watch" or found.subresource in _LONG_RUNNING
+                return await other.serve(request, request_route, user)
+        if not request_route.resource:
+            return await self._pages.serve(request, request_route, user)
+        if not segments_are_safe(request_route):
+            raise BadRequest(f"the path {request_route.path!r} contains an invalid object name")
+        long_running = request_route.verb == "watch" or request_route.subresource in _LONG_RUNNING
         if attributes.verb not in _READS and not long_running and (request.content_length or 0) > BODY_LIMIT:
             raise too_large()  # reject before reading the body
         _send_continue(request)
-        if found.subresource in _SESSIONS and found.verb == "get":
+        if request_route.subresource in _SESSIONS and request_route.verb == "get":
             # A WebSocket starts with a GET, but read access to Pods must not allow running commands in them.
             session = replace(attributes, verb="create")
             decision = await self._authorizer.authorize(session)
@@ -179,67 +181,74 @@ class RequestHandler:
                 raise forbidden_error(session, decision.reason)
         if self._audit is not None and attributes.verb not in _READS and not long_running:
             await self._audit.authorized_write(request, user)
-        return await self._resource(request, found, user)
+        return await self._resource(request, request_route, user)
 
-    async def _user(self, request: web.BaseRequest, found: Route) -> UserInfo:
-        return await self._effective_user(request, found, await self._authenticate(request))
+    async def _user(self, request: web.BaseRequest, request_route: Route) -> UserInfo:
+        return await self._effective_user(request, request_route, await self._authenticate(request))
 
-    async def _audited_user(self, request: web.BaseRequest, found: Route, audit: "Audit") -> UserInfo:
-        attributes = request_attributes(found, ANONYMOUS, found.name)
+    async def _audited_user(self, request: web.BaseRequest, request_route: Route, audit: "Audit") -> UserInfo:
+        attributes = request_attributes(request_route, ANONYMOUS, request_route.name)
         audit.save_attributes(request, attributes)
         user = await self._authenticate(request)
-        long_running = found.verb == "watch" or found.subresource in _LONG_RUNNING
+        long_running = request_route.verb == "watch" or request_route.subresource in _LONG_RUNNING
         await audit.begin(request, replace(attributes, user=user), long_running=long_running)
-        return await self._effective_user(request, found, user)
+        return await self._effective_user(request, request_route, user)
 
-    async def _effective_user(self, request: web.BaseRequest, found: Route, user: UserInfo) -> UserInfo:
+    async def _effective_user(self, request: web.BaseRequest, request_route: Route, user: UserInfo) -> UserInfo:
         if (wanted := requested_user(request.headers)) is None:
             return user
-        attributes = request_attributes(found, user, found.name)
+        attributes = request_attributes(request_route, user, request_route.name)
         allowed = await impersonate(wanted, attributes, self._authorizer, constrained=self._constrained_impersonation)
         if self._audit is not None:
             self._audit.impersonated(request, allowed)
         return allowed.user
 
-    async def _resource(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse:
-        kind = self._registry.find(found.group, found.version, found.resource)
+    async def _resource(self, request: web.BaseRequest, request_route: Route, user: UserInfo) -> web.StreamResponse:
+        kind = self._registry.find(request_route.group, request_route.version, request_route.resource)
         if kind is None:
-            if (found.group, found.resource, found.verb) == ("", "bindings", "create") and found.namespace:
+            if (request_route.group, request_route.resource, request_route.verb) == (
+                "",
+                "bindings",
+                "create",
+            ) and request_route.namespace:
                 # The legacy bindings resource; the Pod's name is in the body.
                 pods = self._registry.kind(PODS)
-                return await binding_and_eviction.bind(self._verbs, Call(request, found, user, pods))
-            special = await self._reviews.serve(request, found, user)
+                return await binding_and_eviction.bind(self._verbs, Call(request, request_route, user, pods))
+            special = await self._reviews.serve(request, request_route, user)
             if special is not None:
                 return special
             # The CRD may have just been created through another apiserver and not be in the cache yet.
-            kind = await self._registry.find_current(found.group, found.version, found.resource)
+            kind = await self._registry.find_current(request_route.group, request_route.version, request_route.resource)
             if kind is None:
-                return responses.no_such_page(found.path)
-        if found.namespace and not kind.resource.namespaced:
-            if found.resource != "namespaces":
-                return responses.no_such_page(found.path)
-            found = replace(found, namespace="")
-        call = Call(request, found, user, kind)
+                return responses.no_such_page(request_route.path)
+        if request_route.namespace and not kind.resource.namespaced:
+            if request_route.resource != "namespaces":
+                return responses.no_such_page(request_route.path)
+            request_route = replace(request_route, namespace="")
+        call = Call(request, request_route, user, kind)
         if kind.resource.deprecation:
             call.warnings.append(kind.resource.deprecation)
         if self._audit is not None:
             call.audit_annotations = self._audit.annotations(request)
-        if kind.resource.namespaced and not found.namespace:
-            if found.name:
-                return responses.no_such_page(found.path)
-            if found.verb not in _READS:
+        if kind.resource.namespaced and not request_route.namespace:
+            if request_route.name:
+                return responses.no_such_page(request_route.path)
+            if request_route.verb not in _READS:
                 raise method_not_allowed()
         try:
             if (
                 self._views is not None
-                and (found.group, found.resource) in self._viewed
+                and (request_route.group, request_route.resource) in self._viewed
                 and not (kind.custom and "create" in kind.resource.verbs)  # a user's CRD has taken over the group
             ):
-                if found.verb == "watch" and _response_view(request).protobuf:
+                if request_route.verb == "watch" and _response_view(request).protobuf:
                     raise not_acceptable("application/json;stream=watch")
                 return await self._views.serve(call)
-            if found.subresource:
-                if self._views is not None and (found.group, found.resource, found.subresource) in self._connected:
+            if request_route.subresource:
+                if (
+                    self._views is not None
+                    and (request_route.group, request_route.resource, request_route.subresource) in self._connected
+                ):
                     return await self._views.serve(call)
                 return await self.subresources.serve(self._verbs, call)
             return await self._verbs.serve(call)
@@ -274,11 +283,11 @@ class Audit(Protocol):
 
 
 class Pages(Protocol):
-    async def serve(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse: ...
+    async def serve(self, request: web.BaseRequest, request_route: Route, user: UserInfo) -> web.StreamResponse: ...
 
 
 class Reviews(Protocol):
-    async def serve(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse | None:
+    async def serve(self, request: web.BaseRequest, request_route: Route, user: UserInfo) -> web.StreamResponse | None:
         """Serve a virtual (unstored) resource, or return None for any other resource."""
 
 

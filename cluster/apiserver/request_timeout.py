@@ -10,9 +10,9 @@ from cluster.machinery.field_errors import quoted
 from cluster.machinery.status_errors import BadRequest
 
 
-def seconds_allowed(found: Route, longest: float) -> float:
+def seconds_allowed(route: Route, longest: float) -> float:
     """Return the timeout in seconds; values out of range mean `longest`. Raises BadRequest for an invalid duration."""
-    text = found.query.get("timeout", "")
+    text = route.query.get("timeout", "")
     if not text:
         return longest
     try:

@@ -30,7 +30,7 @@ def serving_files(options: Options, service_address: str) -> tuple[str, str]:
     certificate, key = directory / "apiserver.crt", directory / "apiserver.key"
     if not (certificate.exists() and key.exists()):
         addresses = ["127.0.0.1", options.advertise_address, options.bind_address, service_address]
-        concrete = [one for one in addresses if one not in ("", "0.0.0.0", "::")]  # noqa: S104
+        concrete = [address for address in addresses if address not in ("", "0.0.0.0", "::")]  # noqa: S104
         make_self_signed(certificate, key, (socket.gethostname(), *NAMES), concrete)
     return str(certificate), str(key)
 

@@ -12,8 +12,8 @@ def missing_packages(extra: str) -> list[str]:
         declared = importlib.metadata.requires("hanse") or []
     except importlib.metadata.PackageNotFoundError:
         return []
-    found = [match.groups() for one in declared if (match := _REQUIREMENT.match(one))]
-    return [name for name, of in found if of == extra and not _is_installed(name)]
+    requirements = [match.groups() for requirement in declared if (match := _REQUIREMENT.match(requirement))]
+    return [name for name, of in requirements if of == extra and not _is_installed(name)]
 
 
 def install_command(extra: str) -> str:

@@ -166,5 +166,5 @@ def pop_flags(options: Sequence[Decorator], values: dict[str, Any]) -> tuple[str
         if value is True:
             flags.append(flag)
         else:
-            flags += [f"{flag}={one}" for one in (value if isinstance(value, tuple) else (value,)) if one]
+            flags += [f"{flag}={item}" for item in (value if isinstance(value, tuple) else (value,)) if item]
     return tuple(flags)

@@ -59,9 +59,9 @@ async def ask_for_certificate(
             "usages": sorted(usages),
         },
     }
-    made = await client.create(REQUESTS, request)
+    created = await client.create(REQUESTS, request)
     async with asyncio.timeout(ANSWER_SECONDS):
-        return KeyPair(await _wait_for_certificate(client, made["metadata"]["name"]), private_key_pem(key))
+        return KeyPair(await _wait_for_certificate(client, created["metadata"]["name"]), private_key_pem(key))
 
 
 async def _wait_for_certificate(client: ApiClient, name: str) -> bytes:

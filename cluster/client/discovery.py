@@ -42,10 +42,10 @@ async def preferred_resources_of(client: ApiClient, groups: Iterable[str]) -> tu
 
 
 def _first_versions(served: list[Resource]) -> list[Resource]:
-    found: dict[tuple[str, str], Resource] = {}
+    by_name: dict[tuple[str, str], Resource] = {}
     for resource in served:
-        found.setdefault((resource.group, resource.plural), resource)
-    return list(found.values())
+        by_name.setdefault((resource.group, resource.plural), resource)
+    return list(by_name.values())
 
 
 async def served_resources(client: ApiClient) -> tuple[list[Resource], list[str]]:
@@ -71,7 +71,7 @@ async def served_resources(client: ApiClient) -> tuple[list[Resource], list[str]
 
 async def _resources_in(client: ApiClient, versions: list[tuple[str, str]]) -> tuple[list[Resource], list[str]]:
     responses = await asyncio.gather(*(_resources(client, *version) for version in versions), return_exceptions=True)
-    found: list[Resource] = []
+    resources: list[Resource] = []
     missing = []
     for (group_name, version_name), response in zip(versions, responses, strict=True):
         if isinstance(response, ApiError):
@@ -79,19 +79,19 @@ async def _resources_in(client: ApiClient, versions: list[tuple[str, str]]) -> t
         elif isinstance(response, BaseException):
             raise response
         else:
-            found += response
-    return found, missing
+            resources += response
+    return resources, missing
 
 
 async def _document(client: ApiClient, path: str) -> Object:
     """Fetch a discovery document. Raises ApiError."""
     try:
-        found = orjson.loads(await client.request("GET", path, headers=_FORMS))
+        document = orjson.loads(await client.request("GET", path, headers=_FORMS))
     except orjson.JSONDecodeError as error:
         raise ApiError(f"the response to GET {path} is not valid JSON: {error}") from None
-    if not isinstance(found, dict):
+    if not isinstance(document, dict):
         raise ApiError(f"the response to GET {path} is not a JSON object")
-    return found
+    return document
 
 
 def _is_aggregated(document: Object) -> bool:
@@ -100,7 +100,7 @@ def _is_aggregated(document: Object) -> bool:
 
 def _read_aggregated(groups: list[Object]) -> tuple[list[Resource], list[str]]:
     """Parse aggregated discovery. A stale version counts as failed, even if it lists cached resources."""
-    found: list[Resource] = []
+    resources: list[Resource] = []
     missing = []
     for group in groups:
         name = (group.get("metadata") or {}).get("name") or ""
@@ -108,10 +108,10 @@ def _read_aggregated(groups: list[Object]) -> tuple[list[Resource], list[str]]:
             try:
                 if version.get("freshness") == "Stale":
                     raise ValueError("stale discovery data")
-                found += _resources_of(version, name)
+                resources += _resources_of(version, name)
             except (AttributeError, KeyError, TypeError, ValueError):
                 missing.append(f"{name}/{version.get('version')}")
-    return found, missing
+    return resources, missing
 
 
 def _resources_of(version: Object, group: str) -> list[Resource]:

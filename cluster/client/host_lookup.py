@@ -26,25 +26,25 @@ class NameLookup(AbstractResolver):
         loop = asyncio.get_running_loop()
         response: asyncio.Future[list[Any]] = loop.create_future()
 
-        def deliver(found: list[Any], fault: OSError | None) -> None:
+        def deliver(address_infos: list[Any], fault: OSError | None) -> None:
             if response.done():
                 return  # the lookup was cancelled
             if fault is not None:
                 response.set_exception(fault)
             else:
-                response.set_result(found)
+                response.set_result(address_infos)
 
         def look_up() -> None:
-            found: list[Any] = []
+            address_infos: list[Any] = []
             fault = None
             try:
-                found = socket.getaddrinfo(
+                address_infos = socket.getaddrinfo(
                     host, port, type=socket.SOCK_STREAM, family=family, flags=socket.AI_ADDRCONFIG
                 )
             except (OSError, UnicodeError) as error:
                 fault = error if isinstance(error, OSError) else OSError(f"{host!r} is not a valid host name: {error}")
             with contextlib.suppress(RuntimeError):  # the loop is closed
-                loop.call_soon_threadsafe(deliver, found, fault)
+                loop.call_soon_threadsafe(deliver, address_infos, fault)
 
         threading.Thread(target=look_up, name=f"look up {host}", daemon=True).start()
         return [

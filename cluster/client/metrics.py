@@ -122,7 +122,7 @@ def _process_metrics() -> list[str]:
         tasks = len(asyncio.all_tasks())
     except RuntimeError:  # no running event loop
         tasks = 0
-    found = (
+    metrics = (
         ("process_cpu_seconds_total", "counter", "CPU time of this process.", times.user + times.system),
         ("process_resident_memory_bytes", "gauge", "Resident memory size in bytes.", memory.rss),
         ("process_virtual_memory_bytes", "gauge", "Virtual memory size in bytes.", memory.vms),
@@ -132,7 +132,7 @@ def _process_metrics() -> list[str]:
     )
     return [
         line
-        for name, kind, text, value in found
+        for name, kind, text, value in metrics
         for line in prometheus_text.family(name, kind, [prometheus_text.sample(name, {}, value)], text)
     ]
 

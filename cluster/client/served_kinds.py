@@ -64,7 +64,7 @@ class ServedKinds:
     @property
     def has_synced(self) -> bool:
         """Whether the informers of all served kinds have synced."""
-        return self._known.is_set() and all(one.has_synced for one, _ in self._running.values())
+        return self._known.is_set() and all(informer.has_synced for informer, _ in self._running.values())
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -102,7 +102,7 @@ class ServedKinds:
             response = orjson.loads(await self._client.request("GET", self._root))
         except NotFound:
             return frozenset()
-        return frozenset(one["name"] for one in response.get("resources") or ())
+        return frozenset(resource["name"] for resource in response.get("resources") or ())
 
     def _on_update(self, old: Object, new: Object) -> None:
         if self._statuses or _spec_version(old) != _spec_version(new):

@@ -23,20 +23,20 @@ class ServersFile:
 
     def news(self) -> tuple[str, ...]:
         """Return the servers' base URLs if the file changed since the last read and is valid, otherwise nothing."""
-        found = self._state()
-        if found is None or found == self._read:
+        state = self._state()
+        if state is None or state == self._read:
             return ()
         try:
             servers = load_kubeconfig(self._path, self._context).servers
         except KubeconfigError as error:
             log.warning("%s changed but is invalid, keeping the current servers: %s", self._path, error)
             return ()
-        self._read = found
+        self._read = state
         return servers
 
     def _state(self) -> tuple[int, int, int] | None:
         try:
-            found = self._path.stat()
+            stat = self._path.stat()
         except OSError:
             return None
-        return found.st_ino, found.st_mtime_ns, found.st_size
+        return stat.st_ino, stat.st_mtime_ns, stat.st_size

@@ -57,9 +57,9 @@ class ControllerScales:
             return {}
         parent = controller_of(owner)
         if parent is not None and parent["kind"] == resources.DEPLOYMENTS.kind:
-            found = await self.of(parent, pod)
-            if found:
-                return {**found, reference["uid"]: 0}  # already in the Deployment's count
+            parent_scale = await self.of(parent, pod)
+            if parent_scale:
+                return {**parent_scale, reference["uid"]: 0}  # already in the Deployment's count
         return {reference["uid"]: _replicas(owner)}
 
     async def _from_scale_subresource(self, reference: Object, group: str, namespace: str) -> dict[str, int]:

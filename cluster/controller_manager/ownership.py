@@ -18,8 +18,8 @@ def controller_of(obj: Object) -> Object | None:
     """Return the controller's owner reference, or None for an orphan."""
     for reference in obj["metadata"].get("ownerReferences") or ():
         if reference.get("controller"):
-            found: Object = reference
-            return found
+            controller: Object = reference
+            return controller
     return None
 
 
@@ -87,17 +87,17 @@ class Claimer:
     async def claim(self, owner: Object, selector: Selector, objects: Iterable[Object]) -> list[Object]:
         """Adopt and release objects, and return those that the owner then controls."""
         claims = plan_claims(owner, selector, objects)
-        found = list(claims.kept)
+        owned = list(claims.kept)
         if claims.adopt and await self._can_adopt(owner):
             for obj in claims.adopt:
                 finalizers = {"finalizers": [self._finalizer]} if self._finalizer else {}
                 adopted = await self._patch(obj, [owner_reference(owner, self._owners)], finalizers)
                 if adopted is not None:
-                    found.append(adopted)
+                    owned.append(adopted)
         for obj in claims.release:
             finalizers = {"$deleteFromPrimitiveList/finalizers": [self._finalizer]} if self._finalizer else {}
             await self._patch(obj, [{"$patch": "delete", "uid": owner["metadata"]["uid"]}], finalizers)
-        return found
+        return owned
 
     async def _can_adopt(self, owner: Object) -> bool:
         """Check that the owner still exists before adopting, because the cache may be stale."""

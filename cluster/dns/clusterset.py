@@ -30,10 +30,12 @@ def import_records(service_import: Object, slices: Iterable[Object], domain: str
     if spec.get("type") == "Headless":
         slices = list(slices)
         with_ports = has_srv_records(base, slices)
-        for each in slices:
-            _headless(records, base, each, with_ports)
+        for headless_slice in slices:
+            _headless(records, base, headless_slice, with_ports)
         return without_duplicates(records)
-    addresses = spec.get("ips") or [address for each in slices for _, address in ready_addresses(each)]
+    addresses = spec.get("ips") or [
+        address for endpoint_slice in slices for _, address in ready_addresses(endpoint_slice)
+    ]
     for address in addresses:
         add_address(records, base, address)
     if records[encode_name(base)]:
@@ -42,10 +44,10 @@ def import_records(service_import: Object, slices: Iterable[Object], domain: str
     return without_duplicates(records)
 
 
-def _headless(records: Records, base: str, each: Object, with_ports: bool) -> None:
-    labels = each["metadata"].get("labels") or {}
-    cluster, ports = labels.get(CLUSTER_LABEL) or "", ports_of(each.get("ports")) if with_ports else []
-    for hostname, address in ready_addresses(each):
+def _headless(records: Records, base: str, endpoint_slice: Object, with_ports: bool) -> None:
+    labels = endpoint_slice["metadata"].get("labels") or {}
+    cluster, ports = labels.get(CLUSTER_LABEL) or "", ports_of(endpoint_slice.get("ports")) if with_ports else []
+    for hostname, address in ready_addresses(endpoint_slice):
         host = hostname or address.replace(".", "-").replace(":", "-")
         name = f"{host}.{cluster}.{base}" if cluster else base
         add_address(records, base, address)
@@ -54,9 +56,9 @@ def _headless(records: Records, base: str, each: Object, with_ports: bool) -> No
             add_srv(records, base, port, name)
 
 
-def ready_addresses(each: Object) -> Iterable[tuple[str, str]]:
+def ready_addresses(endpoint_slice: Object) -> Iterable[tuple[str, str]]:
     """Yield (hostname or "", address) for each ready endpoint. Unknown readiness counts as ready."""
-    for endpoint in each.get("endpoints") or ():
+    for endpoint in endpoint_slice.get("endpoints") or ():
         if (endpoint.get("conditions") or {}).get("ready") is not False:
             for address in endpoint.get("addresses") or ():
                 yield endpoint.get("hostname") or "", address

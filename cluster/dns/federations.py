@@ -60,13 +60,13 @@ def read_config_map(data: Mapping[str, str]) -> NameSettings:
 
 def read_federations(text: str) -> dict[str, str]:
     """Parse `NAME=DOMAIN,NAME=DOMAIN`. Raises ConfigError."""
-    found: dict[str, str] = {}
+    zones: dict[str, str] = {}
     for part in filter(None, (part.strip() for part in text.split(","))):
-        name, _, domain = (each.strip() for each in part.partition("="))
+        name, _, domain = (side.strip() for side in part.partition("="))
         if not domain or not _is_label(name):
             raise ConfigError(f"federations: {part!r} is not NAME=DOMAIN, e.g. prod=fed.example.com")
-        found[name.lower()] = _zone("federations", domain)
-    return found
+        zones[name.lower()] = _zone("federations", domain)
+    return zones
 
 
 def read_forward_zone(text: str) -> tuple[str, list[Resolver]]:
@@ -87,7 +87,7 @@ def read_resolvers(what: str, given: object) -> list[Resolver]:
         given = [given]
     if not isinstance(given, list):
         raise ConfigError(f"{what}: expected a list of servers, got {given!r}")
-    return [_resolver(what, str(each).strip()) for each in given if str(each).strip()]
+    return [_resolver(what, str(entry).strip()) for entry in given if str(entry).strip()]
 
 
 def _resolver(what: str, text: str) -> Resolver:

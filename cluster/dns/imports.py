@@ -53,7 +53,9 @@ class Imports:
 
     def _on_crd_change(self, definition: Object) -> None:
         conditions = (definition.get("status") or {}).get("conditions") or ()
-        if any(each.get("type") == "Established" and each.get("status") == "True" for each in conditions):
+        if any(
+            condition.get("type") == "Established" and condition.get("status") == "True" for condition in conditions
+        ):
             self._is_defined.set()
 
     async def _follow(self) -> None:
@@ -69,16 +71,16 @@ class Imports:
                 await self._is_deleted.wait()
                 running.cancel()
         finally:
-            for each in imports.list():
-                self._zone.put(_owner(key_of(each)), None)
+            for service_import in imports.list():
+                self._zone.put(_owner(key_of(service_import)), None)
             self._imports = None
             self._zone.serve_clusterset(False)
 
     def _on_change(self, service_import: Object) -> None:
         self._refresh(key_of(service_import))
 
-    def _slice_changed(self, each: Object) -> None:
-        key = import_of(each)
+    def _slice_changed(self, endpoint_slice: Object) -> None:
+        key = import_of(endpoint_slice)
         if key.name:
             self._refresh(key)
 
@@ -88,14 +90,14 @@ class Imports:
         self._slice_changed(new)
 
     def _refresh(self, key: Key) -> None:
-        found = self._imports.get(key) if self._imports is not None else None
-        slices = self._slices.by_index(_INDEX, str(key)) if found else []
-        self._zone.put(_owner(key), import_records(found, slices) if found else None)
+        service_import = self._imports.get(key) if self._imports is not None else None
+        slices = self._slices.by_index(_INDEX, str(key)) if service_import else []
+        self._zone.put(_owner(key), import_records(service_import, slices) if service_import else None)
 
 
-def import_of(each: Object) -> Key:
+def import_of(endpoint_slice: Object) -> Key:
     """Return the key of the ServiceImport that owns an EndpointSlice. The name is empty for a local slice."""
-    metadata = each.get("metadata") or {}
+    metadata = endpoint_slice.get("metadata") or {}
     return Key(metadata.get("namespace") or "", (metadata.get("labels") or {}).get(SERVICE_LABEL) or "")
 
 

@@ -69,15 +69,15 @@ class LiveSettings:
     async def _locate(self) -> None:
         while True:
             await self._wanted.wait()
-            found = ("", "")
+            zone_and_region = ("", "")
             try:
                 nodes = await self._client.list(resources.NODES, limit=MAX_NODES, metadata_only=True)
-                found = location(nodes.get("items") or ())
+                zone_and_region = location(nodes.get("items") or ())
             except ApiError as error:
                 log.warning("cannot read the cluster's zone and region, retrying: %s", error)
-            if any(found):
-                self._zone.set_location(*found)
-            await asyncio.sleep(REFRESH_INTERVAL if any(found) else RETRY_INTERVAL)
+            if any(zone_and_region):
+                self._zone.set_location(*zone_and_region)
+            await asyncio.sleep(REFRESH_INTERVAL if any(zone_and_region) else RETRY_INTERVAL)
 
 
 def location(nodes: "list[Object] | tuple[Object, ...]") -> tuple[str, str]:

@@ -67,8 +67,9 @@ def without_duplicates(records: Records) -> Records:
 def has_srv_records(base: str, slices: Sequence[Object]) -> bool:
     """Return whether a headless Service is small enough for an SRV record per port and endpoint."""
     count = sum(
-        len(each.get("ports") or ()) * sum(len(one.get("addresses") or ()) for one in each.get("endpoints") or ())
-        for each in slices
+        len(endpoint_slice.get("ports") or ())
+        * sum(len(endpoint.get("addresses") or ()) for endpoint in endpoint_slice.get("endpoints") or ())
+        for endpoint_slice in slices
     )
     if count > MAX_SRV_RECORDS:
         log.warning("%s has no SRV records: it needs %d, and the limit is %d", base, count, MAX_SRV_RECORDS)
@@ -97,11 +98,11 @@ def _cluster_ip(records: Records, base: str, spec: Object) -> None:
 
 def _headless(records: Records, base: str, slices: Sequence[Object]) -> None:
     with_ports = has_srv_records(base, slices)
-    for each in slices:
-        if each.get("addressType") == "FQDN":
+    for endpoint_slice in slices:
+        if endpoint_slice.get("addressType") == "FQDN":
             continue
-        ports = ports_of(each.get("ports")) if with_ports else []
-        for endpoint in each.get("endpoints") or ():
+        ports = ports_of(endpoint_slice.get("ports")) if with_ports else []
+        for endpoint in endpoint_slice.get("endpoints") or ():
             # An unknown readiness counts as ready: EndpointSlice API, conditions.ready.
             if (endpoint.get("conditions") or {}).get("ready") is False:
                 continue

@@ -87,20 +87,20 @@ class Responder:
         if prefix is not None:
             send(self._encode_response(query, await self._follow_cname(prefix, query), datagram))
             return
-        found = await self._forwarder.resolve(query.key)
-        if found is None:
+        response = await self._forwarder.resolve(query.key)
+        if response is None:
             ANSWERED.inc("SERVFAIL")
             send(self._encode_response(query, Answer(query.name, Rcode.SERVFAIL, authoritative=False), datagram))
         else:
-            send(reply_message(query, *found, max_size=max_size))
+            send(reply_message(query, *response, max_size=max_size))
 
     async def _follow_cname(self, prefix: Answer, query: Query) -> Answer:
         """Append the records of an external CNAME target, because stub resolvers do not follow CNAMEs."""
         target = prefix.answers[-1].rdata
-        found = await self._forwarder.resolve(target + query.question[-4:])
-        if found is None:
+        response = await self._forwarder.resolve(target + query.question[-4:])
+        if response is None:
             return prefix
-        records = read_answers(target, query.question[-4:], found[0], found[1])
+        records = read_answers(target, query.question[-4:], response[0], response[1])
         return Answer(query.name, Rcode.NOERROR, [*prefix.answers, *records])
 
     async def close(self) -> None:

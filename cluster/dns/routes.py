@@ -26,7 +26,7 @@ class Routes:
         """Set the resolvers of each zone (in wire format). Other names go to `upstream` if it is not empty."""
         wanted = {ROOT: tuple(upstream) or self._default, **{zone: tuple(servers) for zone, servers in zones}}
         old, self._by_zone = self._by_zone, {}
-        for zone, servers in sorted(wanted.items(), key=lambda each: -len(each[0])):  # longest match first
+        for zone, servers in sorted(wanted.items(), key=lambda item: -len(item[0])):  # longest match first
             resolvers = tuple(server for server in servers if server != (self._own, 53))
             held = old.get(zone)
             if held is not None and held.resolvers == resolvers:

@@ -89,7 +89,7 @@ class Connections:
             ((busiest, count),) = self._by_source.most_common(1)
             if count <= self._by_source[source] + 1:
                 return False
-            oldest = next(one for one, address in self._open.items() if address == busiest)
+            oldest = next(held_connection for held_connection, address in self._open.items() if address == busiest)
             self.discard(oldest, busiest)
             oldest.abort()
         self._open[connection] = source

@@ -78,8 +78,8 @@ class ZoneFeeder:
         self._zone.set_ready(key_of(service), False)
         self._on_change(service)  # the informer may already have its successor
 
-    def _slice_changed(self, each: Object) -> None:
-        self._refresh(service_of(each))
+    def _slice_changed(self, endpoint_slice: Object) -> None:
+        self._refresh(service_of(endpoint_slice))
 
     def _slice_updated(self, old: Object, new: Object) -> None:
         if service_of(old) != service_of(new):
@@ -100,9 +100,12 @@ def _is_external(service: Object) -> bool:
     return (service.get("spec") or {}).get("type") == "ExternalName"
 
 
-def has_ready(each: Object) -> bool:
+def has_ready(endpoint_slice: Object) -> bool:
     """Return whether the slice has a ready endpoint. Unknown readiness counts as ready."""
-    return any((one.get("conditions") or {}).get("ready") is not False for one in each.get("endpoints") or ())
+    return any(
+        (endpoint.get("conditions") or {}).get("ready") is not False
+        for endpoint in endpoint_slice.get("endpoints") or ()
+    )
 
 
 def _is_headless(service: Object) -> bool:

@@ -154,10 +154,10 @@ class Zone:
             rrsets = {**rrsets, Type.SOA: [self._soa(current).rdata]}
         if qtype == Type.ANY and rrsets:
             return Answer(name, Rcode.NOERROR, [Record(current, Type.HINFO, self.ttl, ANY_HINFO)])
-        found = [Record(current, qtype, self.ttl, rdata) for rdata in rrsets.get(qtype, ())]
-        if not found:
+        records = [Record(current, qtype, self.ttl, rdata) for rdata in rrsets.get(qtype, ())]
+        if not records:
             return Answer(name, Rcode.NOERROR, answers, [self._soa(zone)])
-        return Answer(name, Rcode.NOERROR, answers + found, (), self._glue(found, qtype))
+        return Answer(name, Rcode.NOERROR, answers + records, (), self._glue(records, qtype))
 
     def _rrsets(self, name: bytes) -> dict[int, list[bytes]] | None:
         """Return the records of a name by type, merged across owners. None if it has none; subdomains may exist."""
@@ -199,12 +199,12 @@ class Zone:
         except ValueError:
             return None  # too long or invalid, so the name does not exist
 
-    def _glue(self, found: Iterable[Record], qtype: int) -> list[Record]:
+    def _glue(self, records: Iterable[Record], qtype: int) -> list[Record]:
         """Return glue records for SRV and NS targets, which saves the client one query each."""
         skip = {Type.SRV: 6, Type.NS: 0}.get(Type(qtype)) if qtype in (Type.SRV, Type.NS) else None
         if skip is None:
             return []
-        targets = dict.fromkeys(record.rdata[skip:] for record in found)
+        targets = dict.fromkeys(record.rdata[skip:] for record in records)
         return [
             Record(target, rtype, self.ttl, address)
             for target in targets

@@ -158,7 +158,7 @@ def _rewrite(settings: AnnotationSettings, given: Given, _: Secret) -> Annotatio
         return settings
     if "\\" in target or " " in target:
         raise ValueError(f"{target!r} contains a backslash or a space; the path is not rewritten")
-    value = _GROUP.sub(lambda found: f"\\{found[1] or found[2]}", target)
+    value = _GROUP.sub(lambda match: f"\\{match[1] or match[2]}", target)
     if "$" in value:
         raise ValueError("only the variables $1 to $9 are supported; the path is not rewritten")
     change = PathChange.FULL if value == target else PathChange.REGEX

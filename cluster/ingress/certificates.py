@@ -67,7 +67,7 @@ def names_in(pem: str) -> tuple[str, ...]:
     """Return the valid host names and wildcards of the first certificate, or none if they cannot be read."""
     try:
         leaf = x509.load_pem_x509_certificates(pem.encode())[0]
-        names = [str(each.value) for each in leaf.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)]
+        names = [str(attribute.value) for attribute in leaf.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)]
         for extension in leaf.extensions:
             if isinstance(extension.value, x509.SubjectAlternativeName):
                 names += extension.value.get_values_for_type(x509.DNSName)

@@ -63,7 +63,7 @@ class IngressController:
         self._targets: dict[Key, set[ServicePort]] = {}
         """Service -> its ports that routes refer to."""
         self._addresses: dict[ServicePort, Endpoint] = {}
-        slices.add_index("by-service", lambda each: [str(service_of(each))])
+        slices.add_index("by-service", lambda endpoint_slice: [str(service_of(endpoint_slice))])
         slices.add_handler(self._slice_changed, self._slice_updated, self._slice_changed)
         services.add_handler(self._service_changed, lambda _, new: self._service_changed(new), self._service_changed)
 
@@ -79,12 +79,12 @@ class IngressController:
 
     def nodes_changed(self, nodes: Collection[str]) -> None:
         """Update the endpoints on nodes that became unreachable or reachable again."""
-        for each in self._slices.list():
-            if any(endpoint.get("nodeName") in nodes for endpoint in each.get("endpoints") or ()):
-                self.touch(service_of(each))
+        for endpoint_slice in self._slices.list():
+            if any(endpoint.get("nodeName") in nodes for endpoint in endpoint_slice.get("endpoints") or ()):
+                self.touch(service_of(endpoint_slice))
 
-    def _slice_changed(self, each: Object) -> None:
-        self.touch(service_of(each))
+    def _slice_changed(self, endpoint_slice: Object) -> None:
+        self.touch(service_of(endpoint_slice))
 
     def _slice_updated(self, old: Object, new: Object) -> None:
         self._slice_changed(old)  # its label may have named another Service
@@ -92,7 +92,9 @@ class IngressController:
 
     def _service_changed(self, service: Object) -> None:
         self.touch(key_of(service))
-        if any(self._address(one) != self._addresses.get(one) for one in self._targets.get(key_of(service), ())):
+        if any(
+            self._address(target) != self._addresses.get(target) for target in self._targets.get(key_of(service), ())
+        ):
             self.trigger_sync()
 
     def touch(self, service: Key) -> None:
@@ -154,7 +156,7 @@ class IngressController:
         self._targets = {}
         for target in targets:
             self._targets.setdefault(Key(target.namespace, target.service), set()).add(target)
-        self._addresses = {target: found for target in targets if (found := self._address(target))}
+        self._addresses = {target: address for target in targets if (address := self._address(target))}
         traffic = joined(known, {target: self._endpoints(target) for target in targets}, self._addresses)
         ROUTES.set(len(traffic.routes))
         applied = await self._manager.apply(traffic)

@@ -22,18 +22,18 @@ class Destination:
 
 def destination_of(url: str) -> Destination:
     """Return the server that an HTTP or HTTPS URL names. Raises ValueError."""
-    found = _URL.match(url)
-    port = int(found[3] or (443 if found[1] == "https" else 80)) if found else 0
-    if not found or not 0 < port < 1 << 16 or " " in url:
+    match = _URL.match(url)
+    port = int(match[3] or (443 if match[1] == "https" else 80)) if match else 0
+    if not match or not 0 < port < 1 << 16 or " " in url:
         raise ValueError(f"{url!r} is not a valid URL")
-    if found[2].startswith("$"):
+    if match[2].startswith("$"):
         return Destination("", port, False)
     try:
-        return Destination(str(ipaddress.ip_address(found[2].strip("[]"))), port, True)
+        return Destination(str(ipaddress.ip_address(match[2].strip("[]"))), port, True)
     except ValueError:
-        if found[2].startswith("["):
+        if match[2].startswith("["):
             raise
-        return Destination(found[2].lower().rstrip("."), port, False)
+        return Destination(match[2].lower().rstrip("."), port, False)
 
 
 def is_node_local(destination: Destination) -> bool:

@@ -20,29 +20,31 @@ def endpoints_of(
         return ()
     name = found_port.get("name") or ""
     ready, terminating, unreachable = set(), set(), set()
-    for each in slices:
-        number = next((port.get("port") for port in each.get("ports") or () if (port.get("name") or "") == name), None)
-        if not number or each.get("addressType") == "FQDN":
+    for endpoint_slice in slices:
+        number = next(
+            (port.get("port") for port in endpoint_slice.get("ports") or () if (port.get("name") or "") == name), None
+        )
+        if not number or endpoint_slice.get("addressType") == "FQDN":
             continue
-        for endpoint in each.get("endpoints") or ():
+        for endpoint in endpoint_slice.get("endpoints") or ():
             conditions = endpoint.get("conditions") or {}
             is_ready = conditions.get("ready") is not False  # the API treats unknown as ready
-            found = {
+            endpoints = {
                 Endpoint(address, number) for address in (endpoint.get("addresses") or ())[:1] if is_address(address)
             }
             if is_ready and endpoint.get("nodeName") in silent:
-                unreachable |= found
+                unreachable |= endpoints
             elif is_ready:
-                ready |= found
+                ready |= endpoints
             elif conditions.get("serving") and conditions.get("terminating"):
-                terminating |= found
+                terminating |= endpoints
     return tuple(sorted(ready or terminating or unreachable))
 
 
 def external_endpoints(wanted: ServicePort, service: Object, addresses: Iterable[str]) -> tuple[Endpoint, ...]:
     """Return the endpoints of an ExternalName Service. As in ingress-nginx, it need not list a numbered port."""
     port = _port(service, wanted.port) or {"port": wanted.port}
-    number = next((int(each) for each in (port.get("targetPort"), port["port"]) if str(each).isdigit() and each), 0)
+    number = next((int(value) for value in (port.get("targetPort"), port["port"]) if str(value).isdigit() and value), 0)
     return tuple(Endpoint(address, number) for address in addresses if number)
 
 

@@ -104,16 +104,18 @@ def _is_in(address: str, networks: Iterable[Network]) -> bool:
 def _outermost(networks: list[Network], ranges: Iterable[str]) -> list[Network]:
     """Add the ranges that start outside the networks. Usually there are none, which keeps the list short."""
     parsed = (ip_network(text, strict=False) for text in ranges)
-    return networks + [each for each in parsed if not any(each.network_address in network for network in networks)]
+    return networks + [
+        candidate for candidate in parsed if not any(candidate.network_address in network for network in networks)
+    ]
 
 
 def _node_addresses(cluster: ClusterAddresses) -> Iterator[str]:
     """Yield the addresses at which nodes accept connections. Those of load balancers include HAProxy's own."""
     for node in cluster.nodes:
-        yield from (each["address"] for each in (node.get("status") or {}).get("addresses") or ())
+        yield from (address["address"] for address in (node.get("status") or {}).get("addresses") or ())
     for service in cluster.services:
         balancers = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-        yield from (each.get("ip") or "" for each in balancers)
+        yield from (balancer.get("ip") or "" for balancer in balancers)
         yield from service["spec"].get("externalIPs") or ()
 
 

@@ -123,7 +123,7 @@ class ExternalNames:
             while True:
                 await self._trigger.next(CHECK_INTERVAL if self._names else None)
                 names = set(self._names.values())
-                self._addresses = {name: found for name, found in self._addresses.items() if name in names}
+                self._addresses = {name: addresses for name, addresses in self._addresses.items() if name in names}
                 self._expires = {name: time for name, time in self._expires.items() if name in names}
                 for name in names:
                     if self._expires.get(name, 0) <= loop.time():

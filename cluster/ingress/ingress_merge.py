@@ -66,30 +66,32 @@ def merge_ingresses(
     `certificate_of` returns a Secret's PEM, or an empty string if it is unusable. `own_certificate` is the default
     certificate. `ports` are the HTTP and HTTPS ports.
     """
-    by_age = sorted(ingresses, key=lambda each: each.owner)
+    by_age = sorted(ingresses, key=lambda ingress: ingress.owner)
     notes: list[Note] = []
     by_age, unprotected = _within_limits(list(_with_regex_hosts(by_age)), notes)
     held: Mapping[Host, str] = {}
     if reservations is None:
         notes += _shared_hosts(by_age)
     else:
-        claims = [(each.owner.namespace, _claimed(each)) for each in by_age if each.canary is None]
+        claims = [(ingress.owner.namespace, _claimed(ingress)) for ingress in by_age if ingress.canary is None]
         reservations.held = held = reserve(claims, reservations.recorded)
-        by_age = [_without_foreign_hosts(each, held, notes) for each in by_age]
-    notes += [note for each in by_age for note in each.notes]
-    primary = [each for each in by_age if each.canary is None]
-    named = {route.host for each in primary for route in each.routes}
+        by_age = [_without_foreign_hosts(ingress, held, notes) for ingress in by_age]
+    notes += [note for ingress in by_age for note in ingress.notes]
+    primary = [ingress for ingress in by_age if ingress.canary is None]
+    named = {route.host for ingress in primary for route in ingress.routes}
     client_auth = {
-        (each.owner.namespace, host): each.client_auth
-        for each in reversed(primary)
-        if each.client_auth
-        for host in each.hosts | _served_aliases(each, named)
+        (ingress.owner.namespace, host): ingress.client_auth
+        for ingress in reversed(primary)
+        if ingress.client_auth
+        for host in ingress.hosts | _served_aliases(ingress, named)
     }
     routes, default = _routes(primary, named, held)
     ordered = in_order(_secured(route, client_auth, unprotected) for route in routes)
     for lost, winner in shadowed(ordered):
         notes.append(Note(lost.owner, "Shadowed", f"{lost.location} is served by {winner.owner}, which is older"))
-    canaries = [(each.canary, (*each.routes, *_alias_routes(each, named))) for each in by_age if each.canary]
+    canaries = [
+        (ingress.canary, (*ingress.routes, *_alias_routes(ingress, named))) for ingress in by_age if ingress.canary
+    ]
     ordered, problems = with_canaries(ordered, canaries)
     notes += [Note(route.owner, "NotHonoured", f"canary: {problem}") for route, problem in problems]
     certificates = (own_certificate, *_certificates(primary, certificate_of, held, client_auth, notes))
@@ -101,18 +103,23 @@ def merge_ingresses(
 
 
 def _with_regex_hosts(ingresses: Sequence[ParsedIngress]) -> Iterator[ParsedIngress]:
-    sites = {(each.owner.namespace, host) for each in ingresses if each.canary is None for host in each.regex_hosts}
-    for each in ingresses:
-        hosts = {host for host in each.hosts if (each.owner.namespace, host) in sites}
-        changed = [route.host in hosts and as_regex(route.match) is not route.match for route in each.routes]
+    sites = {
+        (ingress.owner.namespace, host)
+        for ingress in ingresses
+        if ingress.canary is None
+        for host in ingress.regex_hosts
+    }
+    for current in ingresses:
+        hosts = {host for host in current.hosts if (current.owner.namespace, host) in sites}
+        changed = [route.host in hosts and as_regex(route.match) is not route.match for route in current.routes]
         if any(changed):
             routes = (
                 replace(route, match=as_regex(route.match)) if is_changed else route
-                for route, is_changed in zip(each.routes, changed, strict=True)
+                for route, is_changed in zip(current.routes, changed, strict=True)
             )
-            yield replace(each, routes=tuple(routes))
+            yield replace(current, routes=tuple(routes))
         else:
-            yield each
+            yield current
 
 
 def _alias_routes(ingress: ParsedIngress, named: Collection[Host]) -> list[Route]:
@@ -131,32 +138,32 @@ def _within_limits(ingresses: Sequence[ParsedIngress], notes: list[Note]) -> tup
     are counted before they are copied.
     """
     aliases: dict[_Site, dict[Host, None]] = {}
-    for each in ingresses:
-        for host, alias in each.server_aliases if each.canary is None else ():
-            aliases.setdefault((each.owner.namespace, host), {})[alias] = None
+    for ingress in ingresses:
+        for host, alias in ingress.server_aliases if ingress.canary is None else ():
+            aliases.setdefault((ingress.owner.namespace, host), {})[alias] = None
     budgets, accepted = Budgets(), []
     unprotected: set[_Site] = set()
     charged: set[tuple[str, BasicAuth]] = set()
-    for each in ingresses:
-        namespace = each.owner.namespace
-        names = {host: found for host in each.hosts if (found := aliases.get((namespace, host)))}
+    for ingress in ingresses:
+        namespace = ingress.owner.namespace
+        names = {host: known_aliases for host in ingress.hosts if (known_aliases := aliases.get((namespace, host)))}
         copies = 1 + max(map(len, names.values()), default=0)
-        expressions = sum(route.match.expressions for route in each.routes)
-        if each.canary:
-            expressions += len(each.routes) * (each.canary.is_regex + 2 * bool(each.canary.cookie))
+        expressions = sum(route.match.expressions for route in ingress.routes)
+        if ingress.canary:
+            expressions += len(ingress.routes) * (ingress.canary.is_regex + 2 * bool(ingress.canary.cookie))
         login = next(
-            (route.options.login for route in (*each.routes, each.default) if route and route.options.login), None
+            (route.options.login for route in (*ingress.routes, ingress.default) if route and route.options.login), None
         )
         is_new = login is not None and (namespace, login) not in charged
         hashing = sum(milliseconds_to_check(hashed) for _, hashed in login.users) if login and is_new else 0
-        more = Cost(each.cost.routes * (copies - 1), expressions * copies, hashing=hashing)
-        if why := budgets.charge(namespace, each.cost + more):
-            if each.restricts_access and each.canary is None:
-                unprotected.update((namespace, host) for host in chain(each.hosts, *names.values()))
+        more = Cost(ingress.cost.routes * (copies - 1), expressions * copies, hashing=hashing)
+        if why := budgets.charge(namespace, ingress.cost + more):
+            if ingress.restricts_access and ingress.canary is None:
+                unprotected.update((namespace, host) for host in chain(ingress.hosts, *names.values()))
                 why += ". It restricts access, so its hosts return 503"
-            notes.append(Note(each.owner, "LimitExceeded", f"The Ingress is not served: {why}"))
+            notes.append(Note(ingress.owner, "LimitExceeded", f"The Ingress is not served: {why}"))
             continue
-        accepted.append(_with_aliases(each, names) if names else each)
+        accepted.append(_with_aliases(ingress, names) if names else ingress)
         if login:
             charged.add((namespace, login))
     return accepted, unprotected
@@ -193,27 +200,27 @@ def _without_foreign_hosts(ingress: ParsedIngress, held: Mapping[Host, str], not
 def _shared_hosts(ingresses: Iterable[ParsedIngress]) -> Iterator[Note]:
     """Tell the oldest Ingress of each host about other namespaces that use the host."""
     oldest: dict[Host, Owner] = {}
-    for each in ingresses:
-        for host in sorted(each.hosts - {ANY_HOST}, key=str) if each.canary is None else ():
-            first = oldest.setdefault(host, each.owner)
-            if first.namespace != each.owner.namespace:
-                yield Note(first, "HostShared", f"{host} is also used by an Ingress in {each.owner.namespace}")
+    for ingress in ingresses:
+        for host in sorted(ingress.hosts - {ANY_HOST}, key=str) if ingress.canary is None else ():
+            first = oldest.setdefault(host, ingress.owner)
+            if first.namespace != ingress.owner.namespace:
+                yield Note(first, "HostShared", f"{host} is also used by an Ingress in {ingress.owner.namespace}")
 
 
 def _routes(
     ingresses: Sequence[ParsedIngress], named: Collection[Host], held: Mapping[Host, str]
 ) -> tuple[list[Route], Route | None]:
     """Return the routes with aliases and default backends, and the default route of the table."""
-    routes = [route for each in ingresses for route in each.routes]
-    routes += [alias for each in ingresses for alias in _alias_routes(each, named)]
+    routes = [route for ingress in ingresses for route in ingress.routes]
+    routes += [alias for ingress in ingresses for alias in _alias_routes(ingress, named)]
     answered = {
         route.host for route in routes if route.match.kind is PathKind.PREFIX and route.match.normal_path == "/"
     }
-    for each in ingresses:
-        if each.default is not None:
-            routes += [replace(each.default, host=host) for host in each.hosts - answered]
-            answered |= each.hosts
-    default = next((each.default for each in ingresses if each.default and not each.hosts), None)
+    for current in ingresses:
+        if current.default is not None:
+            routes += [replace(current.default, host=host) for host in current.hosts - answered]
+            answered |= current.hosts
+    default = next((ingress.default for ingress in ingresses if ingress.default and not ingress.hosts), None)
     if held and default and default.owner.namespace != ADMIN_NAMESPACE:
         for host, owner in {route.host: route.owner for route in routes}.items():
             if host not in answered and owner.namespace != default.owner.namespace:
@@ -239,7 +246,7 @@ def _certificates(
 ) -> Iterator[Certificate]:
     """Yield at most one certificate per host. An entry without hosts gets the unused names in its certificate."""
     taken: set[Host] = set()
-    for entry in sorted((entry for each in ingresses for entry in each.tls), key=lambda entry: not entry.hosts):
+    for entry in sorted((entry for ingress in ingresses for entry in ingress.tls), key=lambda entry: not entry.hosts):
         pem = certificate_of(entry.secret) if entry.secret else ""
         if not pem:
             why = f"Secret {entry.secret} has no usable certificate" if entry.secret else "secretName is not set"

@@ -90,30 +90,30 @@ class IngressSource:
             self.informers.append(self._reservations)
 
     def _classes(self) -> dict[str, Object]:
-        return {each["metadata"]["name"]: each for each in self.classes.list()}
+        return {ingress_class["metadata"]["name"]: ingress_class for ingress_class in self.classes.list()}
 
     def _may_be_managed(self, obj: Object) -> bool:
         return obj.get("kind") == CLASSES.kind or is_managed_ingress(obj, self._classes())
 
     def managed(self) -> list[Object]:
         classes = self._classes()
-        return [each for each in self.ingresses.list() if is_managed_ingress(each, classes)]
+        return [ingress for ingress in self.ingresses.list() if is_managed_ingress(ingress, classes)]
 
     def without_address(self) -> list[Object]:
-        return [each for each in self.managed() if not _addresses(each)]
+        return [ingress for ingress in self.managed() if not _addresses(ingress)]
 
     def revision(self) -> Revision:
         return revision_of(self.ingresses.list(), self.classes.list())
 
     def traffic(self) -> tuple[Traffic, list[Note]]:
-        read = {key_of(each): self._read_one(each) for each in self.managed()}
+        read = {key_of(ingress): self._read_one(ingress) for ingress in self.managed()}
         self._read = read
-        named = {entry.secret for each in read.values() for entry in each.parsed.tls}
+        named = {entry.secret for result in read.values() for entry in result.parsed.tls}
         self._pem = {key: known for key, known in self._pem.items() if key in named}
         stored = self._reservations.get(HOST_RESERVATIONS) if self._reservations is not None else None
         reservations = None if self._reservations is None else Reservations((stored or {}).get("data") or {})
         merged = merge_ingresses(
-            (each.parsed for each in read.values()),
+            (result.parsed for result in read.values()),
             self._certificate,
             self._own_certificate(),
             self._ports,
@@ -179,7 +179,7 @@ class IngressSource:
 
     async def write_statuses(self, addresses: list[Object], served: Collection[str]) -> None:
         """Attempt all updates, then raise the first ApiError. Only the UIDs in `served` get their first address."""
-        managed = {key_of(each) for each in self.managed()}
+        managed = {key_of(managed_ingress) for managed_ingress in self.managed()}
 
         async def write(ingress: Object, wanted: list[Object] | None) -> None:
             key, change = key_of(ingress), {"status": {"loadBalancer": {"ingress": wanted}}}

@@ -153,9 +153,13 @@ class _RouteBuilder:
         if match.path.startswith(ACME_PATH):
             return replace(options, login=None, external_auth=None, client_auth=None)
         if secure is None:
-            secure = any(each in self.secure for each in (ANY_HOST, host, host.parent))
+            secure = any(candidate in self.secure for candidate in (ANY_HOST, host, host.parent))
         attributes = options.cookie_attributes
-        if options.cookie and not any(each.startswith("Path=") for each in attributes) and _is_cookie_path(match):
+        if (
+            options.cookie
+            and not any(attribute.startswith("Path=") for attribute in attributes)
+            and _is_cookie_path(match)
+        ):
             attributes += (f"Path={match.path}",)  # other Services of the host may use the same cookie name
         if options.cookie and secure and "Secure" not in attributes:
             attributes += ("Secure",)
@@ -166,7 +170,11 @@ class _RouteBuilder:
             return Route(TABLE, self.owner, host, match, (Share(FixedResponse(403)),))
         filters = self.settings.filters
         if match.path == self.settings.rewrite_target or match.path.startswith(ACME_PATH):
-            filters = tuple(each for each in filters if not (isinstance(each, Rewrite) and each.path))
+            filters = tuple(
+                route_filter
+                for route_filter in filters
+                if not (isinstance(route_filter, Rewrite) and route_filter.path)
+            )
         share = _share(self.owner, backend, self.notes)
         return Route(TABLE, self.owner, host, match, (share,), filters, self._options(host, match))
 

@@ -88,12 +88,18 @@ class IngressLeader:
             self.leads = False
 
     async def _write(self) -> None:
-        slices = [each for each in self._slices.list(SERVICE.namespace) if _manager(each) == INGRESS_MANAGER]
-        gateways = [each for each in self._slices.list() if _manager(each) == GATEWAY_MANAGER]
+        slices = [
+            endpoint_slice
+            for endpoint_slice in self._slices.list(SERVICE.namespace)
+            if _manager(endpoint_slice) == INGRESS_MANAGER
+        ]
+        gateways = [
+            endpoint_slice for endpoint_slice in self._slices.list() if _manager(endpoint_slice) == GATEWAY_MANAGER
+        ]
         notes = self._notes()
         if notes is not None:
             self._source.record_events(notes)
-        dead = (partial(self._clean_up_slice, each) for each in (*slices, *gateways))
+        dead = (partial(self._clean_up_slice, endpoint_slice) for endpoint_slice in (*slices, *gateways))
         await write_all([self._source.write_reservations, *dead, partial(self._write_statuses, slices)])
 
     async def _write_statuses(self, slices: list[Object]) -> None:
@@ -101,12 +107,12 @@ class IngressLeader:
         served = await self._publication.served(source.without_address(), source.classes.list(), ready_proxies(slices))
         await source.write_statuses(addresses(self._services.get(SERVICE), slices), served)
 
-    async def _clean_up_slice(self, each: Object) -> None:
+    async def _clean_up_slice(self, endpoint_slice: Object) -> None:
         """Delete the EndpointSlice of a deleted node, or mark it not ready if the node is not ready."""
-        endpoint = (each.get("endpoints") or [{}])[0]
+        endpoint = (endpoint_slice.get("endpoints") or [{}])[0]
         name = endpoint.get("nodeName")
         node = next((node for node in self._nodes.list() if node["metadata"]["name"] == name), None)
-        key = each["metadata"]
+        key = endpoint_slice["metadata"]
         if node is None:
             await self._client.delete(resources.ENDPOINT_SLICES, key["name"], namespace=key["namespace"])
         elif not _is_ready(node) and (endpoint.get("conditions") or {}).get("ready"):
@@ -114,10 +120,10 @@ class IngressLeader:
             await self._client.patch(resources.ENDPOINT_SLICES, key["name"], change, namespace=key["namespace"])
 
 
-def _manager(each: Object) -> str:
-    return str((each["metadata"].get("labels") or {}).get(MANAGER_LABEL))
+def _manager(endpoint_slice: Object) -> str:
+    return str((endpoint_slice["metadata"].get("labels") or {}).get(MANAGER_LABEL))
 
 
 def _is_ready(node: Object) -> bool:
     conditions = (node.get("status") or {}).get("conditions") or ()
-    return any(each.get("type") == "Ready" and each.get("status") == "True" for each in conditions)
+    return any(condition.get("type") == "Ready" and condition.get("status") == "True" for condition in conditions)

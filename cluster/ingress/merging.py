@@ -30,9 +30,9 @@ def services_of(parts: Iterable[Traffic]) -> frozenset[ServicePort]:
 def external_names(traffic: Traffic, service: Callable[[Key], Object | None]) -> dict[Key, str]:
     """Return the backends of type ExternalName, oldest first, each with its name."""
     used = (service(key) for key in {Key(target.namespace, target.service) for target in services_of([traffic])})
-    found = [each for each in used if each and is_external_name(each)]
-    found.sort(key=lambda each: (each["metadata"].get("creationTimestamp") or "", key_of(each)))
-    return {key_of(each): each["spec"]["externalName"] for each in found}
+    external = [candidate for candidate in used if candidate and is_external_name(candidate)]
+    external.sort(key=lambda candidate: (candidate["metadata"].get("creationTimestamp") or "", key_of(candidate)))
+    return {key_of(candidate): candidate["spec"]["externalName"] for candidate in external}
 
 
 def external_name_notes(traffic: Traffic, problem_of: Callable[[ServicePort], str]) -> set[Note]:

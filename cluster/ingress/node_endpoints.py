@@ -24,9 +24,9 @@ def slice_name(service: str, node: str, address: str) -> str:
     return f"{service}.ipv6.{node}" if ":" in address else f"{service}-{node}"
 
 
-def is_node_slice(each: Object) -> bool:
+def is_node_slice(endpoint_slice: Object) -> bool:
     """Return whether the EndpointSlice registers a node's HAProxy for Ingresses."""
-    return (each["metadata"].get("labels") or {}).get(MANAGER_LABEL) == INGRESS_MANAGER
+    return (endpoint_slice["metadata"].get("labels") or {}).get(MANAGER_LABEL) == INGRESS_MANAGER
 
 
 def addresses_for_service(service: Object, addresses: Iterable[str]) -> Iterator[str]:
@@ -71,14 +71,14 @@ async def offer(client: ApiClient, slices: Informer, wanted: Object) -> None:
 
 def addresses(service: Object | None, slices: Iterable[Object]) -> list[Object]:
     """Return the value for `status.loadBalancer.ingress` of an Ingress."""
-    found = (((service or {}).get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-    if found:
-        return [{part: each[part] for part in ("ip", "hostname") if each.get(part)} for each in found]
+    entries = (((service or {}).get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
+    if entries:
+        return [{part: entry[part] for part in ("ip", "hostname") if entry.get(part)} for entry in entries]
     nodes = {
         endpoint["addresses"][0]
-        for each in slices
-        if is_node_slice(each)
-        for endpoint in each.get("endpoints") or ()
+        for endpoint_slice in slices
+        if is_node_slice(endpoint_slice)
+        for endpoint in endpoint_slice.get("endpoints") or ()
         if (endpoint.get("conditions") or {}).get("ready") is not False
     }
     return [{"ip": address} for address in sorted(nodes)]

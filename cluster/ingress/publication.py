@@ -32,17 +32,17 @@ def revision_of(ingresses: Iterable[Object], classes: Iterable[Object]) -> Revis
 
 
 def _newest(objects: Iterable[Object]) -> int:
-    return max((int(each["metadata"]["resourceVersion"]) for each in objects), default=0)
+    return max((int(obj["metadata"]["resourceVersion"]) for obj in objects), default=0)
 
 
 def ready_proxies(slices: Iterable[Object]) -> set[Endpoint]:
     """Return the HTTP port of each ready HAProxy in the EndpointSlices of the Ingress Service."""
     return {
         Endpoint(endpoint["addresses"][0], port["port"])
-        for each in slices
-        for port in each.get("ports") or ()
+        for endpoint_slice in slices
+        for port in endpoint_slice.get("ports") or ()
         if port.get("name") == "http"
-        for endpoint in each.get("endpoints") or ()
+        for endpoint in endpoint_slice.get("endpoints") or ()
         if (endpoint.get("conditions") or {}).get("ready") is not False
     }
 
@@ -83,8 +83,9 @@ class AddressPublication:
         """Return the UIDs of those of the Ingresses that all proxies serve."""
         now = asyncio.get_running_loop().time()
         self._waiting = {
-            each["metadata"]["uid"]: self._waiting.get(each["metadata"]["uid"]) or (now, revision_of([each], classes))
-            for each in ingresses
+            ingress["metadata"]["uid"]: self._waiting.get(ingress["metadata"]["uid"])
+            or (now, revision_of([ingress], classes))
+            for ingress in ingresses
         }
         if not self._waiting or not proxies:
             self._waiting, self.is_waiting = {}, False

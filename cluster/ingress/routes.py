@@ -156,7 +156,7 @@ class Match:
     def expressions(self) -> int:
         """The number of regular expressions that HAProxy evaluates for this match."""
         in_path = self.kind is PathKind.REGEX and not self.is_caseless_prefix
-        return in_path + sum(each.is_regex for each in (*self.headers, *self.query))
+        return in_path + sum(match.is_regex for match in (*self.headers, *self.query))
 
     @property
     def is_plain(self) -> bool:
@@ -282,7 +282,7 @@ class Route:
 
     @property
     def mirrors(self) -> tuple[Mirror, ...]:
-        return tuple(one for one in self.filters if isinstance(one, Mirror))
+        return tuple(route_filter for route_filter in self.filters if isinstance(route_filter, Mirror))
 
     @property
     def location(self) -> str:

@@ -88,7 +88,7 @@ class ReferencedSecrets:
         while True:
             key = await self._due.get()
             try:
-                found = await self._client.get(resources.SECRETS, key.name, namespace=key.namespace)
+                secret = await self._client.get(resources.SECRETS, key.name, namespace=key.namespace)
             except NotFound:
                 self._found(key, None)
             except Forbidden:
@@ -97,7 +97,7 @@ class ReferencedSecrets:
                 log.warning("cannot read Secret %s, retrying: %s", key, error)
                 self._sync_after(RETRY_DELAY, key)
             else:
-                self._found(key, found)
+                self._found(key, secret)
 
     def _found(self, key: Key, secret: Object | None) -> None:
         before, is_first = self._known.get(key), key in self._unread

@@ -12,9 +12,9 @@ async def write_all(writes: Iterable[Write]) -> None:
     """Attempt all writes, then raise the first error."""
     turn = asyncio.Semaphore(CONCURRENCY)
 
-    async def write(one: Write) -> None:
+    async def write(pending_write: Write) -> None:
         async with turn:
-            await one()
+            await pending_write()
 
     for error in await asyncio.gather(*map(write, list(writes)), return_exceptions=True):
         if error is not None:

@@ -149,10 +149,10 @@ def _clean_up(nftables: Nftables, family: Family) -> None:
 
 def _messages(errors: BaseExceptionGroup[BaseException]) -> list[str]:
     """Return the messages of all errors in a group, including nested groups."""
-    found: list[str] = []
+    messages: list[str] = []
     for error in errors.exceptions:
-        found += _messages(error) if isinstance(error, BaseExceptionGroup) else [str(error) or repr(error)]
-    return found
+        messages += _messages(error) if isinstance(error, BaseExceptionGroup) else [str(error) or repr(error)]
+    return messages
 
 
 def main() -> int:

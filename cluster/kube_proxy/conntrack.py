@@ -97,20 +97,20 @@ def _dump(channel: socket.socket, family: Family) -> Iterator[Flow]:
 
 
 def _attributes(data: bytes) -> dict[int, bytes]:
-    found = {}
+    attributes = {}
     offset = 0
     while offset + 4 <= len(data):
         length, kind = struct.unpack_from("=HH", data, offset)
         if length < 4:
             break
-        found[kind & 0x3FFF] = data[offset + 4 : offset + length]
+        attributes[kind & 0x3FFF] = data[offset + 4 : offset + length]
         offset += (length + 3) & ~3
-    return found
+    return attributes
 
 
 def _read_flow(data: bytes) -> Flow | None:
-    found = _attributes(data)
-    original, reply = found.get(_TUPLE_ORIG, b""), found.get(_TUPLE_REPLY, b"")
+    attributes = _attributes(data)
+    original, reply = attributes.get(_TUPLE_ORIG, b""), attributes.get(_TUPLE_REPLY, b"")
     existing, back = _parse_tuple(original), _parse_tuple(reply)
     if existing is None or back is None:
         return None

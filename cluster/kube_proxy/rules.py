@@ -66,7 +66,9 @@ def base_table(settings: ProxySettings) -> str:
         f"  set admitted-{protocol} {{ type ipv4_addr . inet_service . ipv4_addr; flags interval; }}"
         for protocol in PROTOCOLS
     )
-    admission = "\n".join(f"    ip daddr . {one} dport . ip saddr @admitted-{one} return" for one in PROTOCOLS)
+    admission = "\n".join(
+        f"    ip daddr . {protocol} dport . ip saddr @admitted-{protocol} return" for protocol in PROTOCOLS
+    )
     # Reject TCP with a reset, because the kernel sends at most one ICMP error per second.
     return f"""
   map service-ips {{

@@ -89,9 +89,9 @@ class Informers:
     def services_on(self, nodes: Collection[str]) -> set[Key]:
         """Return the Services with Pods on these nodes."""
         return {
-            service_of(each)
-            for each in self.slices.list()
-            if any(endpoint.get("nodeName") in nodes for endpoint in each.get("endpoints") or ())
+            service_of(endpoint_slice)
+            for endpoint_slice in self.slices.list()
+            if any(endpoint.get("nodeName") in nodes for endpoint in endpoint_slice.get("endpoints") or ())
         }
 
     def feed(self, proxy: ServiceProxy) -> None:
@@ -144,7 +144,10 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         mode=settings.pod_network,
         node_name=settings.node_name,
         node_addresses=settings.node_addresses,
-        networks={each.family: (each.cluster_cidr, each.service_cidr) for each in settings.proxies},
+        networks={
+            proxy_settings.family: (proxy_settings.cluster_cidr, proxy_settings.service_cidr)
+            for proxy_settings in settings.proxies
+        },
         cni_directory=settings.cni_directory,
         nodes=informers.nodes.list,
     )
@@ -153,7 +156,7 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         nftables,
         settings.node_name,
         informers.pods,
-        [each.family for each in settings.proxies],
+        [proxy_settings.family for proxy_settings in settings.proxies],
         lambda family: pod_cidr(informers.nodes.get(Key("", settings.node_name)) or {}, family),
     )
 

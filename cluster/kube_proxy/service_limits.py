@@ -57,8 +57,9 @@ def _size(service: Object, slices: Sequence[Object], family: Family) -> _Size:
     ports = spec.get("ports") or ()
     names = {port.get("name") or "" for port in ports}
     backends = sum(
-        len(each.get("endpoints") or ()) * sum((port.get("name") or "") in names for port in each.get("ports") or ())
-        for each in slices
+        len(endpoint_slice.get("endpoints") or ())
+        * sum((port.get("name") or "") in names for port in endpoint_slice.get("ports") or ())
+        for endpoint_slice in slices
     )
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
     balanced = len(ingress) if kind == "LoadBalancer" else 0

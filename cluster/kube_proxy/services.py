@@ -109,10 +109,10 @@ def read_service(
     if not cluster_ips:
         return None
     slices = [
-        each
-        for each in slices
-        if each.get("addressType") == family.name
-        and HEADLESS_LABEL not in ((each.get("metadata") or {}).get("labels") or {})
+        endpoint_slice
+        for endpoint_slice in slices
+        if endpoint_slice.get("addressType") == family.name
+        and HEADLESS_LABEL not in ((endpoint_slice.get("metadata") or {}).get("labels") or {})
     ]
     service, warning = fit_to_limits(service, slices, family)
     spec = service["spec"]
@@ -167,8 +167,8 @@ def _port_frontends(
     for address in filter(None, map(family.address, spec.get("externalIPs") or ())):
         yield frontend(Origin.EXTERNAL, address, port["port"])
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-    for each in ingress if spec.get("type") == "LoadBalancer" else ():
-        if (address := family.address(each.get("ip") or "")) and each.get("ipMode") != "Proxy":
+    for entry in ingress if spec.get("type") == "LoadBalancer" else ():
+        if (address := family.address(entry.get("ip") or "")) and entry.get("ipMode") != "Proxy":
             yield frontend(Origin.EXTERNAL, address, port["port"], sources)
     if port.get("nodePort") and spec.get("type") in ("NodePort", "LoadBalancer"):
         yield frontend(Origin.NODE_PORT, "", port["nodePort"])
@@ -203,18 +203,20 @@ def _hinted(endpoints: Sequence[_Endpoint], node: NodeContext) -> Sequence[_Endp
 
 def _slices_by_port(slices: Iterable[Object]) -> dict[str, list[tuple[int, Object]]]:
     """Return, for each port name, the slices that have a valid number for it, with that number."""
-    found: dict[str, list[tuple[int, Object]]] = {}
-    for each in slices:
-        for name, number in {p.get("name") or "": p.get("port") or 0 for p in each.get("ports") or ()}.items():
+    by_port: dict[str, list[tuple[int, Object]]] = {}
+    for endpoint_slice in slices:
+        for name, number in {
+            p.get("name") or "": p.get("port") or 0 for p in endpoint_slice.get("ports") or ()
+        }.items():
             if 0 < number <= HIGHEST_PORT:
-                found.setdefault(name, []).append((number, each))
-    return found
+                by_port.setdefault(name, []).append((number, endpoint_slice))
+    return by_port
 
 
 def _endpoints_of(slices: Iterable[tuple[int, Object]], family: Family) -> list[_Endpoint]:
-    found: list[_Endpoint] = []
-    for number, each in slices:
-        for endpoint in each.get("endpoints") or ():
+    endpoints: list[_Endpoint] = []
+    for number, endpoint_slice in slices:
+        for endpoint in endpoint_slice.get("endpoints") or ():
             conditions = endpoint.get("conditions") or {}
             # Unknown counts as ready; an unknown serving follows ready. Source: EndpointSlice API.
             ready = conditions.get("ready") is not False
@@ -222,7 +224,7 @@ def _endpoints_of(slices: Iterable[tuple[int, Object]], family: Family) -> list[
             address = family.address(next(iter(endpoint.get("addresses") or ()), ""))
             if not address:
                 continue
-            found.append(
+            endpoints.append(
                 _Endpoint(
                     Backend(address, number),
                     ready,
@@ -233,7 +235,7 @@ def _endpoints_of(slices: Iterable[tuple[int, Object]], family: Family) -> list[
                     tuple(zone.get("name") or "" for zone in hints.get("forNodes") or ()),
                 )
             )
-    return found
+    return endpoints
 
 
 def _affinity(spec: Object) -> int:

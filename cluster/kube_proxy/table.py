@@ -114,7 +114,7 @@ class Table:
     def transaction(self) -> str:
         """Return the nft script, empty if nothing changed. The changes count as pending until `applied`."""
         text = self._transaction()
-        return text if self._family is IPV4 else _IPV4_KEYWORDS.sub(lambda found: _IPV6_KEYWORDS[found[0]], text)
+        return text if self._family is IPV4 else _IPV4_KEYWORDS.sub(lambda match: _IPV6_KEYWORDS[match[0]], text)
 
     def _transaction(self) -> str:
         chains, sets = self._wanted_chains()

@@ -402,16 +402,16 @@ class Kubelet:
     async def _read_static_pods(self) -> None:
         directory = Path(self.settings.pod_manifest_path)
         while True:
-            found = await asyncio.to_thread(read_directory, directory, self.settings.node_name)
-            for uid in self._static.keys() - found.keys():
+            pods = await asyncio.to_thread(read_directory, directory, self.settings.node_name)
+            for uid in self._static.keys() - pods.keys():
                 if uid in self.workers:
                     self.workers[uid].remove()
-            self._static = found
+            self._static = pods
             # When a manifest changes, the old pod must stop first, because both use the same ports and paths.
-            ending = {key_of(w.pod) for uid, w in self.workers.items() if is_static(w.pod) and uid not in found}
-            for uid in found.keys() - self.workers.keys():
-                if key_of(found[uid]) not in ending:
-                    self._start_worker(found[uid])
+            ending = {key_of(w.pod) for uid, w in self.workers.items() if is_static(w.pod) and uid not in pods}
+            for uid in pods.keys() - self.workers.keys():
+                if key_of(pods[uid]) not in ending:
+                    self._start_worker(pods[uid])
             self._static_read = True
             await self._sync_mirror_pods()
             await asyncio.sleep(STATIC_SECONDS)

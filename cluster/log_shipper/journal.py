@@ -42,11 +42,11 @@ class Journal:
             self._thread.start()
 
     def take(self, limit: int) -> list[JournalEntry]:
-        found: list[JournalEntry] = []
+        entries: list[JournalEntry] = []
         with contextlib.suppress(queue.Empty):
-            while len(found) < limit:
-                found.append(self._read.get_nowait())
-        return found
+            while len(entries) < limit:
+                entries.append(self._read.get_nowait())
+        return entries
 
     def is_empty(self) -> bool:
         return self._read.empty()

@@ -155,7 +155,7 @@ class PodLogs:
         new: list[tuple[str, Path, int]] = []
         # Rotated files end with a timestamp. The file without one is the newest.
         files = [entry.name for entry in os.scandir(folder) if entry.is_file(follow_symlinks=False)]
-        for file in sorted(files, key=lambda one: (one.endswith(".log"), one)):
+        for file in sorted(files, key=lambda file_name: (file_name.endswith(".log"), file_name)):
             match = _LOG.fullmatch(file)
             if match is None:
                 continue
@@ -167,11 +167,11 @@ class PodLogs:
         for run, path, descriptor in new:
             known = self.logs.get(run)
             inode = os.fstat(descriptor).st_ino
-            if not settled or (known and any(one.inode == inode for one in known.files)):
+            if not settled or (known and any(other.inode == inode for other in known.files)):
                 os.close(descriptor)
                 continue
             known = known or self.logs.setdefault(run, ContainerLog(run))
-            number = max((one.number + 1 for one in known.files), default=known.at.file)
+            number = max((other.number + 1 for other in known.files), default=known.at.file)
             known.files.append(LogFile(number, inode, descriptor, self._link(path, run, number, inode), now))
         return settled
 
@@ -209,7 +209,7 @@ class PodLogs:
         deleted = [(known, file) for known in self.logs.values() for file in known.files if file.deleted]
         if not deleted:
             return []
-        deleted.sort(key=lambda one: (os.fstat(one[1].descriptor).st_mtime_ns, one[1].number))
+        deleted.sort(key=lambda entry: (os.fstat(entry[1].descriptor).st_mtime_ns, entry[1].number))
         held = sum(file.size() for _, file in deleted)
         disk = os.statvfs(self._root)
         lacking = self._min_free * disk.f_blocks * disk.f_frsize - disk.f_bavail * disk.f_frsize
@@ -275,7 +275,7 @@ class PodLogs:
 
     def _is_finished(self, known: ContainerLog, file: LogFile, now: float) -> bool:
         """Return whether the runtime has stopped writing to the file."""
-        following = next((one for one in known.files if one.number > file.number), None)
+        following = next((other for other in known.files if other.number > file.number), None)
         if following is not None:
             return now - following.found >= SETTLED
         return bool(file.deleted) and now - file.deleted >= SETTLED
@@ -297,8 +297,8 @@ def _read_lines(descriptor: int, offset: int, *, final: bool) -> bytes:
 
 
 def _lines_after(descriptor: int, offset: int) -> int:
-    found = 0
+    count = 0
     while data := os.pread(descriptor, 1024 * 1024, offset):
-        found += data.count(b"\n")
+        count += data.count(b"\n")
         offset += len(data)
-    return found
+    return count

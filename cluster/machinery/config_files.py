@@ -23,15 +23,16 @@ def read(path: str, kind: str, api_versions: Sequence[str]) -> "tuple[Fields, Co
 
 def parse(data: bytes, path: str, kind: str, api_versions: Sequence[str]) -> "tuple[Fields, ConfigReader]":
     """Like `read`, but parse the given contents."""
-    found, duplicates = value_of(data, path)
+    document, duplicates = value_of(data, path)
     wanted = f"expected kind {kind}, apiVersion {api_versions[0]}"
-    if not isinstance(found, dict):
+    if not isinstance(document, dict):
         raise ValueError(f"{path} does not contain an object; {wanted}")
-    if found.get("kind") != kind or found.get("apiVersion") not in api_versions:
+    if document.get("kind") != kind or document.get("apiVersion") not in api_versions:
         raise ValueError(
-            f'{path}: no kind "{found.get("kind")}" is registered for version "{found.get("apiVersion")}"; {wanted}'
+            f'{path}: no kind "{document.get("kind")}" is registered '
+            f'for version "{document.get("apiVersion")}"; {wanted}'
         )
-    return found, ConfigReader(path, duplicates)
+    return document, ConfigReader(path, duplicates)
 
 
 def value_of(data: bytes, path: str) -> tuple[Any, list[str]]:
@@ -97,8 +98,8 @@ class ConfigReader:
         """Return each object in the list with its path, e.g. `rules[0]`."""
         if given is None:
             return []
-        if isinstance(given, list) and all(isinstance(one, dict) for one in given):
-            return [(f"{path}[{at}]", one) for at, one in enumerate(given)]
+        if isinstance(given, list) and all(isinstance(item, dict) for item in given):
+            return [(f"{path}[{at}]", item) for at, item in enumerate(given)]
         return self._wrong(path, given, "a list of objects", [])
 
     def _wrong(self, path: str, given: Any, wanted: str, default: Default) -> Default:

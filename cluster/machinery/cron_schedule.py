@@ -150,9 +150,9 @@ class Schedule:
             elif local.minute not in self.minutes:
                 local += datetime.timedelta(minutes=1)
             else:
-                found = local.replace(tzinfo=zone).astimezone(datetime.UTC)
-                if found > moment:
-                    return found
+                candidate = local.replace(tzinfo=zone).astimezone(datetime.UTC)
+                if candidate > moment:
+                    return candidate
                 local += datetime.timedelta(minutes=1)  # in the hour repeated by a DST change
         return None
 
@@ -210,16 +210,16 @@ def latest_scheduled_time(
         start = after.replace(microsecond=0)
         runs = max((now - start) // schedule.every, 0)
         return start + runs * schedule.every if runs else None, min(runs, 101)
-    found, count = None, 0
+    latest, count = None, 0
     scheduled = schedule.next_after(after, zone)
     while scheduled is not None and scheduled <= now:
-        found, count = scheduled, count + 1
+        latest, count = scheduled, count + 1
         if count > 100:
             # Far behind: skip to shortly before now instead of iterating over every missed run.
             scheduled = schedule.next_after(max(scheduled, now - datetime.timedelta(days=2)), zone)
             count = 101
             while scheduled is not None and scheduled <= now:
-                found, scheduled = scheduled, schedule.next_after(scheduled, zone)
-            return found, count
+                latest, scheduled = scheduled, schedule.next_after(scheduled, zone)
+            return latest, count
         scheduled = schedule.next_after(scheduled, zone)
-    return found, count
+    return latest, count

@@ -20,10 +20,10 @@ class GivenEmpty(NamedTuple):
     """Whether the field is serialized as null when empty. Other fields are omitted."""
 
 
-def restore_empty_values(obj: Object, found: Iterable[GivenEmpty]) -> list[tuple[Object, str]]:
+def restore_empty_values(obj: Object, empty_values: Iterable[GivenEmpty]) -> list[tuple[Object, str]]:
     """Restore, in place, the empty values whose fields are still unset. Return each changed (parent, key)."""
     changed = []
-    for given in found:
+    for given in empty_values:
         holder = _holder(obj, given)
         if holder is not None:
             name = str(given.path[-1])

@@ -25,8 +25,8 @@ def json_equal(left: Any, right: Any) -> bool:
     if not isinstance(left, dict | list):
         return (type(left) is bool) == (type(right) is bool)
     # Only a boolean in place of a number can differ now. That shows in the encodings, even without their numbers.
-    one, other = _encoded(left), _encoded(right)
-    return one == other or one.translate(None, _NUMBER_CHARACTERS) == other.translate(None, _NUMBER_CHARACTERS)
+    first, other = _encoded(left), _encoded(right)
+    return first == other or first.translate(None, _NUMBER_CHARACTERS) == other.translate(None, _NUMBER_CHARACTERS)
 
 
 def json_key(value: Any) -> bytes:

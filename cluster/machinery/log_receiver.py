@@ -74,7 +74,7 @@ def read_receiver(address: str, *, credentials_file: Path | None = None, ca_file
     tail = rest.removeprefix(listed).removeprefix("/")
     if "@" in listed:
         raise ReceiverError("the URL must not contain credentials; use a credentials file")
-    servers = tuple(_server(one, kind, transport) for one in listed.split(",") if one)
+    servers = tuple(_server(entry, kind, transport) for entry in listed.split(",") if entry)
     if not servers or (len(servers) > 1 and kind != "kafka"):
         raise ReceiverError(f"{kind} needs {'a server' if not servers else 'one server, not several'}")
     path, _, query = (tail, "", "") if kind == "http" else tail.partition("?")

@@ -33,7 +33,7 @@ def manifest_files(directory: Path, *, recursive: bool = True) -> list[Path]:
 
     Raises OSError if a directory is unreadable. Broken links are listed, so that they do not count as removed files.
     """
-    found: list[Path] = []
+    files: list[Path] = []
 
     def visit(folder: Path, parents: frozenset[Path]) -> None:
         for path in folder.iterdir():
@@ -43,10 +43,10 @@ def manifest_files(directory: Path, *, recursive: bool = True) -> list[Path]:
                 if recursive and (real := path.resolve()) not in parents:
                     visit(path, parents | {real})
             elif path.suffix in SUFFIXES and (path.is_file() or not path.exists()):
-                found.append(path)
+                files.append(path)
 
     visit(directory, frozenset({directory.resolve()}))
-    return sorted(found)
+    return sorted(files)
 
 
 def read_manifests(content: bytes) -> list[Object]:
@@ -55,10 +55,10 @@ def read_manifests(content: bytes) -> list[Object]:
         documents = list(yaml_document.load_all(text_file.decode(content).encode(), MAX_DEPTH))
     except ValueError as error:
         raise ManifestError(str(error)) from None
-    found = [_checked(obj) for document in documents if document is not None for obj in _members(document)]
-    if not found:  # usually left by a failed command, and must not delete what the file defined before
+    objects = [_checked(obj) for document in documents if document is not None for obj in _members(document)]
+    if not objects:  # usually left by a failed command, and must not delete what the file defined before
         raise ManifestError("the file has no objects; to delete its objects, remove the file")
-    return found
+    return objects
 
 
 def _members(document: Any) -> Iterator[Any]:

@@ -55,10 +55,10 @@ def _parse(row: str) -> MessageField:
 
 def flattened(message: str) -> dict[str, MessageField]:
     """Return a message's fields by JSON name, including the fields of inlined messages."""
-    found: dict[str, MessageField] = {}
+    fields: dict[str, MessageField] = {}
     for field in fields_of(message):
         if field.inline:
-            found |= flattened(field.type)
+            fields |= flattened(field.type)
         else:
-            found[field.name] = field
-    return found
+            fields[field.name] = field
+    return fields

@@ -96,7 +96,7 @@ def decode_message(message: str, data: bytes, start: int = 0, end: int | None = 
         raise ProtobufError("exceeded max depth")
     end = len(data) if end is None else end
     simple_fields = _simple_fields(message)
-    found: Object = {}
+    target: Object = {}
     position = start
     while position < end:
         tag, start = data[position], position + 1
@@ -106,7 +106,7 @@ def decode_message(message: str, data: bytes, start: int = 0, end: int | None = 
         if simple is None or start == end:
             value = _value_at(data, position, end)
             position = value.end
-            _add_field(found, _fields_by_number(message).get(value.number), data, value, depth)
+            _add_field(target, _fields_by_number(message).get(value.number), data, value, depth)
             continue
         name, kind, is_list, keeps_zero = simple
         number, start = data[start], start + 1
@@ -124,10 +124,10 @@ def decode_message(message: str, data: bytes, start: int = 0, end: int | None = 
         else:
             decoded = decode_message(kind, data, start, position, depth + 1)
         if is_list:
-            found.setdefault(name, []).append(decoded)
+            target.setdefault(name, []).append(decoded)
         elif decoded or keeps_zero:
-            found[name] = decoded
-    return found
+            target[name] = decoded
+    return target
 
 
 def _pod_spec(data: bytes, depth: int) -> Object:
@@ -142,20 +142,20 @@ def _pod_spec(data: bytes, depth: int) -> Object:
     return spec
 
 
-def _add_field(found: Object, field: MessageField | None, data: bytes, value: _Value, depth: int) -> None:
+def _add_field(target: Object, field: MessageField | None, data: bytes, value: _Value, depth: int) -> None:
     if field is None:
         return  # unknown field from a newer client; upstream drops it too
     if field.many == "list":
-        found.setdefault(field.name, []).extend(_items(field.type, data, value, depth))
+        target.setdefault(field.name, []).extend(_items(field.type, data, value, depth))
     elif field.many == "map":
         key, item = _map_entry(field.type, data, value, depth)
-        found.setdefault(field.name, {})[key] = item
+        target.setdefault(field.name, {})[key] = item
     else:
         decoded = _decode(field.type, data, value, depth)
         if field.inline:
-            found |= decoded
+            target |= decoded
         elif decoded is not _ABSENT and (field.pointer or not _is_zero(decoded)):
-            found[field.name] = decoded
+            target[field.name] = decoded
 
 
 @functools.cache
@@ -165,15 +165,15 @@ def _simple_fields(message: str) -> dict[int, tuple[str, str, bool, bool]]:
 
     Each has its name, its type, whether it is a list, and whether a zero value is kept.
     """
-    found = {}
+    by_tag = {}
     for field in messages.fields_of(message):
         kind, is_number = field.type, field.type in ("int32", "int64", "bool")
         is_special = kind in _OWN_JSON_FORM or kind.rpartition(".")[2] in ITEM_LISTS or kind.startswith(_UNIONS)
         if field.many != "map" and not field.inline and not is_special:
             keeps_zero = field.pointer or not (is_number or kind == "string")
             tag = field.number << 3 | (_VARINT if is_number else _LENGTH)
-            found[tag] = field.name, kind, bool(field.many), keeps_zero
-    return found
+            by_tag[tag] = field.name, kind, bool(field.many), keeps_zero
+    return by_tag
 
 
 @functools.cache

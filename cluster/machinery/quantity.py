@@ -154,9 +154,9 @@ def canonical(value: str | int | float) -> str:
 
 @memoized("resource_amounts", 1 * MIB, entry_limit=KIB)
 def _resource_amount(text: str) -> str:
-    found = _parse(text)
-    finer = found.nanos % 10**6
-    return str(Quantity(found.nanos + 10**6 - finer, found.form) if finer else found)
+    parsed = _parse(text)
+    finer = parsed.nanos % 10**6
+    return str(Quantity(parsed.nanos + 10**6 - finer, parsed.form) if finer else parsed)
 
 
 def resource_amount(value: str | int | float) -> str:

@@ -141,10 +141,10 @@ class Shape:
     def _compile(self, schema: Mapping[str, Any]) -> "Shape":
         reference = schema.get("$ref")
         if reference:
-            found = self._resolve(reference)
-            if found.atomic and schema.get(_MAP_TYPE) == "granular":
-                return Shape({**found.schema, _MAP_TYPE: "granular"}, self._resolve)
-            return found
+            resolved = self._resolve(reference)
+            if resolved.atomic and schema.get(_MAP_TYPE) == "granular":
+                return Shape({**resolved.schema, _MAP_TYPE: "granular"}, self._resolve)
+            return resolved
         if self.lenient and "x-lenient" not in schema:
             schema = {**schema, "x-lenient": True}
         return Shape(schema, self._resolve)
@@ -215,11 +215,11 @@ ANY = Shape({}, _unresolvable)
 
 def zero_object(shape: Shape) -> Object:
     """Return a struct's Go zero value as JSON: the fields that are always present, with empty lists as null."""
-    found: Object = {}
+    obj: Object = {}
     for name, field in shape.fields.items():
         if field.presence in (ALWAYS, NULL):
-            found[name] = zero_value(field.shape) if field.presence == ALWAYS else None
-    return found
+            obj[name] = zero_value(field.shape) if field.presence == ALWAYS else None
+    return obj
 
 
 def zero_value(shape: Shape) -> Any:

@@ -65,13 +65,13 @@ def parse_time(text: str) -> datetime.datetime:
 
 def parse_micro_time(text: str) -> datetime.datetime:
     """A MicroTime, which has exactly six digits after the second. Raises ValueError as `parse_time`."""
-    found = parse_time(text)
+    parsed = parse_time(text)
     rest = text[_UP_TO_SECONDS:]
     if not _MICROSECONDS.match(rest):
         if not rest.startswith(".") or not rest[1:7].isdigit():
             raise ValueError(f'parsing time "{text}" as "{_MICRO_LAYOUT}": cannot parse "{rest}" as ".000000"')
         raise ValueError(f'parsing time "{text}" as "{_MICRO_LAYOUT}": cannot parse "{rest[7:]}" as "Z07:00"')
-    return found
+    return parsed
 
 
 def _ranges(year: int, month: int, day: int, hour: int, minute: int, second: int) -> list[tuple[str, int, int, int]]:

@@ -318,9 +318,9 @@ def _zero_element(element: Shape) -> Any:
         return None
     if element.kind != "object":
         return zero_value(element)
-    made: Object = {}
-    _object(element, made, None, _StrictErrors())
-    return made
+    zero: Object = {}
+    _object(element, zero, None, _StrictErrors())
+    return zero
 
 
 def _scalar(owner: Shape, shape: Shape, value: Any, location: Place) -> Any:

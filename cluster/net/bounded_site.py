@@ -54,8 +54,10 @@ class BoundedSite(web.BaseSite):
     async def start(self) -> None:
         """Start listening. Raises OSError."""
         await super().start()
-        found = socket.getaddrinfo(self._host or None, self.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        for family, _, _, _, address in dict.fromkeys(found):
+        address_infos = socket.getaddrinfo(
+            self._host or None, self.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )
+        for family, _, _, _, address in dict.fromkeys(address_infos):
             listener = socket.create_server((address[0], self.port, *address[2:]), family=family, backlog=BACKLOG)
             listener.setblocking(False)
             self._listeners.append(listener)

@@ -25,7 +25,7 @@ class ConnectionBudget:
         self._count += 1
         if self._count > self._limit:
             for known in list(self._by_address):
-                self._keep(known, [one for one in self._by_address[known] if one[1].fileno() >= 0])
+                self._keep(known, [entry for entry in self._by_address[known] if entry[1].fileno() >= 0])
         if self._count > self._limit:
             busiest = max(self._by_address, key=lambda known: len(self._by_address[known]))
             (_, oldest), *others = self._by_address[busiest]
@@ -36,7 +36,7 @@ class ConnectionBudget:
     def exempt(self, address: str, port: int) -> None:
         """Stop tracking the connection of a client that has authenticated."""
         if address in self._by_address:
-            self._keep(address, [one for one in self._by_address[address] if one[0] != port])
+            self._keep(address, [connection for connection in self._by_address[address] if connection[0] != port])
 
     def _keep(self, address: str, connections: list[tuple[int, socket.socket]]) -> None:
         self._count += len(connections) - len(self._by_address[address])

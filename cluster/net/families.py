@@ -22,11 +22,11 @@ class Family:
     def address(self, text: str) -> str:
         """Return the address in canonical form, or an empty string if it is not valid in this family."""
         try:
-            found = ipaddress.ip_address(text)
+            parsed = ipaddress.ip_address(text)
         except ValueError:
             return ""
         # Python accepts any text as an IPv6 zone after a percent sign.
-        return str(found) if found.version == self.version and "%" not in text else ""
+        return str(parsed) if parsed.version == self.version and "%" not in text else ""
 
     def first_of(self, addresses: Iterable[str]) -> str:
         """Return the first address of this family, or an empty string."""
@@ -50,7 +50,7 @@ def networks_by_family(text: str) -> dict[Family, str]:
     Raises ValueError for an invalid CIDR or for two of the same family.
     """
     networks = [ipaddress.ip_network(part.strip()) for part in text.split(",")]
-    found = {family_of(str(network)): str(network) for network in networks}
-    if len(found) < len(networks):
+    by_family = {family_of(str(network)): str(network) for network in networks}
+    if len(by_family) < len(networks):
         raise ValueError(f"{text} has two CIDRs of the same IP family; specify one, or one IPv4 and one IPv6")
-    return found
+    return by_family

@@ -60,10 +60,10 @@ def _matches_entry(
 
 def _address(text: str) -> "ipaddress.IPv4Address | ipaddress.IPv6Address | None":
     try:
-        found = ipaddress.ip_address(text)
+        parsed = ipaddress.ip_address(text)
     except ValueError:
         return None
-    return getattr(found, "ipv4_mapped", None) or found
+    return getattr(parsed, "ipv4_mapped", None) or parsed
 
 
 def _ascii(name: str) -> str:

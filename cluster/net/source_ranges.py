@@ -26,11 +26,11 @@ def source_ranges(service: Mapping[str, Any], family: Family) -> tuple[str, ...]
     networks = list(_networks(given))
     ranges: Iterable[Network]
     if family is IPV4:
-        ranges = collapse_addresses(one for one in networks if isinstance(one, IPv4Network))
+        ranges = collapse_addresses(network for network in networks if isinstance(network, IPv4Network))
     else:
-        ranges = collapse_addresses(one for one in networks if isinstance(one, IPv6Network))
-    found = tuple(map(str, ranges))
-    return None if found in (("0.0.0.0/0",), ("::/0",)) else found
+        ranges = collapse_addresses(network for network in networks if isinstance(network, IPv6Network))
+    cidrs = tuple(map(str, ranges))
+    return None if cidrs in (("0.0.0.0/0",), ("::/0",)) else cidrs
 
 
 def _networks(texts: Iterable[str]) -> Iterator[Network]:

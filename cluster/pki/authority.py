@@ -87,7 +87,7 @@ def load_authority(certificate_pem: bytes, key_pem: bytes) -> Authority:
         key = serialization.load_pem_private_key(key_pem, password=None)
     except (ValueError, TypeError) as error:
         raise PkiError(f"the CA cannot be read: {error}; provide an unencrypted PEM certificate and key") from error
-    certificate = next((one for one in bundle if one.public_key() == key.public_key()), bundle[0])
+    certificate = next((candidate for candidate in bundle if candidate.public_key() == key.public_key()), bundle[0])
     subject = certificate.subject.rfc4514_string()
     if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
         raise PkiError(f"the key of CA {subject} is a {type(key).__name__}; use ECDSA P-256 or RSA")

@@ -409,7 +409,7 @@ ADMIN: Final = next(entry for entry in CERTIFICATES if entry.name == "admin")
 
 def authority_named(name: str) -> AuthorityEntry:
     """Return the CA entry with this name. Raises KeyError."""
-    found = next((entry for entry in AUTHORITIES if entry.name == name), None)
-    if found is None:
+    authority = next((entry for entry in AUTHORITIES if entry.name == name), None)
+    if authority is None:
         raise KeyError(f"unknown CA {name!r}; known CAs: {', '.join(a.name for a in AUTHORITIES)}")
-    return found
+    return authority

@@ -26,7 +26,7 @@ def pin_of(certificate: x509.Certificate) -> str:
 
 def pins_of(bundle_pem: bytes) -> tuple[str, ...]:
     """Return the pin of every certificate in a bundle. Raises PkiError."""
-    return tuple(pin_of(one) for one in _load(bundle_pem))
+    return tuple(pin_of(certificate) for certificate in _load(bundle_pem))
 
 
 def check_pin(text: str) -> str:
@@ -39,10 +39,14 @@ def check_pin(text: str) -> str:
 
 def pinned(bundle_pem: bytes, pins: Collection[str]) -> bytes:
     """The certificates of a bundle that are pinned, as PEM. Raises PkiError when none is."""
-    good = [one for one in _load(bundle_pem) if any(hmac.compare_digest(pin_of(one), pin) for pin in pins)]
+    good = [
+        certificate
+        for certificate in _load(bundle_pem)
+        if any(hmac.compare_digest(pin_of(certificate), pin) for pin in pins)
+    ]
     if not good:
         raise PkiError(f"none of the presented CAs matches a pin; expected {', '.join(sorted(pins))}")
-    return b"".join(one.public_bytes(serialization.Encoding.PEM) for one in good)
+    return b"".join(certificate.public_bytes(serialization.Encoding.PEM) for certificate in good)
 
 
 def _load(pem: bytes) -> list[x509.Certificate]:

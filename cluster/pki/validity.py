@@ -78,11 +78,11 @@ class Validity:
 
 def read_validity(pem: bytes) -> Validity:
     """Read the validity of the first certificate in a PEM file. Raises ValueError if there is none."""
-    found = _PEM.search(pem)
-    if found is None:
+    match = _PEM.search(pem)
+    if match is None:
         raise ValueError(f"not a PEM certificate ({len(pem)} bytes)")
     try:
-        der = base64.b64decode(b"".join(found[1].split()), validate=True)
+        der = base64.b64decode(b"".join(match[1].split()), validate=True)
         # Certificate ::= SEQUENCE { TBSCertificate ::= SEQUENCE { [0] version, serial, algorithm, issuer, validity, …
         fields = _elements(_elements(der)[0][1])
         content = _elements(fields[0][1])
@@ -99,7 +99,7 @@ def read_validity(pem: bytes) -> Validity:
 
 def _elements(data: bytes) -> list[tuple[int, bytes]]:
     """Return (tag, content) of consecutive DER elements. Raises IndexError if they are truncated."""
-    found, at = [], 0
+    elements, at = [], 0
     while at < len(data):
         tag, length = data[at], data[at + 1]
         at += 2
@@ -108,9 +108,9 @@ def _elements(data: bytes) -> list[tuple[int, bytes]]:
             length, at = int.from_bytes(data[at : at + more], "big"), at + more
         if at + length > len(data):
             raise IndexError(at)
-        found.append((tag, data[at : at + length]))
+        elements.append((tag, data[at : at + length]))
         at += length
-    return found
+    return elements
 
 
 def _moment(tag: int, value: bytes) -> dt.datetime:

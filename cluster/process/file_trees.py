@@ -56,7 +56,7 @@ def walk(root: Path, skip: Collection[tuple[str, ...]] = ()) -> Generator[Entry,
                 yield Entry(levels[-1].descriptor, level.name, True)
                 continue
             name, is_directory = level.remaining.pop()
-            if len(levels) <= deepest_skipped and (*(one.name for one in levels[1:]), name) in skip:
+            if len(levels) <= deepest_skipped and (*(ancestor.name for ancestor in levels[1:]), name) in skip:
                 continue
             if not is_directory:
                 yield Entry(level.descriptor, name, False)
@@ -86,8 +86,8 @@ def _open_level(name: str, parent: int | None) -> _Level:
 
 
 def _identity(descriptor: int) -> tuple[int, int]:
-    found = os.fstat(descriptor)
-    return found.st_dev, found.st_ino
+    info = os.fstat(descriptor)
+    return info.st_dev, info.st_ino
 
 
 def _reopen(parent: _Level, child: _Level) -> None:

@@ -50,12 +50,12 @@ def parse(argv: Sequence[str]) -> tuple[argparse.Namespace, Configuration]:
 
 def _config_in(argv: Sequence[str]) -> str:
     """Return the --config path. It is needed before parsing, because the file provides the flag defaults."""
-    found = ""
+    config_path = ""
     for arg, following in zip(argv, [*argv[1:], ""], strict=True):
         name, is_given, value = arg.partition("=")
         if name == "--config":
-            found = value if is_given else following
-    return found
+            config_path = value if is_given else following
+    return config_path
 
 
 def _as_flag_value(value: object) -> str:

@@ -46,9 +46,9 @@ class Configuration:
 def read_configuration(path: str) -> Configuration:
     """Read and validate the file. Raises OSError, or ValueError listing every invalid field."""
     given, reading = read(path, KIND, (API_VERSION,))
-    found = _configuration(given, reading)
+    configuration = _configuration(given, reading)
     reading.finish(KIND)
-    return found
+    return configuration
 
 
 def _configuration(given: Fields, reading: ConfigReader) -> Configuration:
@@ -89,7 +89,7 @@ def _configuration(given: Fields, reading: ConfigReader) -> Configuration:
 def _profiles(given: Fields, reading: ConfigReader) -> tuple[Profile, ...]:
     percentage = _percentage(given, reading, "percentageOfNodesToScore", 0)
     profiles = reading.objects(given.get("profiles"), "profiles") or [("profiles[0]", {})]
-    found: dict[str, Profile] = {}
+    by_name: dict[str, Profile] = {}
     for path, profile in profiles:
         reading.known(profile, path, ("schedulerName", "percentageOfNodesToScore", "plugins", "pluginConfig"))
         name = reading.text(profile.get("schedulerName"), f"{path}.schedulerName")
@@ -97,11 +97,11 @@ def _profiles(given: Fields, reading: ConfigReader) -> tuple[Profile, ...]:
             name = DEFAULT_SCHEDULER
         if not name:
             reading.errors.append(required(f"{path}.schedulerName"))
-        if name in found:
+        if name in by_name:
             reading.errors.append(duplicate(f"{path}.schedulerName", name))
         plugins = read_plugins(reading, reading.fields(profile.get("plugins"), f"{path}.plugins"), f"{path}.plugins")
         arguments = read_arguments(reading, profile.get("pluginConfig"), f"{path}.pluginConfig", API_VERSION)
-        found[name] = Profile(
+        by_name[name] = Profile(
             name=name,
             filters=plugins.filters,
             weights=plugins.weights,
@@ -109,7 +109,7 @@ def _profiles(given: Fields, reading: ConfigReader) -> tuple[Profile, ...]:
             nodes_to_score=_percentage(profile, reading, f"{path}.percentageOfNodesToScore", percentage),
             **arguments,
         )
-    return tuple(found.values())
+    return tuple(by_name.values())
 
 
 def _percentage(given: Fields, reading: ConfigReader, path: str, default: int) -> int:

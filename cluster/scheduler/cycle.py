@@ -119,19 +119,19 @@ class Cycle:
         nominated, _ = self._state.nominated.get(pod.uid, ("", None))
         if nominated and equivalence.refusal_now(pod, nominated, veto) is None:
             return nominated
-        found = equivalence.choose(veto)
-        if found is None:
+        choice = equivalence.choose(veto)
+        if choice is None:
             raise Unschedulable(len(self._state.ready), equivalence.refusals(veto))
-        return found
+        return choice
 
     def _veto_of(self, pod: PodInfo) -> Veto | None:
         """Return the Pod's volume filter, or None if it has none. Raises Unschedulable if a claim is not ready."""
         if not pod.shape.has_disks or self._volumes is None:
             return None
-        found = self._volumes.of(pod, self._profile.filters)
-        if isinstance(found, Unmet):
-            raise Unschedulable(len(self._state.ready), reason=found.reason, plugin=found.plugin)
-        return found.refusal if found.checks else None
+        volumes = self._volumes.of(pod, self._profile.filters)
+        if isinstance(volumes, Unmet):
+            raise Unschedulable(len(self._state.ready), reason=volumes.reason, plugin=volumes.plugin)
+        return volumes.refusal if volumes.checks else None
 
     def _choose_with_devices(
         self, pod: PodInfo, equivalence: EquivalenceClass, devices: DynamicResources, veto: Veto | None
@@ -150,10 +150,10 @@ class Cycle:
         if nominated in places:
             return nominated
         shape = replace(pod.shape, only_nodes=frozenset(places))
-        found = self._class_of(replace(pod, shape=shape)).choose() if places else None
-        if found is None:
+        choice = self._class_of(replace(pod, shape=shape)).choose() if places else None
+        if choice is None:
             raise Unschedulable(len(ready), equivalence.refusals_and(NO_DEVICE, veto))
-        return found
+        return choice
 
     def refusal_on(self, pod: PodInfo, node_name: str) -> Rejection | None:
         """Return why one Node rejects the Pod now, or None if it fits."""

@@ -128,15 +128,15 @@ class EquivalenceClass:
 
     def _domain_peers(self, changed: set[str], neighbours: Neighbours) -> set[str]:
         """Return the other Nodes of small domains that changed, whose group depends on the domain's Pod counts."""
-        found: set[str] = set()
+        peers: set[str] = set()
         for key in neighbours.topology_keys:
             domains = self._state.domains(key)
             for name in changed:
                 node = self._state.ready.get(name)
                 value = None if node is None else node.labels.get(key)
                 if value is not None and len(domains[value]) > 1 and not self._state.is_large(key, value):
-                    found |= domains[value]
-        return found
+                    peers |= domains[value]
+        return peers
 
     def _evaluate_unseen(self, enough: int) -> None:
         """Evaluate unseen Nodes until `enough` more are feasible."""
@@ -333,24 +333,24 @@ class EquivalenceClass:
 
     def refusals(self, veto: Veto | None = None) -> Counter[Rejection]:
         """Return the number of Nodes per rejection, after `choose` found none."""
-        found = +self._refused
+        counts = +self._refused
         if self._only is not None:
-            found[NOT_NAMED] += len(self._state.ready) - len(self._refusals) - len(self._entries)
+            counts[NOT_NAMED] += len(self._state.ready) - len(self._refusals) - len(self._entries)
         if veto is not None:
             cached = (self.refusal_of(name, veto) for name in self._entries)
-            found.update(rejected for rejected in cached if rejected is not None)
-            return +found
+            counts.update(rejected for rejected in cached if rejected is not None)
+            return +counts
         for group in self._groups.values():
             rejected = self._inter_pod_rejection(self._state.ready[group.heap[0][2]])
             if rejected is not None:
-                found[rejected] += group.size
-        return +found
+                counts[rejected] += group.size
+        return +counts
 
     def refusals_and(self, rejected: Rejection, veto: Veto | None = None) -> Counter[Rejection]:
         """Like `refusals`, but count all otherwise feasible Nodes as rejected with `rejected`."""
         self._refresh()
         self._evaluate_unseen(len(self._unseen) + 1)
         self._best()
-        found = self.refusals(veto)
-        found[rejected] += len(self._state.ready) - found.total()
-        return +found
+        counts = self.refusals(veto)
+        counts[rejected] += len(self._state.ready) - counts.total()
+        return +counts

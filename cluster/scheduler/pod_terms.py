@@ -25,13 +25,13 @@ def only_nodes(terms: tuple[NodeTerm, ...] | None) -> frozenset[str] | None:
     """Return the Nodes that the terms name explicitly, as for a DaemonSet, or None if any term names none."""
     if not terms:
         return None
-    found: set[str] = set()
+    node_names: set[str] = set()
     for term in terms:
         named = [requirement.values for requirement in term.names if requirement.operator == "in"]
         if not named:
             return None
-        found |= frozenset.intersection(*named)
-    return frozenset(found)
+        node_names |= frozenset.intersection(*named)
+    return frozenset(node_names)
 
 
 def preferred_nodes(affinity: Object | None) -> tuple[tuple[int, NodeTerm], ...]:

@@ -218,14 +218,14 @@ def victims_on(
 def _budget_violators(pods: Iterable[PodInfo], budgets: Sequence[Budget]) -> set[str]:
     """Return the UIDs of Pods whose eviction, in this order, would violate a budget."""
     left = [budget.allowed for budget in budgets]
-    found = set()
+    violators = set()
     for pod in pods:
         for at, budget in enumerate(budgets):
             if budget.covers(pod):
                 left[at] -= 1
                 if left[at] < 0:
-                    found.add(pod.uid)
-    return found
+                    violators.add(pod.uid)
+    return violators
 
 
 def _start_time(pod: PodInfo) -> float:

@@ -71,18 +71,18 @@ def concerns(pod: PodInfo, refused_by: frozenset[str], event: ClusterEvent) -> b
 
 def own_change(before: PodInfo, after: PodInfo) -> frozenset[str]:
     """Return the filters whose result can change because the waiting Pod itself was updated."""
-    found: set[str] = set()
+    changes: set[str] = set()
     if before.labels != after.labels:
-        found |= _TOPOLOGY
+        changes |= _TOPOLOGY
     if before.shape is after.shape:
-        return frozenset(found)
+        return frozenset(changes)
     if before.shape.tolerations != after.shape.tolerations:
-        found |= {"NodeUnschedulable", "TaintToleration", "PodTopologySpread"}
+        changes |= {"NodeUnschedulable", "TaintToleration", "PodTopologySpread"}
     if before.shape.requests != after.shape.requests:
-        found.add("NodeResourcesFit")
+        changes.add("NodeResourcesFit")
     if (before.shape.node_selector, before.shape.node_terms) != (after.shape.node_selector, after.shape.node_terms):
-        found.add("NodeAffinity")
-    return frozenset(found)
+        changes.add("NodeAffinity")
+    return frozenset(changes)
 
 
 def _share_a_claim(pod: PodInfo, other: PodInfo) -> bool:

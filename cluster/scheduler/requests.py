@@ -78,14 +78,14 @@ def _is_pod_level_resource(resource: str) -> bool:
 
 
 def _container_requests(container: Object, resized: Mapping[str, Requests], defaults: Mapping[str, int]) -> Requests:
-    found = amounts((container.get("resources") or {}).get("requests"))
+    requests = amounts((container.get("resources") or {}).get("requests"))
     in_force = resized.get(container.get("name") or "")
     if in_force:
-        found = dict(in_force) if "" in resized else found
-        _raise_to(found, in_force)
+        requests = dict(in_force) if "" in resized else requests
+        _raise_to(requests, in_force)
     for name, value in defaults.items():
-        found.setdefault(name, value)
-    return found
+        requests.setdefault(name, value)
+    return requests
 
 
 def _allocated_by_container(status: Object) -> dict[str, Requests]:
@@ -94,13 +94,13 @@ def _allocated_by_container(status: Object) -> dict[str, Requests]:
 
     The key "" marks an infeasible resize, in which case the spec's requests are ignored.
     """
-    found: dict[str, Requests] = {"": {}} if resize_is_infeasible(status) else {}
+    by_container: dict[str, Requests] = {"": {}} if resize_is_infeasible(status) else {}
     for state in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
         given = amounts((state.get("resources") or {}).get("requests"))
         _raise_to(given, amounts(state.get("allocatedResources")))
         if given:
-            found[state.get("name") or ""] = given
-    return found
+            by_container[state.get("name") or ""] = given
+    return by_container
 
 
 def resize_is_infeasible(status: Object) -> bool:

@@ -119,11 +119,11 @@ class Watches:
 
     def devices(self) -> DynamicResources:
         """Return the device state, kept up to date by the informers."""
-        found = DynamicResources(self.resource_claims.get, self.device_classes.get, self.resource_slices.list)
+        plugin = DynamicResources(self.resource_claims.get, self.device_classes.get, self.resource_slices.list)
         self.resource_claims.add_handler(
-            found.claim_changed, lambda _, new: found.claim_changed(new), found.claim_deleted
+            plugin.claim_changed, lambda _, new: plugin.claim_changed(new), plugin.claim_deleted
         )  # fmt: skip
         self.resource_slices.add_handler(
-            lambda _: found.slices_changed(), lambda _, __: found.slices_changed(), lambda _: found.slices_changed()
+            lambda _: plugin.slices_changed(), lambda _, __: plugin.slices_changed(), lambda _: plugin.slices_changed()
         )
-        return found
+        return plugin

@@ -21,14 +21,14 @@ def read_definitions(paths: Iterable[Path]) -> list[Object]:
 
     Raises OSError, or ValueError if a file is invalid or a path contains no CRD.
     """
-    found: list[Object] = []
+    definitions: list[Object] = []
     for path in paths:
-        files = sorted(one for one in path.iterdir() if one.suffix in SUFFIXES) if path.is_dir() else [path]
+        files = sorted(child for child in path.iterdir() if child.suffix in SUFFIXES) if path.is_dir() else [path]
         here = [definition for file in files for definition in _definitions_in(file)]
         if not here:
             raise ValueError(f"{path} contains no CustomResourceDefinition")
-        found += here
-    return found
+        definitions += here
+    return definitions
 
 
 def _definitions_in(file: Path) -> Iterator[Object]:
@@ -38,11 +38,11 @@ def _definitions_in(file: Path) -> Iterator[Object]:
         raise ValueError(f"{file} cannot be read: {error}") from error
     for document in documents:
         listed = document.get("items") if isinstance(document, dict) else None
-        for one in listed if isinstance(listed, list) else [document]:
-            if isinstance(one, dict) and one.get("kind") == "CustomResourceDefinition":
-                if not isinstance(one.get("metadata"), dict) or not one["metadata"].get("name"):
+        for item in listed if isinstance(listed, list) else [document]:
+            if isinstance(item, dict) and item.get("kind") == "CustomResourceDefinition":
+                if not isinstance(item.get("metadata"), dict) or not item["metadata"].get("name"):
                     raise ValueError(f"{file} contains a CustomResourceDefinition without a name")
-                yield one
+                yield item
 
 
 async def install_definitions(client: ApiClient, definitions: list[Object]) -> None:
@@ -58,7 +58,9 @@ async def install_definitions(client: ApiClient, definitions: list[Object]) -> N
 
 
 def _is_established(definition: Object) -> bool:
-    conditions = {one["type"]: one for one in (definition.get("status") or {}).get("conditions") or ()}
+    conditions = {
+        condition["type"]: condition for condition in (definition.get("status") or {}).get("conditions") or ()
+    }
     names = conditions.get("NamesAccepted", {})
     if names.get("status") == "False":
         raise ValueError(f"cannot install CRD {definition['metadata']['name']}: {names.get('message')}")

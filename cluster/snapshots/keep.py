@@ -44,13 +44,13 @@ def parsed(path: Path) -> Snapshot | None:
 
 def snapshots_in(folder: Path) -> list[Snapshot]:
     """Return the snapshots in a directory, oldest first, ignoring other files."""
-    found = [parsed(path) for path in (folder.glob(f"*{SUFFIX}") if folder.is_dir() else ())]
-    return in_order(one for one in found if one is not None)
+    snapshots = [parsed(path) for path in (folder.glob(f"*{SUFFIX}") if folder.is_dir() else ())]
+    return in_order(snapshot for snapshot in snapshots if snapshot is not None)
 
 
 def in_order(snapshots: Iterator[Snapshot] | Sequence[Snapshot]) -> list[Snapshot]:
     """Sort snapshots, oldest first."""
-    return sorted(snapshots, key=lambda one: (one.taken, one.revision, one.name))
+    return sorted(snapshots, key=lambda snapshot: (snapshot.taken, snapshot.revision, snapshot.name))
 
 
 def surplus(snapshots: Sequence[Snapshot], keep: int) -> list[Snapshot]:
@@ -69,8 +69,8 @@ def surplus(snapshots: Sequence[Snapshot], keep: int) -> list[Snapshot]:
     newest = (keep + 2) // 3
     hourly, older = _last_of_each(newest_first[newest:], _hour, (keep - newest + 1) // 2)
     daily, _ = _last_of_each(older, _day, (keep - newest) // 2)
-    placed = {one.name for one in (*newest_first[:newest], *hourly, *daily)}
-    return [one for one in snapshots if one.name not in placed][: max(0, len(snapshots) - keep)]
+    placed = {snapshot.name for snapshot in (*newest_first[:newest], *hourly, *daily)}
+    return [snapshot for snapshot in snapshots if snapshot.name not in placed][: max(0, len(snapshots) - keep)]
 
 
 def _last_of_each(
@@ -78,17 +78,17 @@ def _last_of_each(
 ) -> tuple[list[Snapshot], list[Snapshot]]:
     """Return the last snapshot of each of the `most` newest periods, and all older snapshots."""
     last: dict[dt.datetime, Snapshot] = {}
-    for at, one in enumerate(newest_first):
-        if period(one) not in last:
+    for at, snapshot in enumerate(newest_first):
+        if period(snapshot) not in last:
             if len(last) >= most:
                 return list(last.values()), list(newest_first[at:])
-            last[period(one)] = one
+            last[period(snapshot)] = snapshot
     return list(last.values()), []
 
 
-def _hour(one: Snapshot) -> dt.datetime:
-    return one.taken.replace(minute=0, second=0, microsecond=0)
+def _hour(snapshot: Snapshot) -> dt.datetime:
+    return snapshot.taken.replace(minute=0, second=0, microsecond=0)
 
 
-def _day(one: Snapshot) -> dt.datetime:
-    return _hour(one).replace(hour=0)
+def _day(snapshot: Snapshot) -> dt.datetime:
+    return _hour(snapshot).replace(hour=0)

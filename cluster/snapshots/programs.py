@@ -64,5 +64,5 @@ def checked(message: str) -> Checked:
 
 def counted(message: str) -> int | None:
     """Return the key count in etcdctl's output, or None if it has none."""
-    found = re.search(r'^"Count" : (\d+)$', message, re.M)
-    return int(found[1]) if found else None
+    match = re.search(r'^"Count" : (\d+)$', message, re.M)
+    return int(match[1]) if match else None

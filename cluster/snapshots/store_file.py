@@ -63,9 +63,9 @@ def seal_copy(copy: Path, *, above: int | None = None) -> int:
 
     try:
         with contextlib.closing(sqlite3.connect(f"{copy.absolute().as_uri()}?mode=rw", uri=True)) as connection:
-            found = connection.execute("PRAGMA integrity_check(1)").fetchone()[0]
-            if found != "ok":
-                raise StoreCopyError(f"the store is damaged: {found}")
+            verdict = connection.execute("PRAGMA integrity_check(1)").fetchone()[0]
+            if verdict != "ok":
+                raise StoreCopyError(f"the store is damaged: {verdict}")
             revision = int(connection.execute("SELECT max(id) FROM history").fetchone()[0] or 0) >> _SHIFT
             if above is not None:
                 revision = max(revision, above) + BUMP

@@ -110,7 +110,7 @@ def _scratch_directory(folder: Path) -> Iterator[Path]:
 
 def _prune(plan: Plan, new: str = "") -> None:
     """Delete surplus snapshots. The new one is always kept, even if others have later timestamps."""
-    own = [one for one in snapshots_in(plan.folder) if one.cluster == plan.cluster]
+    own = [snapshot for snapshot in snapshots_in(plan.folder) if snapshot.cluster == plan.cluster]
     for old in surplus(own, plan.keep):
         if old.name != new:
             old.path.unlink()
@@ -118,8 +118,8 @@ def _prune(plan: Plan, new: str = "") -> None:
 
 def _database_bytes(etcd: EtcdPrograms) -> int:
     """Return the size of etcd's database. Also fails fast if the member is unreachable."""
-    [told] = json.loads(_run(etcd.etcdctl("endpoint", "status", "-w", "json"), "get the etcd member's status"))
-    return int(told["Status"]["dbSize"])
+    [status] = json.loads(_run(etcd.etcdctl("endpoint", "status", "-w", "json"), "get the etcd member's status"))
+    return int(status["Status"]["dbSize"])
 
 
 def _require_space(folder: Path, needed: int) -> None:

@@ -181,10 +181,12 @@ class Chain:
         for number, provider in enumerate(self._providers):
             if not value.startswith(provider.head):
                 continue
-            fitting = [(at, one) for at, one in enumerate(provider.keys) if value.startswith(one.head)]
-            for at, one in fitting:
+            fitting = [
+                (at, entry_key) for at, entry_key in enumerate(provider.keys) if value.startswith(entry_key.head)
+            ]
+            for at, candidate in fitting:
                 try:
-                    return Decrypted(one.cipher.open(value[len(one.head) :], key), number > 0 or at > 0)
+                    return Decrypted(candidate.cipher.open(value[len(candidate.head) :], key), number > 0 or at > 0)
                 except DecryptionError as error:
                     if provider.head:
                         errors.append(str(error))
@@ -247,12 +249,12 @@ class Encryption:
         return plain_entry(key, self.open(place_name, key, value).plain, revision)
 
     def _chain(self, place_name: str) -> Chain:
-        found = self._of_place.get(place_name)
-        if found is None:
+        chain = self._of_place.get(place_name)
+        if chain is None:
             plural, group = resource_of_prefix(place_name)
             for name in (f"{plural}.{group}" if group else plural, f"*.{group}", "*.*"):
                 if name in self._chains:
-                    found = self._chains[name]
+                    chain = self._chains[name]
                     break
-            found = self._of_place.put(place_name, found or _PLAIN, size_of(place_name))
-        return found
+            chain = self._of_place.put(place_name, chain or _PLAIN, size_of(place_name))
+        return chain

@@ -43,24 +43,24 @@ def load(data: bytes, path: str) -> dict[str, Chain]:
         ValueError: The file is not a valid EncryptionConfiguration. The message lists all errors but no secrets.
     """
     try:
-        found, duplicates = decode.decode_yaml(text_file.decode(data).encode())
+        document, duplicates = decode.decode_yaml(text_file.decode(data).encode())
     except text_file.TextError as error:
         raise ValueError(f"{path}, {error}") from None
     except ValueError as error:
         # The parser's message quotes the line, which may contain a key.
         wanted = "write an EncryptionConfiguration (apiserver.config.k8s.io/v1)"
         raise ValueError(f"{path}{text_file.line_suffix(error)} is not valid YAML: {wanted}") from None
-    if not isinstance(found, dict):
+    if not isinstance(document, dict):
         raise ValueError(
             f"{path} does not contain an object; write an EncryptionConfiguration (apiserver.config.k8s.io/v1)"
         )
-    if found.get("kind") != "EncryptionConfiguration" or found.get("apiVersion") not in _API_VERSIONS:
+    if document.get("kind") != "EncryptionConfiguration" or document.get("apiVersion") not in _API_VERSIONS:
         raise ValueError(
-            f"{path}: no kind {found.get('kind')!r} is registered for version {found.get('apiVersion')!r};"
+            f"{path}: no kind {document.get('kind')!r} is registered for version {document.get('apiVersion')!r};"
             " write kind EncryptionConfiguration, apiVersion apiserver.config.k8s.io/v1"
         )
     reading = _Parser()
-    chains = reading.chains(found.get("resources"))
+    chains = reading.chains(document.get("resources"))
     errors = [*duplicates, *map(str, reading.errors)]
     if errors:
         raise ValueError(f"{path} is not a valid EncryptionConfiguration: {'; '.join(errors)}")
@@ -81,8 +81,8 @@ class _Parser:
             self._check_names(names, f"{path}.resources")
             providers = [
                 provider
-                for number, one in self._items(entry.get("providers"), f"{path}.providers")
-                if (provider := self._provider(one, f"{path}.providers[{number}]")) is not None
+                for number, item in self._items(entry.get("providers"), f"{path}.providers")
+                if (provider := self._provider(item, f"{path}.providers[{number}]")) is not None
             ]
             if self.errors or not providers:
                 continue
@@ -96,7 +96,7 @@ class _Parser:
         if not given:
             self.errors.append(required(path, f"at least one {path} is required"))
             return []
-        if not isinstance(given, list) or not all(isinstance(one, kind) for one in given):
+        if not isinstance(given, list) or not all(isinstance(item, kind) for item in given):
             self.errors.append(FieldError("FieldValueTypeInvalid", path, f"Invalid value: must be a list of {kind}"))
             return []
         return list(enumerate(given))
@@ -135,10 +135,10 @@ class _Parser:
         head = ENCRYPTED_HEAD + f"{kind}:v1:".encode()
         listed = given[kind].get("keys") if isinstance(given[kind], dict) else None
         keys = []
-        for at, one in self._items(listed, f"{path}.{kind}.keys"):
-            secret = self._secret(one, f"{path}.{kind}.keys[{at}]", sizes)
+        for at, item in self._items(listed, f"{path}.{kind}.keys"):
+            secret = self._secret(item, f"{path}.{kind}.keys[{at}]", sizes)
             if secret is not None:
-                keys.append(Key(head + f"{one['name']}:".encode(), make(secret)))
+                keys.append(Key(head + f"{item['name']}:".encode(), make(secret)))
         return Provider(head, title, tuple(keys)) if keys else None
 
     def _secret(self, key: dict[str, Any], path: str, sizes: tuple[int, ...]) -> bytes | None:

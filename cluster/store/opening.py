@@ -17,7 +17,9 @@ def read_servers_file(path: str) -> tuple[str, ...]:
     """
     for line in text_file.read(path).split("\n"):
         name, _, value = line.partition("=")
-        if name.strip() == SERVERS_VARIABLE and (servers := tuple(one for one in value.strip().split(",") if one)):
+        if name.strip() == SERVERS_VARIABLE and (
+            servers := tuple(server for server in value.strip().split(",") if server)
+        ):
             return servers
     raise ValueError(f"{path} has no line {SERVERS_VARIABLE}=https://HOST:2379,…")
 

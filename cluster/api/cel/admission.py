@@ -35,7 +35,7 @@ _STRINGS_AND_TYPES = re.compile(
 )
 
 
-@memoized("cel_admission_environments", 4 * MIB, entry_limit=MIB, size=lambda made, **_: made.size)
+@memoized("cel_admission_environments", 4 * MIB, entry_limit=MIB, size=lambda compiled, **_: compiled.size)
 def environment(
     *,
     params: bool = False,
@@ -123,7 +123,7 @@ def compile_mutation(expression: str, wanted: str, *, params: bool, variables: V
         )
         program = known.compile(text)
     except CompileError as error:
-        raise CompileError(re.sub(r"\bObject_\w+", lambda found: found.group().replace("_", "."), str(error))) from None
+        raise CompileError(re.sub(r"\bObject_\w+", lambda match: match.group().replace("_", "."), str(error))) from None
     if program.result != wanted and not (wanted.startswith("list") and program.result == "list(dyn)"):
         raise WrongTypeError(f"must evaluate to {wanted} but got {program.result}")
     return program
@@ -131,12 +131,14 @@ def compile_mutation(expression: str, wanted: str, *, params: bool, variables: V
 
 def _constructed_types(text: str) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Return the message types that an expression constructs, with the fields it sets."""
-    made: dict[str, list[str]] = {"Object": []}
+    fields_by_type: dict[str, list[str]] = {"Object": []}
     for node in walk(parse(text)):
         if isinstance(node, StructNode) and node.name:
-            fields = made.setdefault(node.name, [])
+            fields = fields_by_type.setdefault(node.name, [])
             fields += [entry.key for entry in node.entries if isinstance(entry.key, str) and entry.key not in fields]
-    structs = tuple((name, tuple(fields)) for name, fields in made.items() if name.partition("_")[0] == "Object")
+    structs = tuple(
+        (name, tuple(fields)) for name, fields in fields_by_type.items() if name.partition("_")[0] == "Object"
+    )
     for name, names in structs:
         if len({field.replace("_", "").lower() for field in names}) < len(names):
             raise CompileError(f"ERROR: <input>:1:1: {name.replace('_', '.')} has fields that differ only in case")
@@ -165,8 +167,8 @@ class WrongTypeError(CompileError):
     """The expression compiles but has the wrong result type."""
 
 
-def _as_identifier(found: re.Match[str]) -> str:
-    text = found.group()
+def _as_identifier(match: re.Match[str]) -> str:
+    text = match.group()
     return text.replace(".", "_") if text.startswith("Object.") else text
 
 

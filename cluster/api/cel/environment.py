@@ -156,9 +156,9 @@ def engine_text(text: str) -> str:
     return _UNDECLARED.sub(_point_at_name, _NO_FIELD.sub(r"undefined field '\1'", why))
 
 
-def _point_at_name(found: re.Match[str]) -> str:
+def _point_at_name(match: re.Match[str]) -> str:
     """Move the error position to the start of the undeclared name. The engine points at the dot after it."""
-    line, column, name, rest = found["line"], int(found["column"]), found["name"], found["rest"]
+    line, column, name, rest = match["line"], int(match["column"]), match["name"], match["rest"]
     start = column - len(name) if column > len(name) else column
     caret = "." * (start - 1) + "^"
     return f"<input>:{line}:{start}: undeclared reference to '{name}'{rest}{caret}"
@@ -174,16 +174,16 @@ _SHOWN = {
 
 def shown_type(name: str) -> str:
     """`LIST<STRING>` -> `list(string)`."""
-    text = re.sub(r"\b[A-Z]+\b", lambda found: _SHOWN.get(found.group(), found.group().lower()), name)
+    text = re.sub(r"\b[A-Z]+\b", lambda match: _SHOWN.get(match.group(), match.group().lower()), name)
     return text.replace("<", "(").replace(">", ")")
 
 
 @functools.cache
 def functions() -> Mapping[str, Callable[..., Any]]:
-    found = dict(operators.FUNCTIONS)
+    by_name = dict(operators.FUNCTIONS)
     for library in LIBRARIES:
-        found.update(library.FUNCTIONS)
-    return found
+        by_name.update(library.FUNCTIONS)
+    return by_name
 
 
 @memoized("cel_engines", 16 * MIB, entry_limit=8 * MIB, size=lambda _, environment: 400 * KIB + environment.size)
@@ -212,10 +212,10 @@ def _declared() -> list[Any]:
     overloads: dict[str, list[Any]] = {}
     for library in LIBRARIES:
         for line in filter(None, library.DECLARED.splitlines()):
-            found = _DECLARATION.fullmatch(line)
-            if found is None:
+            match = _DECLARATION.fullmatch(line)
+            if match is None:
                 raise AssertionError(f"invalid declaration: {line}")
-            name, params = found["name"], [_type(one) for one in _split(found["params"])]
+            name, params = match["name"], [_type(param) for param in _split(match["params"])]
             receiver = _RECEIVER.fullmatch(name)
             if receiver is not None:
                 name = receiver["name"]
@@ -224,12 +224,12 @@ def _declared() -> list[Any]:
             known.append(
                 cel.Overload(
                     f"kubernetes_{name}_{len(known)}",
-                    return_type=_type(found["result"]),
+                    return_type=_type(match["result"]),
                     parameters=params,
                     is_member=receiver is not None,
                 )
             )
-    return [cel.FunctionDecl(name, found) for name, found in overloads.items()]
+    return [cel.FunctionDecl(name, declared) for name, declared in overloads.items()]
 
 
 def _split(text: str) -> list[str]:

@@ -77,9 +77,11 @@ def _node(node: Node, scope: dict[str, Sized]) -> _Estimate:
                 return _Estimate(operand.cost, Sized())
             return _Estimate(total(operand.cost, 1), operand.value.field(unescaped(node.field)))
         case ListNode(elements=elements):
-            found = [_node(element, scope) for element in elements]
-            inner = _largest([one.value for one in found])
-            return _Estimate(total(LIST_COST, *(one.cost for one in found)), Sized(len(found), element=inner))
+            estimates = [_node(element, scope) for element in elements]
+            inner = _largest([estimate.value for estimate in estimates])
+            return _Estimate(
+                total(LIST_COST, *(estimate.cost for estimate in estimates)), Sized(len(estimates), element=inner)
+            )
         case StructNode():
             return _struct(node, scope)
         case Comprehension():
@@ -99,7 +101,7 @@ def _struct(node: StructNode, scope: dict[str, Sized]) -> _Estimate:
 
 
 def _largest(values: list[Sized]) -> Sized:
-    return max(values, key=lambda one: one.size, default=Sized())
+    return max(values, key=lambda value: value.size, default=Sized())
 
 
 def _comprehension(node: Comprehension, scope: dict[str, Sized]) -> _Estimate:
@@ -121,8 +123,8 @@ def _comprehension(node: Comprehension, scope: dict[str, Sized]) -> _Estimate:
 
 def _call(node: Call, scope: dict[str, Sized]) -> _Estimate:
     nodes = ([node.target] if node.target is not None else []) + list(node.args)
-    found = [_node(one, scope) for one in nodes]
-    values, costs = [one.value for one in found], [one.cost for one in found]
+    estimates = [_node(operand, scope) for operand in nodes]
+    values, costs = [estimate.value for estimate in estimates], [estimate.cost for estimate in estimates]
     match node.function:
         case "_&&_" | "_||_" | "@not_strictly_false":
             return _Estimate(total(*costs), Sized())
@@ -159,8 +161,8 @@ def _function(name: str, values: list[Sized]) -> tuple[int, Sized]:
         return _string_cost(first.size), Sized(first.size, textual=True) if name in _TEXT_RESULTS else Sized()
     if name in _LIST_WALKS and not first.textual:
         inner = first.item()
-        each = total(1, _string_cost(inner.size) if inner.textual else 0)
-        return product(first.size, each), inner if name in ("min", "max", "sum") else Sized()
+        element_cost = total(1, _string_cost(inner.size) if inner.textual else 0)
+        return product(first.size, element_cost), inner if name in ("min", "max", "sum") else Sized()
     match name:
         case "_+_":
             return max(_string_cost(total(first.size, second.size)), 1), _concatenated_size(first, second)

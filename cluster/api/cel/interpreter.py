@@ -95,8 +95,8 @@ class LazyFields(dict[str, Any]):
     """A map some of whose values are `Lazy`."""
 
     def __getitem__(self, key: str) -> Any:
-        found = dict.__getitem__(self, key)
-        return found.value() if isinstance(found, Lazy) else found
+        entry = dict.__getitem__(self, key)
+        return entry.value() if isinstance(entry, Lazy) else entry
 
 
 class _GrowingList(list[Any]):
@@ -149,12 +149,12 @@ class Interpreter:
             if meter.used > meter.checkpoint:
                 meter.check()
             try:
-                found = frame[name]
+                variable = frame[name]
             except KeyError:
                 if fixed is not None:
                     return fixed
                 raise EvaluationError(f"no such attribute(s): {name}") from None
-            return found.value() if type(found) is Lazy else found
+            return variable.value() if type(variable) is Lazy else variable
 
         return run
 
@@ -208,18 +208,18 @@ class Interpreter:
         steps = [(self.build(element), index in node.optional) for index, element in enumerate(node.elements)]
 
         def run(frame: Frame, meter: Meter) -> Any:
-            found = []
+            evaluated = []
             for step, optional in steps:
                 value = step(frame, meter)
                 if optional:
                     if not isinstance(value, Maybe):
                         raise no_overload()
                     if value.present:
-                        found.append(value.value)
+                        evaluated.append(value.value)
                 else:
-                    found.append(value)
+                    evaluated.append(value)
             meter.spend(LIST_COST)
-            return found
+            return evaluated
 
         return run
 
@@ -239,7 +239,7 @@ class Interpreter:
             return _literal(dict(zip(_values(keys), _values(values), strict=True)))
 
         def run(frame: Frame, meter: Meter) -> Any:
-            found: dict[Any, Any] = {}
+            evaluated: dict[Any, Any] = {}
             for key, step, optional in steps:
                 at = key if isinstance(key, str) else _key(key(frame, meter))
                 value = step(frame, meter)
@@ -249,9 +249,9 @@ class Interpreter:
                     if not value.present:
                         continue
                     value = value.value
-                found[at] = value
+                evaluated[at] = value
             meter.spend(STRUCT_COST if shown else MAP_COST)
-            return Struct(shown, found) if shown else found
+            return Struct(shown, evaluated) if shown else evaluated
 
         return run
 
@@ -277,8 +277,8 @@ class Interpreter:
                 if meter.used == used:
                     meter.spend(1)  # so that a loop that is free upstream is also limited
             inner.pop(first, None)
-            found = result(inner, meter)
-            return _from_accumulator(found)
+            accumulated = result(inner, meter)
+            return _from_accumulator(accumulated)
 
         return run
 
@@ -359,12 +359,12 @@ def _call_step(run: Function, cost: costs.Cost, steps: Sequence[Step]) -> Step:
         args = [step(frame, meter) for step in steps]
         meter.spend(cost.before(args))
         try:
-            found = run(*args)
+            result = run(*args)
         except (TypeError, AttributeError):
             raise no_overload() from None
         if cost.after is not None:
-            meter.spend(cost.after(found))
-        return found
+            meter.spend(cost.after(result))
+        return result
 
     if len(steps) != 2 or cost.after is not None:
         return call
@@ -408,10 +408,10 @@ def _junction(steps: Sequence[Step], *, decisive: bool) -> Step:
 
 def _conditional(test: Step, yes: Step, no: Step) -> Step:
     def run(frame: Frame, meter: Meter) -> Any:
-        found = test(frame, meter)
-        if not isinstance(found, bool):
+        outcome = test(frame, meter)
+        if not isinstance(outcome, bool):
             raise no_overload()
-        return yes(frame, meter) if found else no(frame, meter)
+        return yes(frame, meter) if outcome else no(frame, meter)
 
     return run
 
@@ -439,11 +439,11 @@ def _field_access_step(read: Callable[[Any, Any], Any], operand: Step, key: Step
 
 def _alternative(name: str, first: Step, second: Step) -> Step:
     def run(frame: Frame, meter: Meter) -> Any:
-        found = first(frame, meter)
-        if not isinstance(found, Maybe):
+        optional = first(frame, meter)
+        if not isinstance(optional, Maybe):
             raise no_overload()
-        if found.present:
-            return found if name == "or" else found.value
+        if optional.present:
+            return optional if name == "or" else optional.value
         return second(frame, meter)
 
     return run

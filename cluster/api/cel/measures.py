@@ -51,21 +51,21 @@ def read_quantity(text: Any) -> QuantityValue:
 def read_semver(text: Any, normalize: bool = False) -> Semver:
     if not isinstance(text, str):
         raise no_overload()
-    found = _VERSION.fullmatch(_normalize_version(text) if normalize else text)
-    if found is None or any(part.isdigit() and part != "0" and part[0] == "0" for part in (found[4] or "").split(".")):
+    match = _VERSION.fullmatch(_normalize_version(text) if normalize else text)
+    if match is None or any(part.isdigit() and part != "0" and part[0] == "0" for part in (match[4] or "").split(".")):
         raise EvaluationError(
             "No Major.Minor.Patch elements found"
             if text.count(".") < 2
             else f"Invalid character(s) found in version {text!r}"
         )
-    return Semver((int(found[1]), int(found[2]), int(found[3])), tuple(found[4].split(".")) if found[4] else ())
+    return Semver((int(match[1]), int(match[2]), int(match[3])), tuple(match[4].split(".")) if match[4] else ())
 
 
 def _normalize_version(text: str) -> str:
     """Normalize a version: strip `v` and leading zeros, and pad to three numbers."""
     core, mark, rest = text.removeprefix("v"), "", ""
-    if found := re.search(r"[-+]", core):
-        core, mark, rest = core[: found.start()], found.group(), core[found.end() :]
+    if match := re.search(r"[-+]", core):
+        core, mark, rest = core[: match.start()], match.group(), core[match.end() :]
     numbers = [part.lstrip("0") or "0" if part.isdigit() else part for part in core.split(".")]
     return ".".join(numbers + ["0"] * (3 - len(numbers))) + mark + rest
 
@@ -86,7 +86,7 @@ def _is(parse: Callable[..., object]) -> Callable[..., bool]:
 def _difference(left: Any, right: Any) -> int:
     if type(left) is not type(right) or not isinstance(left, (QuantityValue, Semver)):
         raise no_overload()
-    first, second = (one.order() for one in (left, right))
+    first, second = (operand.order() for operand in (left, right))
     return 1 if first > second else -1 if first < second else 0
 
 

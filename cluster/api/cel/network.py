@@ -117,8 +117,8 @@ def _cidr(value: Any) -> Cidr:
     try:
         if not slash or not re.fullmatch(r"0|[1-9]\d{0,2}", length):
             raise ValueError
-        found = _ip_text(address).address
-        if int(length) > found.max_prefixlen:
+        parsed = _ip_text(address).address
+        if int(length) > parsed.max_prefixlen:
             raise ValueError
     except ValueError:
         raise EvaluationError(
@@ -126,7 +126,7 @@ def _cidr(value: Any) -> Cidr:
             if not slash
             else f'network address parse error during conversion from string: netip.ParsePrefix("{text}"): bad prefix'
         ) from None
-    return Cidr(found, int(length))
+    return Cidr(parsed, int(length))
 
 
 def _contains_ip(cidr: Cidr, other: Any) -> bool:

@@ -54,8 +54,8 @@ def _number(run: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
                 return float(run(left, right))
             except OverflowError:
                 raise no_overload() from None
-        found = run(int(left), int(right))
-        return unsigned(found) if kind is Uint else checked_int(found)
+        result = run(int(left), int(right))
+        return unsigned(result) if kind is Uint else checked_int(result)
 
     return calculate
 
@@ -85,8 +85,8 @@ def subtract(left: Any, right: Any) -> Any:
 
 def _quotient(left: int, right: int) -> int:
     """Divide and round towards zero, as Go does."""
-    found = abs(left) // abs(right)
-    return found if (left < 0) == (right < 0) else -found
+    quotient = abs(left) // abs(right)
+    return quotient if (left < 0) == (right < 0) else -quotient
 
 
 def divide(left: Any, right: Any) -> Any:
@@ -149,10 +149,10 @@ def to_int(value: Any) -> int:
     if isinstance(value, str):
         if not re.fullmatch(r"[+-]?[0-9]{1,400}", value):
             raise EvaluationError(f'strconv.ParseInt: parsing "{value}": invalid syntax')
-        found = int(value)
-        if not INT_MIN <= found <= INT_MAX:
+        number = int(value)
+        if not INT_MIN <= number <= INT_MAX:
             raise EvaluationError(f'strconv.ParseInt: parsing "{value}": value out of range')
-        return found
+        return number
     if isinstance(value, float) and not abs(value) < 2**63:
         raise EvaluationError("integer overflow")
     return checked_int(int(value))

@@ -111,23 +111,23 @@ class SchemaTypes:
 
     def message(self, name: str, fields: Mapping[str, str]) -> None:
         """Add a message type. Each field's type is a scalar name or a type returned by `add`."""
-        made = self._file.message_type.add(name=name)
+        descriptor = self._file.message_type.add(name=name)
         for index, (key, kind) in enumerate(fields.items()):
-            self._field(made, key, index + 1, kind)
+            self._field(descriptor, key, index + 1, kind)
 
     def _referenced_type(self, name: str) -> str:
         if self._resolve is None:
             return "dyn"
-        found = self._named.get(name)
-        if found is None:
+        type_name = self._named.get(name)
+        if type_name is None:
             schema = self._resolve(name)
             if schema.get("properties"):
                 # Register the name before processing the fields, because types can be recursive.
                 self._count += 1
-                found = self._named[name] = f"T{self._count}"
-                return self._message(schema, found)
-            found = self._named[name] = self.add(schema)
-        return found
+                type_name = self._named[name] = f"T{self._count}"
+                return self._message(schema, type_name)
+            type_name = self._named[name] = self.add(schema)
+        return type_name
 
     def _message(self, schema: Schema, name: str = "") -> str:
         if self._count >= MAX_MESSAGES:
@@ -149,11 +149,11 @@ class SchemaTypes:
 
     def _field(self, message: Any, name: str, number: int, kind: str) -> None:
         field = self._pb.FieldDescriptorProto
-        made = message.field.add(name=name, number=number, label=field.LABEL_OPTIONAL, json_name=f"f{number}")
+        descriptor = message.field.add(name=name, number=number, label=field.LABEL_OPTIONAL, json_name=f"f{number}")
         if kind.startswith("list<"):
             inner = kind[5:-1]
             if not inner.startswith(("list<", "map<")):
-                made.label = field.LABEL_REPEATED
+                descriptor.label = field.LABEL_REPEATED
                 kind = inner
             else:
                 kind = "dyn"  # a list of lists has no message type
@@ -168,8 +168,8 @@ class SchemaTypes:
             entry.options.map_entry = True
             self._field(entry, "key", 1, "string")
             self._field(entry, "value", 2, inner)
-            made.label, made.type = field.LABEL_REPEATED, field.TYPE_MESSAGE
-            made.type_name = f".{message.name}.{entry.name}"
+            descriptor.label, descriptor.type = field.LABEL_REPEATED, field.TYPE_MESSAGE
+            descriptor.type_name = f".{message.name}.{entry.name}"
             return
         scalars = {
             "int": field.TYPE_INT64,
@@ -181,11 +181,11 @@ class SchemaTypes:
         }
         scalar = scalars.get(kind)
         if scalar is not None:
-            made.type = scalar
+            descriptor.type = scalar
             return
-        made.type = field.TYPE_MESSAGE
+        descriptor.type = field.TYPE_MESSAGE
         known = {"timestamp": ".google.protobuf.Timestamp", "duration": ".google.protobuf.Duration", "dyn": DYNAMIC}
-        made.type_name = known.get(kind) or f".{kind}"
+        descriptor.type_name = known.get(kind) or f".{kind}"
 
 
 def _plain(name: str) -> str:

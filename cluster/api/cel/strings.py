@@ -53,7 +53,7 @@ def _join(items: list[Any], separator: str = "") -> str:
 
 
 def _replace(text: str, old: str, new: str, count: int = -1) -> str:
-    if not all(isinstance(one, str) for one in (text, old, new)):
+    if not all(isinstance(argument, str) for argument in (text, old, new)):
         raise no_overload()
     if len(text) * (len(new) + 1) > _LONGEST and text.count(old) * len(new) > _LONGEST:
         raise EvaluationError("the replaced text is too long")
@@ -96,15 +96,15 @@ _QUOTED = {
 
 
 def _quote(text: str) -> str:
-    return '"' + "".join(_QUOTED.get(one, one) for one in text) + '"'
+    return '"' + "".join(_QUOTED.get(character, character) for character in text) + '"'
 
 
 def _format(template: str, arguments: list[Any]) -> str:
     parts: list[str] = []
     at = used = 0
-    while (found := template.find("%", at)) >= 0:
-        parts.append(template[at:found])
-        clause, at = _clause(template, found + 1)
+    while (percent_at := template.find("%", at)) >= 0:
+        parts.append(template[at:percent_at])
+        clause, at = _clause(template, percent_at + 1)
         if clause == "%":
             parts.append("%")
             continue
@@ -199,10 +199,10 @@ def _find_all(text: Any, pattern: Any, limit: int = -1) -> list[str]:
     if not isinstance(text, str) or not isinstance(pattern, str):
         raise no_overload()
     try:
-        found = finder(pattern)(text)
+        matches = finder(pattern)(text)
     except BadPatternError as error:
         raise EvaluationError(f"Illegal regex: {error}") from None
-    return found if limit < 0 else found[:limit]
+    return matches if limit < 0 else matches[:limit]
 
 
 FUNCTIONS: dict[str, Callable[..., Any]] = {

@@ -99,8 +99,8 @@ def read_checked(data: bytes) -> Checked:
         if number == 2:
             entry = dict(_fields(value))
             reference = list(_fields(entry.get(2, b"")))
-            name = next((found.decode() for at, found in reference if at == 1), "")
-            references[entry.get(1, 0)] = name, tuple(found.decode() for at, found in reference if at == 3)
+            name = next((encoded.decode() for at, encoded in reference if at == 1), "")
+            references[entry.get(1, 0)] = name, tuple(encoded.decode() for at, encoded in reference if at == 3)
     positions = {}
     for number, value in _fields(message.get(5, b"")):
         if number == 4:
@@ -121,8 +121,8 @@ class _Reader:
 
     def node(self, data: bytes) -> Node:
         fields = list(_fields(data))
-        one = dict(fields)
-        at = one.get(2, 0)
+        by_number = dict(fields)
+        at = by_number.get(2, 0)
         for number, value in fields:
             match number:
                 case 3:
@@ -150,9 +150,9 @@ class _Reader:
 
     def _call(self, at: int, data: bytes) -> Call:
         fields = list(_fields(data))
-        one = dict(fields)
-        function = one[2].decode()
-        target = self.node(one[1]) if 1 in one else None
+        by_number = dict(fields)
+        function = by_number[2].decode()
+        target = self.node(by_number[1]) if 1 in by_number else None
         name, overloads = self._references.get(at, ("", ()))
         if target is not None and name.endswith(f".{function}") and name != function:
             function, target = name, None  # the target is a namespace, not a value

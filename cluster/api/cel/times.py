@@ -39,18 +39,18 @@ _OFFSET = re.compile(r"([+-]?)(\d\d):(\d\d)")
 
 def read_timestamp(text: str) -> Timestamp:
     """RFC 3339. Raises EvaluationError."""
-    found = _TIME.fullmatch(text)
-    if found is None:
+    match = _TIME.fullmatch(text)
+    if match is None:
         raise _invalid_timestamp(text)
-    year, month, day, hour, minute, second = (int(found[index]) for index in range(1, 7))
+    year, month, day, hour, minute, second = (int(match[index]) for index in range(1, 7))
     try:
         moment = datetime.datetime(year, month, day, hour, minute, second, tzinfo=datetime.UTC)
     except ValueError:
         raise _invalid_timestamp(text) from None
-    zone = found[8]
+    zone = match[8]
     shift = 0 if zone in "Zz" else (int(zone[1:3]) * 3600 + int(zone[4:6]) * 60) * (-1 if zone[0] == "-" else 1)
     seconds = round((moment - datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)).total_seconds()) - shift
-    return _timestamp(seconds * NANOS + int((found[7] or "").ljust(9, "0")))
+    return _timestamp(seconds * NANOS + int((match[7] or "").ljust(9, "0")))
 
 
 def _invalid_timestamp(text: str) -> EvaluationError:
@@ -139,9 +139,9 @@ def duration_text(value: Duration) -> str:
 
 
 def _zone(name: str) -> datetime.tzinfo:
-    if found := _OFFSET.fullmatch(name):
-        length = datetime.timedelta(hours=int(found[2]), minutes=int(found[3]))
-        return datetime.timezone(-length if found[1] == "-" else length)
+    if match := _OFFSET.fullmatch(name):
+        length = datetime.timedelta(hours=int(match[2]), minutes=int(match[3]))
+        return datetime.timezone(-length if match[1] == "-" else length)
     try:
         return zoneinfo.ZoneInfo(name)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):

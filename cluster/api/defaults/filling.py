@@ -20,17 +20,17 @@ def fill_pointer(obj: Object, key: str, value: Any) -> None:
 
 def child(obj: Object, key: str) -> Object:
     """Return the mapping at `key`, creating it if absent, because upstream always serializes non-pointer structs."""
-    found = obj.get(key)
-    if found is None:
-        found = obj[key] = {}
-    mapping: Object = found
+    nested = obj.get(key)
+    if nested is None:
+        nested = obj[key] = {}
+    mapping: Object = nested
     return mapping
 
 
 def items(obj: Object, key: str) -> Sequence[Object]:
     """The mappings of a list that may be absent or null."""
-    found = obj.get(key)
-    return [item for item in found if isinstance(item, dict)] if found else ()
+    listed = obj.get(key)
+    return [item for item in listed if isinstance(item, dict)] if listed else ()
 
 
 def mappings(obj: Object, *keys: str) -> Iterator[Object]:

@@ -32,4 +32,8 @@ ALL = (GATEWAY_CLASSES, GATEWAYS, REFERENCE_GRANTS, BACKEND_TLS_POLICIES, *ROUTE
 
 def managed_class_names(classes: Iterable[Object]) -> frozenset[str]:
     """Return the names of the GatewayClasses that Hanse manages."""
-    return frozenset(one["metadata"]["name"] for one in classes if one["spec"]["controllerName"] == CONTROLLER)
+    return frozenset(
+        gateway_class["metadata"]["name"]
+        for gateway_class in classes
+        if gateway_class["spec"]["controllerName"] == CONTROLLER
+    )

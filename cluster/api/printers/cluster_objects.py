@@ -136,13 +136,13 @@ def priority_class_cells(obj: Object, now: datetime) -> list[Any]:
 def api_service_cells(obj: Object, now: datetime) -> list[Any]:
     service = spec_of(obj).get("service")
     where = f"{service.get('namespace') or ''}/{service.get('name') or ''}" if service else "Local"
-    found = condition(status_of(obj), "Available")
-    if found is None:
+    availability = condition(status_of(obj), "Available")
+    if availability is None:
         available = "Unknown"
-    elif is_true(found):
+    elif is_true(availability):
         available = "True"
     else:
-        available = f"{found.get('status') or ''} ({found.get('reason') or ''})"
+        available = f"{availability.get('status') or ''} ({availability.get('reason') or ''})"
     return [name_of(obj), where, available, _age(obj, now)]
 
 

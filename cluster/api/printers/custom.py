@@ -46,15 +46,15 @@ def _column(column: Mapping[str, Any]) -> Object:
 
 def _cell(column: Mapping[str, Any], obj: Object, now: datetime) -> Any:
     try:
-        found = paths.find(column.get("jsonPath", ""), obj)
+        values = paths.find(column.get("jsonPath", ""), obj)
     except paths.BadPathError:
         return None
-    if not found:
+    if not values:
         return None
-    value = found[0]
+    value = values[0]
     match column.get("type"):
         case "string":
-            return as_text(found) if value is not None else ""
+            return as_text(values) if value is not None else ""
         case "integer" if isinstance(value, (int, float)) and not isinstance(value, bool):
             return int(value)
         case "number" if isinstance(value, (int, float)) and not isinstance(value, bool):

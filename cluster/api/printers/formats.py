@@ -84,8 +84,8 @@ def condition(status: Object, kind: str) -> Object | None:
     return next((c for c in status.get("conditions") or () if c.get("type") == kind), None)
 
 
-def is_true(found: Object | None) -> bool:
-    return found is not None and found.get("status") == "True"
+def is_true(entry: Object | None) -> bool:
+    return entry is not None and entry.get("status") == "True"
 
 
 def boolean_text(value: Any) -> str:

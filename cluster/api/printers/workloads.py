@@ -174,7 +174,7 @@ def autoscaler_cells(obj: Object, now: datetime) -> list[Any]:
     """Return the row for a HorizontalPodAutoscaler. `obj` is in v2 form, whichever version was requested."""
     spec, status = spec_of(obj), status_of(obj)
     seen = status.get("currentMetrics") or []
-    texts = [_metric(one, seen[at] if at < len(seen) else {}) for at, one in enumerate(spec.get("metrics") or [])]
+    texts = [_metric(metric, seen[at] if at < len(seen) else {}) for at, metric in enumerate(spec.get("metrics") or [])]
     target = and_more(texts, 2, joint=", ") if texts else NONE
     reference = spec.get("scaleTargetRef") or {}
     return [

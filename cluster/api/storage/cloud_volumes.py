@@ -37,9 +37,9 @@ def _common(source: Object) -> Object:
 
 
 def _ebs(_: Object, source: Object) -> Object:
-    found = _EBS_URL.fullmatch(source["volumeID"])
+    match = _EBS_URL.fullmatch(source["volumeID"])
     attributes = {"partition": str(source.get("partition") or 0)}
-    return {"volumeHandle": found[1] if found else source["volumeID"], "volumeAttributes": attributes}
+    return {"volumeHandle": match[1] if match else source["volumeID"], "volumeAttributes": attributes}
 
 
 def _gce(volume: Object, source: Object) -> Object:
@@ -62,8 +62,8 @@ def _azure_disk(_: Object, source: Object) -> Object:
 
 def _azure_file(volume: Object, source: Object) -> Object:
     group = annotation(volume, "kubernetes.io/azure-file-resource-group") or ""
-    found = _AZURE_SECRET.fullmatch(source["secretName"])
-    account = found[1] if found else source["secretName"]
+    match = _AZURE_SECRET.fullmatch(source["secretName"])
+    account = match[1] if match else source["secretName"]
     holder = volume["spec"].get("claimRef") or {}
     namespace = source.get("secretNamespace") or holder.get("namespace") or "default"
     parts = (group, account, source["shareName"], volume["metadata"]["name"], namespace)

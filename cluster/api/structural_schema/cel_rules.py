@@ -108,8 +108,10 @@ def validate_rules(schema: Schema, path: str, faulty: Sequence[str] = ()) -> lis
             for key, wanted in (("rule", "bool"), ("messageExpression", "string")):
                 expression = entry.get(key) or ""
                 if expression.strip():
-                    found, cost = _check_expression(environment, f"{where}.{key}", expression, wanted, location)
-                    errors += found
+                    expression_errors, cost = _check_expression(
+                        environment, f"{where}.{key}", expression, wanted, location
+                    )
+                    errors += expression_errors
                     costs_of.append((cost, f"{where}.{key}"))
     return errors + _over_total(costs_of, path)
 
@@ -123,8 +125,8 @@ def _over_total(costs_of: list[tuple[int, str]], path: str) -> list[FieldError]:
     if total_cost <= estimates.SCHEMA_LIMIT:
         return []
     detail = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema"
-    heavy = [one for one in costs_of if one[0] >= estimates.SCHEMA_LIMIT // 100]
-    worst = sorted(heavy, key=lambda one: -one[0])[:MOST_EXPENSIVE]
+    heavy = [entry for entry in costs_of if entry[0] >= estimates.SCHEMA_LIMIT // 100]
+    worst = sorted(heavy, key=lambda entry: -entry[0])[:MOST_EXPENSIVE]
     subject = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema"
     text = estimates.exceeded(subject, total_cost, estimates.SCHEMA_LIMIT)
     return [*(field_errors.forbidden(where, detail) for _, where in worst), field_errors.forbidden(path, text)]
@@ -136,7 +138,9 @@ def _environments(location: RuleLocation) -> tuple[Environment, Environment]:
 
 
 # The same CRDs are applied repeatedly.
-@memoized("cel_schema_types", 16 * MIB, entry_limit=8 * MIB, size=lambda made, schema, _: made[0].size + len(schema))
+@memoized(
+    "cel_schema_types", 16 * MIB, entry_limit=8 * MIB, size=lambda compiled, schema, _: compiled[0].size + len(schema)
+)
 def _typed(schema: bytes, root: bool) -> tuple[Environment, Environment]:
     types = SchemaTypes()
     own = types.add(orjson.loads(schema), root=root)
@@ -173,15 +177,15 @@ def _with_root_fields(location: RuleLocation) -> Schema:
 
 def unsupported(schema: Schema) -> list[str]:
     """Return the rules that Hanse cannot enforce, each with the engine's error."""
-    found = []
+    problems = []
     for location in rule_locations(schema):
         for entry in location.schema[KEY]:
             for expression in filter(None, (entry.get("rule"), entry.get("messageExpression"))):
                 try:
                     _program(expression)
                 except CompileError as error:
-                    found.append(f"{expression}: {str(error).splitlines()[0]}")
-    return found
+                    problems.append(f"{expression}: {str(error).splitlines()[0]}")
+    return problems
 
 
 def _program(expression: str) -> Program:
@@ -214,8 +218,8 @@ def evaluate(schema: Schema, obj: Object, old: Object | None = None) -> list[Fie
     root = {**schema, "properties": {**(schema.get("properties") or {}), **_ROOT}}
     errors: list[FieldError] = []
     try:
-        for found in _check(root, obj, _ABSENT if old is None else old, "", _Budget()):
-            errors.append(found)
+        for rule_error in _check(root, obj, _ABSENT if old is None else old, "", _Budget()):
+            errors.append(rule_error)
             if len(errors) > CAUSE_LIMIT:
                 break
     except _BudgetExceededError as error:
@@ -258,24 +262,24 @@ def _check_parts(schema: Schema, value: Any, old: Any, path: str, budget: _Budge
     if isinstance(value, dict):
         properties, rest = schema.get("properties") or {}, schema.get("additionalProperties")
         before = old if isinstance(old, dict) else {}
-        for name, found in value.items():
+        for name, child in value.items():
             part = properties.get(name)
             if part is not None:
-                if KEY in part or isinstance(found, (dict, list)):
+                if KEY in part or isinstance(child, (dict, list)):
                     below = f"{path}.{name}" if path else name
-                    yield from _check(part, found, before.get(name, _ABSENT), below, budget)
+                    yield from _check(part, child, before.get(name, _ABSENT), below, budget)
             elif isinstance(rest, dict):
-                yield from _check(rest, found, before.get(name, _ABSENT), f"{path}[{name}]", budget)
+                yield from _check(rest, child, before.get(name, _ABSENT), f"{path}[{name}]", budget)
     elif isinstance(value, list) and isinstance(items := schema.get("items"), dict):
         keys = schema.get("x-kubernetes-list-map-keys") or ()
         earlier = (
-            {item_key(schema, one): one for one in reversed(old) if isinstance(one, dict)}
+            {item_key(schema, old_item): old_item for old_item in reversed(old) if isinstance(old_item, dict)}
             if keys and isinstance(old, list)
             else {}
         )
-        for index, found in enumerate(value):
-            previous = earlier.get(item_key(schema, found), _ABSENT) if earlier else _ABSENT
-            yield from _check(items, found, previous, f"{path}[{index}]", budget)
+        for index, child in enumerate(value):
+            previous = earlier.get(item_key(schema, child), _ABSENT) if earlier else _ABSENT
+            yield from _check(items, child, previous, f"{path}[{index}]", budget)
 
 
 def _run(
@@ -334,15 +338,15 @@ def cel_value(schema: Schema, value: Any) -> Any:
         return value
     if isinstance(value, dict):
         properties, rest = schema.get("properties") or {}, schema.get("additionalProperties")
-        found: dict[str, Any] = {}
+        fields: dict[str, Any] = {}
         for name, inner in value.items():
             if name in properties:
-                found[escaped(name)] = cel_value(properties[name], inner)
+                fields[escaped(name)] = cel_value(properties[name], inner)
             elif isinstance(rest, dict):
-                found[name] = cel_value(rest, inner)
+                fields[name] = cel_value(rest, inner)
             elif rest is True:
-                found[name] = cel_value({}, inner)
-        return found if len(found) == len(value) else OpenObject(found, _unknown_fields(value, properties))
+                fields[name] = cel_value({}, inner)
+        return fields if len(fields) == len(value) else OpenObject(fields, _unknown_fields(value, properties))
     if isinstance(value, list):
         items = schema.get("items")
         converted = [cel_value(items if isinstance(items, dict) else {}, inner) for inner in value]

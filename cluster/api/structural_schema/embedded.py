@@ -21,15 +21,15 @@ def validate_embedded(schema: Schema, value: Any, path: str = "") -> list[FieldE
             for name in ("apiVersion", "kind"):
                 errors += _check_type(f"{path}.{name}", value, name)
         properties, rest = schema.get("properties") or {}, schema.get("additionalProperties")
-        for name, found in value.items():
+        for name, child in value.items():
             part = properties.get(name)
             if part is not None:
-                errors += validate_embedded(part, found, f"{path}.{name}" if path else name)
+                errors += validate_embedded(part, child, f"{path}.{name}" if path else name)
             elif isinstance(rest, dict):
-                errors += validate_embedded(rest, found, f"{path}[{name}]")
+                errors += validate_embedded(rest, child, f"{path}[{name}]")
     elif isinstance(value, list) and isinstance(items := schema.get("items"), dict):
-        for index, found in enumerate(value):
-            errors += validate_embedded(items, found, f"{path}[{index}]")
+        for index, child in enumerate(value):
+            errors += validate_embedded(items, child, f"{path}[{index}]")
     return errors
 
 

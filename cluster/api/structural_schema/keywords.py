@@ -125,13 +125,13 @@ def _inner(schema: Schema, path: str, location: _Context) -> Iterator[tuple[Any,
 
 
 def _check_map_type(schema: Schema, path: str) -> Iterator[FieldError]:
-    found = schema.get(_MAP_TYPE)
-    if found is None:
+    map_type = schema.get(_MAP_TYPE)
+    if map_type is None:
         return
     if schema.get("type") != "object":
         yield _wrong_type_error(schema, path, "must be object if x-kubernetes-map-type is specified")
-    if found not in ("atomic", "granular"):
-        yield field_errors.not_supported(f"{path}.{_MAP_TYPE}", found, ("atomic", "granular"))
+    if map_type not in ("atomic", "granular"):
+        yield field_errors.not_supported(f"{path}.{_MAP_TYPE}", map_type, ("atomic", "granular"))
 
 
 def _wrong_type_error(schema: Schema, path: str, detail: str) -> FieldError:
@@ -141,34 +141,36 @@ def _wrong_type_error(schema: Schema, path: str, detail: str) -> FieldError:
 
 
 def _check_list_type(schema: Schema, path: str) -> Iterator[FieldError]:
-    found, items = schema.get(_LIST_TYPE), _items(schema)
-    if found is None:
+    list_type, items = schema.get(_LIST_TYPE), _items(schema)
+    if list_type is None:
         return
     if schema.get("type") != "array":
         yield _wrong_type_error(schema, path, "must be array if x-kubernetes-list-type is specified")
-    elif found == "set" and items is not None:
+    elif list_type == "set" and items is not None:
         detail = "must be atomic as item of a list with x-kubernetes-list-type=set"
         if items.get("type") == "array" and items.get(_LIST_TYPE) not in (None, "atomic"):
             yield field_errors.invalid(f"{path}.items.{_LIST_TYPE}", items[_LIST_TYPE], detail)
         if items.get("type") == "object" and items.get(_MAP_TYPE) != "atomic":
             yield field_errors.invalid(f"{path}.items.{_MAP_TYPE}", items.get(_LIST_TYPE), detail)
-    if found not in ("atomic", "set", "map"):
-        yield field_errors.not_supported(f"{path}.{_LIST_TYPE}", found, ("atomic", "set", "map"))
+    if list_type not in ("atomic", "set", "map"):
+        yield field_errors.not_supported(f"{path}.{_LIST_TYPE}", list_type, ("atomic", "set", "map"))
 
 
 def _items(schema: Schema) -> Schema | None:
-    found = schema.get("items")
-    return found if isinstance(found, Mapping) else None
+    items = schema.get("items")
+    return items if isinstance(items, Mapping) else None
 
 
 def _check_map_keys(schema: Schema, path: str) -> Iterator[FieldError]:
-    found, keys, items = schema.get(_LIST_TYPE), schema.get(_KEYS) or (), _items(schema)
-    if keys and found != "map":
+    list_type, keys, items = schema.get(_LIST_TYPE), schema.get(_KEYS) or (), _items(schema)
+    if keys and list_type != "map":
         location, detail = f"{path}.{_LIST_TYPE}", "must be map if x-kubernetes-list-map-keys is non-empty"
         yield (
-            field_errors.required(location, detail) if found is None else field_errors.invalid(location, found, detail)
+            field_errors.required(location, detail)
+            if list_type is None
+            else field_errors.invalid(location, list_type, detail)
         )
-    if found != "map":
+    if list_type != "map":
         return
     if not keys:
         yield field_errors.required(f"{path}.{_KEYS}", "must not be empty if x-kubernetes-list-type is map")
@@ -194,12 +196,12 @@ def _check_map_keys(schema: Schema, path: str) -> Iterator[FieldError]:
 
 def _check_nullable_items(schema: Schema, path: str) -> Iterator[FieldError]:
     """Check that set items and list-map keys are always present and not nullable."""
-    found, items = schema.get(_LIST_TYPE), _items(schema)
-    if found not in ("set", "map") or items is None:
+    list_type, items = schema.get(_LIST_TYPE), _items(schema)
+    if list_type not in ("set", "map") or items is None:
         return
     if items.get("nullable"):
-        yield field_errors.forbidden(f"{path}.items.nullable", f"cannot be nullable when {_LIST_TYPE} is {found}")
-    if found == "set":
+        yield field_errors.forbidden(f"{path}.items.nullable", f"cannot be nullable when {_LIST_TYPE} is {list_type}")
+    if list_type == "set":
         return
     for key in schema.get(_KEYS) or ():
         part = (items.get("properties") or {}).get(key)

@@ -22,17 +22,17 @@ def validate_lists(schema: Schema, value: Any, path: str = "") -> list[FieldErro
         errors += _check(schema, value, path)
         items = schema.get("items")
         if isinstance(items, dict):
-            for index, found in enumerate(value):
-                if isinstance(found, (dict, list)) and len(errors) <= CAUSE_LIMIT:
-                    errors += validate_lists(items, found, f"{path}[{index}]")
+            for index, child in enumerate(value):
+                if isinstance(child, (dict, list)) and len(errors) <= CAUSE_LIMIT:
+                    errors += validate_lists(items, child, f"{path}[{index}]")
     elif isinstance(value, dict):
         properties, rest = schema.get("properties") or {}, schema.get("additionalProperties")
-        for name, found in value.items():
+        for name, child in value.items():
             part = properties.get(name)
             if part is not None:
-                errors += validate_lists(part, found, f"{path}.{name}" if path else name)
+                errors += validate_lists(part, child, f"{path}.{name}" if path else name)
             elif isinstance(rest, dict) and len(errors) <= CAUSE_LIMIT:
-                errors += validate_lists(rest, found, shortened(f"{path}[{name}]"))
+                errors += validate_lists(rest, child, shortened(f"{path}[{name}]"))
     return errors
 
 

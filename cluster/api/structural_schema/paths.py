@@ -37,9 +37,9 @@ def parse(text: str) -> tuple[Step, ...]:
     rest = rest.removeprefix("$")
     while rest:
         for pattern, make in _FORMS:
-            if found := pattern.match(rest):
-                steps.append(make(found))
-                rest = rest[found.end() :]
+            if match := pattern.match(rest):
+                steps.append(make(match))
+                rest = rest[match.end() :]
                 break
         else:
             raise BadPathError(f"cannot parse the path {text!r} at {rest!r}")
@@ -48,10 +48,10 @@ def parse(text: str) -> tuple[Step, ...]:
 
 def find(path: str, value: Any) -> list[Any]:
     """All values at the path; none where a part of it is absent."""
-    found = [value]
+    selected = [value]
     for step in parse(path):
-        found = [inner for outer in found for inner in step(outer)]
-    return found
+        selected = [inner for outer in selected for inner in step(outer)]
+    return selected
 
 
 def simple_names(path: str) -> tuple[str, ...]:
@@ -69,13 +69,13 @@ def _member(name: str) -> Step:
     return lambda value: (value[name],) if isinstance(value, dict) and name in value else ()
 
 
-def _index(found: re.Match[str]) -> Step:
-    at = int(found[1])
+def _index(match: re.Match[str]) -> Step:
+    at = int(match[1])
     return lambda value: value[at : at + 1 or None] if isinstance(value, list) else ()
 
 
-def _slice(found: re.Match[str]) -> Step:
-    part = slice(int(found[1]) if found[1] else None, int(found[2]) if found[2] else None)
+def _slice(match: re.Match[str]) -> Step:
+    part = slice(int(match[1]) if match[1] else None, int(match[2]) if match[2] else None)
     return lambda value: value[part] if isinstance(value, list) else ()
 
 
@@ -95,8 +95,8 @@ _COMPARE: dict[str, Callable[[Any, Any], bool]] = {
 }
 
 
-def _filter(found: re.Match[str]) -> Step:
-    inner, operator, literal = parse("." + found[1]), found[2], found[3]
+def _filter(match: re.Match[str]) -> Step:
+    inner, operator, literal = parse("." + match[1]), match[2], match[3]
     wanted = _literal(literal) if operator else None
 
     def keep(item: Any) -> bool:
@@ -125,10 +125,10 @@ def _literal(text: str) -> Any:
 
 
 _FORMS: tuple[tuple[re.Pattern[str], Callable[[re.Match[str]], Step]], ...] = (
-    (_ALL, lambda found: _every),
+    (_ALL, lambda match: _every),
     (_FILTER, _filter),
     (_INDEX, _index),
     (_SLICE, _slice),
-    (_KEY, lambda found: _member(_unescaped(found[1] or found[2] or ""))),
-    (_NAME, lambda found: _member(_unescaped(found[1]))),
+    (_KEY, lambda match: _member(_unescaped(match[1] or match[2] or ""))),
+    (_NAME, lambda match: _member(_unescaped(match[1]))),
 )

@@ -33,11 +33,14 @@ def _contains_match(pattern: str, text: str) -> bool:
 def finder(pattern: str) -> Callable[[str], list[str]]:
     """Return a function that finds all matches in a string. Raises BadPatternError."""
     compiled = _compile_pattern(pattern)
-    return lambda text: [found.group() for found in compiled.finditer(text)]
+    return lambda text: [match.group() for match in compiled.finditer(text)]
 
 
 @memoized(
-    "patterns", 128 * MIB, entry_limit=16 * MIB, size=lambda made, pattern: made.options.max_mem + 8 * len(pattern)
+    "patterns",
+    128 * MIB,
+    entry_limit=16 * MIB,
+    size=lambda compiled, pattern: compiled.options.max_mem + 8 * len(pattern),
 )
 def _compile_pattern(pattern: str) -> Any:
     import re2

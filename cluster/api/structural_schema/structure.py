@@ -219,10 +219,12 @@ def _check_alternative(part: Schema, path: str, *, free: str = "") -> list[Field
 
 def _check_complete(schema: Schema, path: str) -> list[FieldError]:
     """Check that every field in the root's allOf, anyOf, oneOf or not is also specified outside of them."""
-    found = [(f"{name}[{index}]", part) for name in COMBINERS for index, part in enumerate(schema.get(name) or ())]
+    branches = [(f"{name}[{index}]", part) for name in COMBINERS for index, part in enumerate(schema.get(name) or ())]
     if isinstance(schema.get("not"), dict):
-        found.append(("not", schema["not"]))
-    return [error for name, part in found for error in _check_specified_outside(part, f"{path}.{name}", schema, path)]
+        branches.append(("not", schema["not"]))
+    return [
+        error for name, part in branches for error in _check_specified_outside(part, f"{path}.{name}", schema, path)
+    ]
 
 
 def _check_specified_outside(part: Schema, path: str, outer: Schema, outer_path: str) -> list[FieldError]:

@@ -124,10 +124,10 @@ def type_name(value: Any) -> str:
             return "object"
 
 
-def _wrong_type(path: str, types: Sequence[str], found: str) -> FieldError:
+def _wrong_type(path: str, types: Sequence[str], actual_type: str) -> FieldError:
     wanted = ",".join(types)
-    text = f"{path} in body must be of type {wanted}: {field_errors.quoted(found)}"
-    return field_errors.type_invalid(_error_path(path), found, text)
+    text = f"{path} in body must be of type {wanted}: {field_errors.quoted(actual_type)}"
+    return field_errors.type_invalid(_error_path(path), actual_type, text)
 
 
 def _error_path(path: str) -> str:
@@ -135,22 +135,23 @@ def _error_path(path: str) -> str:
 
 
 def _check_type(types: Sequence[str], schema: Schema, value: Any, path: str) -> list[FieldError]:
-    found = type_name(value)
-    if not types or found in types:
+    actual_type = type_name(value)
+    if not types or actual_type in types:
         return []
-    if found == "integer" and "number" in types:
+    if actual_type == "integer" and "number" in types:
         return []
     if isinstance(value, float) and value.is_integer() and "integer" in types:
         return []
-    return [_wrong_type(path, types, found)]
+    return [_wrong_type(path, types, actual_type)]
 
 
 def _check_enum(schema: Schema, value: Any, path: str) -> list[FieldError]:
     allowed = schema.get("enum")
-    if not allowed or any(json_equal(value, one) for one in allowed):
+    if not allowed or any(json_equal(value, choice) for choice in allowed):
         return []
     shown = [
-        one if isinstance(one, str) else orjson.dumps(one, option=orjson.OPT_SORT_KEYS).decode() for one in allowed
+        choice if isinstance(choice, str) else orjson.dumps(choice, option=orjson.OPT_SORT_KEYS).decode()
+        for choice in allowed
     ]
     return [field_errors.not_supported(_error_path(path), value, shown)]
 
@@ -289,12 +290,12 @@ def _check_object(schema: Schema, value: dict[str, Any], path: str, result: _Res
     properties = schema.get("properties") or {}
     rest = schema.get("additionalProperties")
     before = old if isinstance(old, dict) else {}
-    for name, found in value.items():
+    for name, child in value.items():
         inner = properties.get(name)
         if inner is None:
             inner = rest if isinstance(rest, dict) else None
         if inner is not None:
-            result.merge(_check(inner, found, shortened(f"{path}.{name}" if path else name), before.get(name, _ABSENT)))
+            result.merge(_check(inner, child, shortened(f"{path}.{name}" if path else name), before.get(name, _ABSENT)))
     for name in schema.get("required") or ():
         if name not in value:
             result.errors.append(field_errors.required(_error_path(f"{path}.{name}")))
@@ -305,23 +306,23 @@ def _check_alternatives(schema: Schema, value: Any, path: str, result: _Result) 
         result.errors.append(field_errors.invalid("<nil>", "", f"{field_errors.quoted(path)} must {text}"))
 
     if options := schema.get("anyOf"):
-        tried = [_check(one, value, path) for one in options]
-        if all(one.errors for one in tried):
+        tried = [_check(option, value, path) for option in options]
+        if all(outcome.errors for outcome in tried):
             refuse("validate at least one schema (anyOf)")
-            result.merge(max(tried, key=lambda one: one.matches))
+            result.merge(max(tried, key=lambda outcome: outcome.matches))
     if options := schema.get("oneOf"):
-        tried = [_check(one, value, path) for one in options]
-        fitting = sum(not one.errors for one in tried)
+        tried = [_check(option, value, path) for option in options]
+        fitting = sum(not outcome.errors for outcome in tried)
         if fitting == 0:
             refuse("validate one and only one schema (oneOf). Found none valid")
-            result.merge(max(tried, key=lambda one: one.matches))
+            result.merge(max(tried, key=lambda outcome: outcome.matches))
         elif fitting > 1:
             refuse(f"validate one and only one schema (oneOf). Found {fitting} valid alternatives")
     if options := schema.get("allOf"):
-        tried = [_check(one, value, path) for one in options]
-        fitting = sum(not one.errors for one in tried)
-        for one in tried:
-            result.merge(one)
+        tried = [_check(option, value, path) for option in options]
+        fitting = sum(not outcome.errors for outcome in tried)
+        for branch in tried:
+            result.merge(branch)
         if fitting < len(tried):
             refuse("validate all the schemas (allOf)" + ("" if fitting else ". None validated"))
     forbidden = schema.get("not")

@@ -29,7 +29,7 @@ _SUBJECTS = {"ServiceAccount": "serviceAccount", "User": "user", "Group": "group
 def _fixed_specs() -> Mapping[tuple[str, str], Object]:
     """Return the specs of the mandatory objects, by kind and name."""
     objects = orjson.loads(_OBJECTS.read_bytes())
-    named_objects = {(one["kind"], one["metadata"].get("name", "")): one.get("spec") or {} for one in objects}
+    named_objects = {(obj["kind"], obj["metadata"].get("name", "")): obj.get("spec") or {} for obj in objects}
     return {key: spec for key, spec in named_objects.items() if key[1] in (EXEMPT, CATCH_ALL)}
 
 
@@ -68,8 +68,8 @@ def _check_fixed(kind: str, name: str, spec: Object, detail: str, free: str = ""
     if fixed is None:
         return []
     form = f"flowcontrol.{kind}Spec"
-    found, wanted = internal(form, {**spec, free: None}), internal(form, {**fixed, free: None})
-    return [] if found == wanted else [field_errors.invalid("spec", shown(form, spec), detail)]
+    actual, wanted = internal(form, {**spec, free: None}), internal(form, {**fixed, free: None})
+    return [] if actual == wanted else [field_errors.invalid("spec", shown(form, spec), detail)]
 
 
 def _check_conditions(holder: Object) -> Errors:
@@ -107,16 +107,16 @@ def _check_subject(path: str, subject: Object) -> Errors:
     key = _SUBJECTS.get(kind)
     if key is None:
         return [field_errors.not_supported(f"{path}.kind", kind, ("Group", "ServiceAccount", "User"))]
-    found, location = subject.get(key), f"{path}.{key}"
+    details, location = subject.get(key), f"{path}.{key}"
     errors: Errors = []
-    if found is None:
+    if details is None:
         errors.append(field_errors.required(location, f"{key} is required when subject kind is '{kind}'"))
-    elif not text(found, "name"):
+    elif not text(details, "name"):
         errors.append(field_errors.required(f"{location}.name"))
-    elif kind == "ServiceAccount" and found["name"] != "*":
-        errors += named(f"{location}.name", found["name"], names.dns_subdomain)
-    if kind == "ServiceAccount" and found is not None:
-        namespace = text(found, "namespace")
+    elif kind == "ServiceAccount" and details["name"] != "*":
+        errors += named(f"{location}.name", details["name"], names.dns_subdomain)
+    if kind == "ServiceAccount" and details is not None:
+        namespace = text(details, "namespace")
         errors += (
             named(f"{location}.namespace", namespace, names.dns_label)
             if namespace
@@ -146,8 +146,8 @@ def _check_wildcard(path: str, values: Sequence[str], what: str) -> Errors:
 def _check_resources(path: str, rule: Object) -> Errors:
     errors = _check_verbs(f"{path}.verbs", listed(rule, "verbs"))
     for key, what in (("apiGroups", "api group"), ("resources", "resource")):
-        if found := listed(rule, key):
-            errors += _check_wildcard(f"{path}.{key}", found, f"{what}s")
+        if values := listed(rule, key):
+            errors += _check_wildcard(f"{path}.{key}", values, f"{what}s")
         else:
             errors.append(field_errors.required(f"{path}.{key}", f"resource rules must supply at least one {what}"))
     namespaces, location = listed(rule, "namespaces"), f"{path}.namespaces"

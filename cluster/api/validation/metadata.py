@@ -178,7 +178,7 @@ def _check_finalizers(resource: Resource, finalizers: Sequence[str], path: str) 
 @functools.cache
 def _built_in() -> frozenset[tuple[str, str]]:
     """Return the built-in resources. Unlike custom resources, they require domain-qualified finalizers."""
-    return frozenset((each.group, each.plural) for each in ALL)
+    return frozenset((resource.group, resource.plural) for resource in ALL)
 
 
 def _check_kubernetes_finalizers(finalizers: Sequence[str], path: str) -> Errors:

@@ -30,7 +30,7 @@ def validate_node(node: Object) -> Errors:
     for index, network in enumerate(networks):
         errors += cidr(f"{path}[{index}]", network)
     if len(networks) > 1:
-        versions = {found.version for network in networks if (found := parsed_cidr(network)) is not None}
+        versions = {parsed.version for network in networks if (parsed := parsed_cidr(network)) is not None}
         if len(versions) < 2 or len(networks) > 2:
             detail = "may specify no more than one CIDR for each IP family"
             errors.append(field_errors.invalid(path, networks, detail))

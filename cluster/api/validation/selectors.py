@@ -47,16 +47,16 @@ def shown(selector: Object | None) -> Object | None:
 
 def in_order(selector: Object) -> Object:
     """Return a selector with its fields in declaration order and its labels sorted."""
-    found: Object = {}
+    ordered: Object = {}
     if selector.get("matchLabels"):
-        found["matchLabels"] = dict(sorted(selector["matchLabels"].items()))
+        ordered["matchLabels"] = dict(sorted(selector["matchLabels"].items()))
     if selector.get("matchExpressions"):
-        found["matchExpressions"] = [
-            {"key": text(each, "key"), "operator": text(each, "operator")}
-            | ({"values": each["values"]} if each.get("values") else {})
-            for each in selector["matchExpressions"]
+        ordered["matchExpressions"] = [
+            {"key": text(expression, "key"), "operator": text(expression, "operator")}
+            | ({"values": expression["values"]} if expression.get("values") else {})
+            for expression in selector["matchExpressions"]
         ]
-    return found
+    return ordered
 
 
 def is_empty(selector: Object | None) -> bool:

@@ -165,7 +165,7 @@ def _certificate_error(encoded: str) -> str:
         content = base64.b64decode(encoded, validate=True).decode("latin-1")
     except binascii.Error:
         content = ""
-    blocks = [found[1] for found in _BLOCK.finditer(content)]
+    blocks = [match[1] for match in _BLOCK.finditer(content)]
     if not blocks:
         return "must contain at least one CERTIFICATE PEM block"
     if wrong := next((block for block in blocks if block != "CERTIFICATE"), None):

@@ -18,5 +18,5 @@ def warnings_of(resource: Resource, new: Object, old: Object | None = None, subr
     """Return the warnings for a create, or for an update if `old` is given."""
     if isinstance(resource, CustomResource):
         return [] if subresource else finalizer_warnings(new, old)
-    found = _KINDS.get((resource.group, f"{resource.kind}/{subresource}" if subresource else resource.kind))
-    return found(new, old) if found is not None else []
+    check = _KINDS.get((resource.group, f"{resource.kind}/{subresource}" if subresource else resource.kind))
+    return check(new, old) if check is not None else []

@@ -33,15 +33,18 @@ def of_address(path: str, value: str) -> list[str]:
 
 def of_network(path: str, value: str) -> list[str]:
     try:
-        found = ipaddress.ip_interface(value)
+        interface = ipaddress.ip_interface(value)
     except ValueError:
         plain = _LEADING_ZEROS.sub("", value)
         if not _is_address(plain.partition("/")[0]):
             return []
         return [f'{path}: non-standard CIDR value "{value}" is invalid: use "{plain}"']
-    if found.ip != found.network.network_address:
-        one = f"{found.ip}/{found.max_prefixlen}"
-        return [f'{path}: CIDR value "{value}" is ambiguous in this context (should be "{found.network}" or "{one}"?)']
-    if found.version == 6 and str(found.network) != value:
-        return [f'{path}: IPv6 CIDR value "{value}" should be in RFC 5952 canonical format ("{found.network}")']
+    if interface.ip != interface.network.network_address:
+        single_address = f"{interface.ip}/{interface.max_prefixlen}"
+        return [
+            f'{path}: CIDR value "{value}" is ambiguous in this context '
+            f'(should be "{interface.network}" or "{single_address}"?)'
+        ]
+    if interface.version == 6 and str(interface.network) != value:
+        return [f'{path}: IPv6 CIDR value "{value}" should be in RFC 5952 canonical format ("{interface.network}")']
     return []

@@ -14,13 +14,13 @@ _STANDARD = frozenset({"orphan", "foregroundDeletion", "kubernetes"})
 def finalizer_warnings(obj: Object, old: Object | None) -> list[str]:
     """Return the warnings for newly added finalizers."""
     before = ((old or {}).get("metadata") or {}).get("finalizers") or ()
-    found = []
+    warnings = []
     for name in sorted({*((obj.get("metadata") or {}).get("finalizers") or ())} - {*before}):
         where = f"metadata.finalizers: {quoted(name)}: "
-        found += [where + error for error in names.qualified_name(name)]
+        warnings += [where + error for error in names.qualified_name(name)]
         if "/" not in name and name not in _STANDARD:
             wanted = "finalizer name including a path (/)" if "." in name else "finalizer name"
-            found.append(
+            warnings.append(
                 f"{where}prefer a domain-qualified {wanted} to avoid accidental conflicts with other finalizer writers"
             )
-    return found
+    return warnings

@@ -22,7 +22,7 @@ class _FilePath(NamedTuple):
 
 
 def overlapping(volumes: Iterable[Object]) -> list[str]:
-    found: list[str] = []
+    warnings: list[str] = []
     for volume in volumes:
         name = volume.get("name") or ""
         for key, named_by, shown in (
@@ -34,10 +34,10 @@ def overlapping(volumes: Iterable[Object]) -> list[str]:
             if len(source.get("items") or ()) > 1:
                 places = _items(source, "")
                 what = f"{shown} {quoted(source.get(named_by) or '')}" if named_by else shown
-                found += [_warning(name, what, clash) for clash in _Paths().add(places)]
+                warnings += [_warning(name, what, clash) for clash in _Paths().add(places)]
         if volume.get("projected"):
-            found += _in_projected(name, volume["projected"].get("sources") or ())
-    return found
+            warnings += _in_projected(name, volume["projected"].get("sources") or ())
+    return warnings
 
 
 def _warning(volume: str, what: str, clash: str) -> str:
@@ -49,14 +49,14 @@ def _items(source: Object, shown: str) -> list[_FilePath]:
 
 
 def _in_projected(volume: str, sources: Iterable[Object]) -> list[str]:
-    found: list[str] = []
+    warnings: list[str] = []
     known = _Paths()
     for source in sources:
         if not any(source.values()):
-            found.append(f"volume {quoted(volume)} (Projected) has no sources provided")
+            warnings.append(f"volume {quoted(volume)} (Projected) has no sources provided")
             continue
-        found += [_warning(volume, "Projected", clash) for clash in known.add(_file_paths(source))]
-    return found
+        warnings += [_warning(volume, "Projected", clash) for clash in known.add(_file_paths(source))]
+    return warnings
 
 
 def _file_paths(source: Object) -> list[_FilePath]:
@@ -88,14 +88,14 @@ class _Paths:
 
     def add(self, locations: Iterable[_FilePath]) -> list[str]:
         """Add paths and describe their overlaps with earlier ones."""
-        found = []
+        warnings = []
         for location in locations:
             new = location._replace(path=location.path.rstrip("/"))
             if new.path and self._reported < _OVERLAP_LIMIT:
                 overlapping = self._insert(new)[: _OVERLAP_LIMIT - self._reported]
-                found += [f"{new} with {self._paths[index]}" for index in overlapping]
+                warnings += [f"{new} with {self._paths[index]}" for index in overlapping]
                 self._reported += len(overlapping)
-        return found
+        return warnings
 
     def _insert(self, new: _FilePath) -> list[int]:
         directory, overlapping = self._root, []

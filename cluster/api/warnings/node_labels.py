@@ -29,7 +29,7 @@ def of_terms(path: str, terms: Iterable[Object], *, preferred: bool = False, sin
     `preferred` terms accept invalid label values, so those get a warning too. With `single`, the term is the field
     itself rather than a list item.
     """
-    found = []
+    warnings = []
     for index, term in enumerate(terms):
         location = path if single else f"{path}[{index}]"
         where = f"{location}.preference" if preferred else location
@@ -38,11 +38,11 @@ def of_terms(path: str, terms: Iterable[Object], *, preferred: bool = False, sin
         ):
             at, key = f"{where}.matchExpressions[{number}]", requirement.get("key") or ""
             if text := renamed(key):
-                found.append(f"{at}.key: {key} is {text}")
+                warnings.append(f"{at}.key: {key} is {text}")
             if preferred:
-                found += [
+                warnings += [
                     f"{at}.values[{position}]: {value} is invalid, {error}"
                     for position, value in enumerate(requirement.get("values") or ())
                     for error in names.label_value(value)
                 ]
-    return found
+    return warnings

@@ -17,17 +17,17 @@ _SLICE_CONTROLLERS = ("endpointslice-controller.k8s.io", "endpointslicemirroring
 
 
 def _network_policy(new: Object, old: Object | None) -> list[str]:
-    found: list[str] = []
+    warnings: list[str] = []
     spec = mapping(new, "spec")
     for direction, peers in (("ingress", "from"), ("egress", "to")):
         for index, rule in enumerate(listed(spec, direction)):
             for number, peer in enumerate(listed(rule, peers)):
                 block, path = mapping(peer, "ipBlock"), f"spec.{direction}[{index}].{peers}[{number}].ipBlock"
                 if block:
-                    found += of_network(f"{path}.cidr", text(block, "cidr"))
+                    warnings += of_network(f"{path}.cidr", text(block, "cidr"))
                 for at, network in enumerate(listed(block, "except")):
-                    found += of_network(f"{path}.except[{at}]", network)
-    return found
+                    warnings += of_network(f"{path}.except[{at}]", network)
+    return warnings
 
 
 def _ingress(new: Object, old: Object | None) -> list[str]:
@@ -48,15 +48,15 @@ def _ingress_status(new: Object, old: Object | None) -> list[str]:
 
 
 def _endpoint_slice(new: Object, old: Object | None) -> list[str]:
-    found = []
+    warnings = []
     if old is None and new.get("addressType") == "FQDN":
-        found.append("spec.addressType: FQDN endpoints are deprecated")
+        warnings.append("spec.addressType: FQDN endpoints are deprecated")
     if mapping(mapping(new, "metadata"), "labels").get(_MANAGED_BY) in _SLICE_CONTROLLERS:
-        return found
+        return warnings
     for index, endpoint in enumerate(listed(new, "endpoints")):
         for number, address in enumerate(listed(endpoint, "addresses")):
-            found += of_address(f"endpoints[{index}].addresses[{number}]", address)
-    return found
+            warnings += of_address(f"endpoints[{index}].addresses[{number}]", address)
+    return warnings
 
 
 def _resource_slice(new: Object, old: Object | None) -> list[str]:

@@ -45,10 +45,10 @@ def of_pods(path: str, metadata: Object, spec: Object) -> list[str]:
     annotations, key = metadata.get("annotations") or {}, pod_spec_key(spec)
     if _specs_without_warnings.get(key):
         return _of_annotations(path, annotations) + _of_profiles(path, annotations, spec) if annotations else []
-    found = _of_pod(path, annotations, spec)
-    if not found:
+    warnings = _of_pod(path, annotations, spec)
+    if not warnings:
         _specs_without_warnings.put(key, True)
-    return found
+    return warnings
 
 
 def _of_annotations(path: str, annotations: Object) -> list[str]:
@@ -56,52 +56,52 @@ def _of_annotations(path: str, annotations: Object) -> list[str]:
 
 
 def _of_pod(path: str, annotations: Object, spec: Object) -> list[str]:
-    found: list[str] = []
+    warnings: list[str] = []
     selected = ((key, node_labels.renamed(key)) for key in sorted(spec.get("nodeSelector") or ()))
-    found += [f"{path}spec.nodeSelector[{key}]: {text}" for key, text in selected if text]
+    warnings += [f"{path}spec.nodeSelector[{key}]: {text}" for key, text in selected if text]
     affinity = spec.get("affinity")
     if affinity:
-        found += _of_node_affinity(f"{path}spec.affinity.nodeAffinity", affinity.get("nodeAffinity") or {})
+        warnings += _of_node_affinity(f"{path}spec.affinity.nodeAffinity", affinity.get("nodeAffinity") or {})
     for index, constraint in enumerate(spec.get("topologySpreadConstraints") or ()):
         where, key = f"{path}spec.topologySpreadConstraints[{index}]", constraint.get("topologyKey") or ""
         if text := node_labels.renamed(key):
-            found.append(f"{where}.topologyKey: {key} is {text}")
+            warnings.append(f"{where}.topologyKey: {key} is {text}")
         if constraint.get("labelSelector") is None:
-            found.append(f"{where}.labelSelector: {_NO_SELECTOR}")
+            warnings.append(f"{where}.labelSelector: {_NO_SELECTOR}")
     if annotations:
-        found += _of_annotations(path, annotations)
-    found += _of_volumes(f"{path}spec.volumes", spec.get("volumes") or ())
-    found += _repeated(f"{path}spec.hostAliases", spec.get("hostAliases") or (), "ip")
+        warnings += _of_annotations(path, annotations)
+    warnings += _of_volumes(f"{path}spec.volumes", spec.get("volumes") or ())
+    warnings += _repeated(f"{path}spec.hostAliases", spec.get("hostAliases") or (), "ip")
     secrets = spec.get("imagePullSecrets") or ()
-    found += _repeated(f"{path}spec.imagePullSecrets", secrets, "name")
-    found += [
+    warnings += _repeated(f"{path}spec.imagePullSecrets", secrets, "name")
+    warnings += [
         f'{path}spec.imagePullSecrets[{index}].name: invalid empty name ""'
         for index, secret in enumerate(secrets)
         if not secret.get("name")
     ]
     if overhead := spec.get("overhead"):
-        found += _fractions(f"{path}spec.overhead", overhead)
+        warnings += _fractions(f"{path}spec.overhead", overhead)
     if annotations:
-        found += _of_profiles(path, annotations, spec)
+        warnings += _of_profiles(path, annotations, spec)
     containers = list(_containers(spec))
     for where, container in containers:
         if resources := container.get("resources"):
             for key in ("limits", "requests"):
-                found += _fractions(f"{path}spec.{where}.resources.{key}", resources.get(key) or {})
+                warnings += _fractions(f"{path}spec.{where}.resources.{key}", resources.get(key) or {})
         if len(variables := container.get("env") or ()) > 1:
-            found += _hidden(f"{path}spec.{where}.env", variables)
-    found += _of_ports(f"{path}spec.", containers)
+            warnings += _hidden(f"{path}spec.{where}.env", variables)
+    warnings += _of_ports(f"{path}spec.", containers)
     if (spec.get("terminationGracePeriodSeconds") or 0) < 0:
         text = "must be >= 0; negative values are invalid and will be treated as 1"
-        found.append(f"{path}spec.terminationGracePeriodSeconds: {text}")
+        warnings.append(f"{path}spec.terminationGracePeriodSeconds: {text}")
     for key in ("podAffinity", "podAntiAffinity"):
         if affinity and affinity.get(key):
-            found += _of_pod_affinity(f"{path}spec.affinity.{key}", affinity[key])
+            warnings += _of_pod_affinity(f"{path}spec.affinity.{key}", affinity[key])
     for index, server in enumerate((spec.get("dnsConfig") or {}).get("nameservers") or ()):
-        found += of_address(f"{path}spec.dnsConfig.nameservers[{index}]", server)
+        warnings += of_address(f"{path}spec.dnsConfig.nameservers[{index}]", server)
     for index, alias in enumerate(spec.get("hostAliases") or ()):
-        found += of_address(f"{path}spec.hostAliases[{index}].ip", alias.get("ip") or "")
-    return found
+        warnings += of_address(f"{path}spec.hostAliases[{index}].ip", alias.get("ip") or "")
+    return warnings
 
 
 def _containers(spec: Object) -> Iterator[tuple[str, Object]]:
@@ -112,17 +112,17 @@ def _containers(spec: Object) -> Iterator[tuple[str, Object]]:
 
 def _of_node_affinity(path: str, affinity: Object) -> list[str]:
     terms = (affinity.get(_REQUIRED) or {}).get("nodeSelectorTerms") or ()
-    found = node_labels.of_terms(f"{path}.{_REQUIRED}.nodeSelectorTerms", terms)
-    return found + node_labels.of_terms(f"{path}.{_PREFERRED}", affinity.get(_PREFERRED) or (), preferred=True)
+    warnings = node_labels.of_terms(f"{path}.{_REQUIRED}.nodeSelectorTerms", terms)
+    return warnings + node_labels.of_terms(f"{path}.{_PREFERRED}", affinity.get(_PREFERRED) or (), preferred=True)
 
 
 def _of_pod_affinity(path: str, affinity: Object) -> list[str]:
-    found = [
+    warnings = [
         f"{path}.{_REQUIRED}[{index}].labelSelector: {_NO_SELECTOR}"
         for index, term in enumerate(affinity.get(_REQUIRED) or ())
         if term.get("labelSelector") is None
     ]
-    return found + [
+    return warnings + [
         f"{path}.{_PREFERRED}[{index}].podAffinityTerm.labelSelector: {_NO_SELECTOR}"
         for index, term in enumerate(affinity.get(_PREFERRED) or ())
         if (term.get("podAffinityTerm") or {}).get("labelSelector") is None
@@ -130,13 +130,13 @@ def _of_pod_affinity(path: str, affinity: Object) -> list[str]:
 
 
 def _of_volumes(path: str, volumes: Iterable[Object]) -> list[str]:
-    found: list[str] = []
+    warnings: list[str] = []
     for index, volume in enumerate(volumes):
-        found += [f"{path}[{index}].{text}" for key, text in _VOLUMES.items() if key in volume]
+        warnings += [f"{path}[{index}].{text}" for key, text in _VOLUMES.items() if key in volume]
         claim = (volume.get("ephemeral") or {}).get("volumeClaimTemplate")
         if claim:
-            found += of_claim_spec(f"{path}[{index}].ephemeral.volumeClaimTemplate.spec", claim.get("spec") or {})
-    return found + overlapping(volumes)
+            warnings += of_claim_spec(f"{path}[{index}].ephemeral.volumeClaimTemplate.spec", claim.get("spec") or {})
+    return warnings + overlapping(volumes)
 
 
 def of_claim_spec(path: str, spec: Object) -> list[str]:
@@ -158,37 +158,37 @@ def _fractions(path: str, amounts: Object, names: Iterable[str] = ("memory", "ep
 
 
 def _repeated(path: str, items: Iterable[Object], key: str) -> list[str]:
-    found = []
+    warnings = []
     seen: set[str] = set()
     for index, item in enumerate(items):
         value = item.get(key) or ""
         if value in seen:
-            found.append(f"{path}[{index}].{key}: duplicate {key} {quoted(value)}")
+            warnings.append(f"{path}[{index}].{key}: duplicate {key} {quoted(value)}")
         seen.add(value)
-    return found
+    return warnings
 
 
 def _of_profiles(path: str, annotations: Object, spec: Object) -> list[str]:
     """Warn about security profile annotations that fields have replaced."""
-    found = []
+    warnings = []
     pod_context, where = spec.get("securityContext") or {}, f"{path}metadata.annotations"
     if _SECCOMP_OF_POD in annotations and pod_context.get("seccompProfile") is None:
-        found.append(f'{where}[{_SECCOMP_OF_POD}]: non-functional in v1.27+; use the "seccompProfile" field instead')
+        warnings.append(f'{where}[{_SECCOMP_OF_POD}]: non-functional in v1.27+; use the "seccompProfile" field instead')
     for _, container in _containers(spec):
         context, name = container.get("securityContext") or {}, container.get("name") or ""
         key = _SECCOMP_OF_CONTAINER + name
         if key in annotations and context.get("seccompProfile") is None:
-            found.append(f'{where}[{key}]: non-functional in v1.27+; use the "seccompProfile" field instead')
+            warnings.append(f'{where}[{key}]: non-functional in v1.27+; use the "seccompProfile" field instead')
         key = _APP_ARMOR + name
         profile = context.get("appArmorProfile") or pod_context.get("appArmorProfile")
         if key in annotations and profile is None:
-            found.append(f'{where}[{key}]: deprecated since v1.30; use the "appArmorProfile" field instead')
-    return found
+            warnings.append(f'{where}[{key}]: deprecated since v1.30; use the "appArmorProfile" field instead')
+    return warnings
 
 
 def _hidden(path: str, variables: Iterable[Object]) -> list[str]:
     """Warn about a variable that hides an earlier definition without referring to it."""
-    found = []
+    warnings = []
     seen: set[str] = set()
     for index, variable in enumerate(variables):
         name, value = variable.get("name") or "", variable.get("value") or ""
@@ -197,12 +197,12 @@ def _hidden(path: str, variables: Iterable[Object]) -> list[str]:
             seen.add(name)
         elif variable.get("valueFrom") is not None or value == reference or reference not in value:
             text = f"hides previous definition of {quoted(name)}, which may be dropped when using apply"
-            found.append(f"{path}[{index}]: {text}")
-    return found
+            warnings.append(f"{path}[{index}]: {text}")
+    return warnings
 
 
 def _of_ports(path: str, containers: Iterable[tuple[str, Object]]) -> list[str]:
-    found: list[str] = []
+    warnings: list[str] = []
     names: dict[str, str] = {}
     by_name: list[str] = []
     ports: dict[tuple[int, str], list[tuple[str, Object]]] = {}
@@ -210,9 +210,9 @@ def _of_ports(path: str, containers: Iterable[tuple[str, Object]]) -> list[str]:
         for index, port in enumerate(container.get("ports") or ()):
             where = f"{path}{container_path}.ports[{index}]"
             if port.get("hostIP") and not port.get("hostPort"):
-                found.append(f"{where}: hostIP set without hostPort: {_go_port(port)}")
+                warnings.append(f"{where}: hostIP set without hostPort: {_go_port(port)}")
             others = ports.setdefault((port.get("containerPort") or 0, port.get("protocol") or ""), [])
-            found += [text for other in others if (text := _clash(where, port, *other))]
+            warnings += [text for other in others if (text := _clash(where, port, *other))]
             if len(others) < _COMPARED_PORTS:
                 others.append((where, port))
             name = port.get("name")
@@ -222,12 +222,12 @@ def _of_ports(path: str, containers: Iterable[tuple[str, Object]]) -> list[str]:
                 by_name.append(f"{where}: {text}, services and probes that select ports by name will use {first}")
             elif name:
                 names[name] = where
-    return found + by_name
+    return warnings + by_name
 
 
 def _clash(where: str, port: Object, other_path: str, other: Object) -> str:
     (address, number), (its_address, its_number) = (
-        (each.get("hostIP") or "", each.get("hostPort") or 0) for each in (port, other)
+        (entry.get("hostIP") or "", entry.get("hostPort") or 0) for entry in (port, other)
     )
     if (address, number) == (its_address, its_number):
         return f"{where}: duplicate port definition with {other_path}"

@@ -189,6 +189,7 @@ def build_admission(
     last = [plugin for plugin in on if isinstance(plugin, ResourceQuota)]
     first = [plugin for plugin in on if plugin not in last]
     late = sorted(
-        (plugin for plugin in extra if plugin.name not in unwanted), key=lambda one: _EXTRA_PLUGIN_ORDER.index(one.name)
+        (plugin for plugin in extra if plugin.name not in unwanted),
+        key=lambda entry: _EXTRA_PLUGIN_ORDER.index(entry.name),
     )
     return AdmissionChain((*first, *(plugin(plugin_context) for plugin in more), *late), last)

@@ -31,7 +31,7 @@ class ResourceClaimStatus(Plugin):
         authorizer = self.plugin_context.authorizer
         if request.subresource != "status" or authorizer is None or SUPER_GROUP in request.user.groups:
             return
-        new, old = ((one or {}).get("status") or {} for one in (request.obj, request.old))
+        new, old = ((claim or {}).get("status") or {} for claim in (request.obj, request.old))
         errors = await _check_binding(request, authorizer, new, old)
         if new.get("allocation"):  # without an allocation, the device status is dropped automatically
             errors += await _check_drivers(request, authorizer, new, old)
@@ -62,19 +62,22 @@ def _admin_access_path(request: AdmissionRequest) -> str:
     """Return the field path at which admin access is newly requested, or an empty string."""
     if request.subresource == "status":
         new, old = (
-            listed(mapping(mapping(mapping(one or {}, "status"), "allocation"), "devices"), "results")
-            for one in (request.obj, request.old)
+            listed(mapping(mapping(mapping(claim or {}, "status"), "allocation"), "devices"), "results")
+            for claim in (request.obj, request.old)
         )
         given = [] if any(result.get("adminAccess") for result in old) else new
         path = "status.allocation.devices.results"
     elif request.operation == CREATE:
         spec = mapping(request.obj or {}, "spec")
         devices = mapping(mapping(spec, "spec") if "spec" in spec else spec, "devices")
-        given, path = [mapping(one, "exactly") for one in listed(devices, "requests")], "spec.devices.requests"
+        given, path = (
+            [mapping(device_request, "exactly") for device_request in listed(devices, "requests")],
+            "spec.devices.requests",
+        )
     else:
         return ""
-    found = next((index for index, one in enumerate(given) if one.get("adminAccess")), None)
-    return "" if found is None else f"{path}[{found}].adminAccess"
+    admin_index = next((index for index, entry in enumerate(given) if entry.get("adminAccess")), None)
+    return "" if admin_index is None else f"{path}[{admin_index}].adminAccess"
 
 
 def _verb(request: AdmissionRequest) -> str:
@@ -110,7 +113,7 @@ async def _check_drivers(
             Attributes(request.user, verb, _GROUP, "v1", "resourceclaims", "driver", request.namespace, driver)
             for verb in verbs
         ]
-        decisions = [await authorizer.authorize(one) for one in attributes]
+        decisions = [await authorizer.authorize(check) for check in attributes]
         if not any(decision.allowed for decision in decisions):
             detail = (
                 f'changing status.devices requires resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" '
@@ -125,7 +128,7 @@ def _changed_drivers(new: Object, old: Object) -> list[str]:
 
     def by_device(status: Object) -> dict[tuple[str, ...], Object]:
         keys = ("driver", "pool", "device", "shareID")
-        return {tuple(one.get(key) or "" for key in keys): one for one in status.get("devices") or ()}
+        return {tuple(device.get(key) or "" for key in keys): device for device in status.get("devices") or ()}
 
     after, before = by_device(new), by_device(old)
     return sorted({key[0] for key in after.keys() | before.keys() if after.get(key) != before.get(key)})

@@ -40,19 +40,19 @@ def load(path: str) -> Configurations:
     """Load the file, or return {} if `path` is empty. Raises OSError, or ValueError listing all errors."""
     if not path:
         return {}
-    found, reader = read(path, "AdmissionConfiguration", API_VERSIONS)
-    reader.known(found, "", ("kind", "apiVersion", "plugins"))
+    document, reader = read(path, "AdmissionConfiguration", API_VERSIONS)
+    reader.known(document, "", ("kind", "apiVersion", "plugins"))
     configurations: dict[str, PluginConfiguration] = {}
-    for at, one in reader.objects(found.get("plugins"), "plugins"):
-        reader.known(one, at, ("name", "path", "configuration"))
-        name = reader.text(one.get("name"), f"{at}.name")
+    for at, entry in reader.objects(document.get("plugins"), "plugins"):
+        reader.known(entry, at, ("name", "path", "configuration"))
+        name = reader.text(entry.get("name"), f"{at}.name")
         if not name:
             reader.errors.append(required(f"{at}.name"))
         elif name in configurations:
             reader.errors.append(duplicate(f"{at}.name", name))
-        own = reader.text(one.get("path"), f"{at}.path")
-        if one.get("configuration") is not None:
-            fields = reader.fields(one["configuration"], f"{at}.configuration")
+        own = reader.text(entry.get("path"), f"{at}.path")
+        if entry.get("configuration") is not None:
+            fields = reader.fields(entry["configuration"], f"{at}.configuration")
             configurations[name] = PluginConfiguration(fields, f"{path}, {at}.configuration")
         elif own:
             # The path is relative to the admission configuration file.
@@ -62,7 +62,7 @@ def load(path: str) -> Configurations:
 
 
 def _load_plugin_file(path: Path) -> PluginConfiguration:
-    found, _ = value_of(path.read_bytes(), str(path))
-    if not isinstance(found, dict):
+    document, _ = value_of(path.read_bytes(), str(path))
+    if not isinstance(document, dict):
         raise ValueError(f"{path} does not contain an object")
-    return PluginConfiguration(found, str(path))
+    return PluginConfiguration(document, str(path))

@@ -63,7 +63,9 @@ class IngressRestriction(Plugin):
         if not _is_gateway_service(service):
             return False
         metadata = service["metadata"]
-        owner: Object = next((one for one in metadata.get("ownerReferences") or () if one["kind"] == GATEWAYS.kind), {})
+        owner: Object = next(
+            (reference for reference in metadata.get("ownerReferences") or () if reference["kind"] == GATEWAYS.kind), {}
+        )
         gateway = await self._find(GATEWAYS, Key(metadata["namespace"], owner.get("name") or ""))
         return gateway is not None and gateway["metadata"]["uid"] == owner.get("uid")
 
@@ -77,11 +79,11 @@ class IngressRestriction(Plugin):
             or not (key == SERVICE or await self._belongs_to_gateway(service))
         ):
             return "its own EndpointSlices, for Gateway Services and the shared Ingress Service"
-        if key != SERVICE and not all(_is_gateway_port(one.get("port")) for one in endpoint_slice.get("ports") or ()):
+        if key != SERVICE and not all(_is_gateway_port(port.get("port")) for port in endpoint_slice.get("ports") or ()):
             return f"Gateway endpoints with ports from {GATEWAY_PORTS[0]} to {GATEWAY_PORTS[-1]}"
         for endpoint in endpoint_slice.get("endpoints") or ():
             node = await self._find(resources.NODES, Key("", endpoint.get("nodeName") or ""))
-            known = {one["address"] for one in ((node or {}).get("status") or {}).get("addresses") or ()}
+            known = {address["address"] for address in ((node or {}).get("status") or {}).get("addresses") or ()}
             if not known.issuperset(endpoint["addresses"]):
                 return "endpoints that are nodes"
         return ""
@@ -89,8 +91,8 @@ class IngressRestriction(Plugin):
     async def _find(self, resource: Resource, key: Key) -> Object | None:
         """Get an object from the cache, falling back to a consistent read. Return None if its CRD is not installed."""
         try:
-            found = self.reader.get(resource, key.namespace, key.name)
-            return found or (await self.reader.get_current(resource, key.namespace, key.name) if key.name else None)
+            cached = self.reader.get(resource, key.namespace, key.name)
+            return cached or (await self.reader.get_current(resource, key.namespace, key.name) if key.name else None)
         except KeyError:
             return None
 

@@ -39,9 +39,9 @@ class NamespaceLifecycle(Plugin):
         return name in IMMORTAL or name in self.plugin_context.protected_namespaces
 
     async def _namespace(self, name: str) -> Object:
-        found = self.reader.get(resources.NAMESPACES, "", name)
-        if found is None:  # the namespace may be too new for the cache
-            found = await self.reader.get_current(resources.NAMESPACES, "", name)
-        if found is None:
+        namespace = self.reader.get(resources.NAMESPACES, "", name)
+        if namespace is None:  # the namespace may be too new for the cache
+            namespace = await self.reader.get_current(resources.NAMESPACES, "", name)
+        if namespace is None:
             raise not_found("", "namespaces", name)
-        return found
+        return namespace

@@ -231,7 +231,7 @@ def _forbidden_reference(spec: Object) -> str:
         "persistentvolumeclaims (via ephemeral volumes)": any("ephemeral" in source for source in volumes),
         "serviceaccounts (via projected volumes)": any("serviceAccountToken" in source for source in projected),
     }
-    return next((what for what, found in checks.items() if found), "")
+    return next((what for what, applies in checks.items() if applies), "")
 
 
 def _node(request: AdmissionRequest, node: str) -> None:

@@ -28,10 +28,10 @@ class PodResizeValidator(Plugin):
 
 def _exceeded_resources(pod: Object, allocatable: Object) -> list[str]:
     wanted = quota.usage_of("pods", pod)
-    found = []
+    exceeded = []
     for name in ("cpu", "memory"):
         requested, available = wanted.get(f"requests.{name}", quota.ZERO), Quantity.parse(allocatable.get(name, "0"))
         if available < requested:
             shown = (requested.milli, available.milli) if name == "cpu" else (requested.value, available.value)
-            found.append(f"{name}, requested: {shown[0]}, allocatable: {shown[1]}")
-    return found
+            exceeded.append(f"{name}, requested: {shown[0]}, allocatable: {shown[1]}")
+    return exceeded

@@ -21,7 +21,7 @@ class PodTopologyLabels(Plugin):
             return
         node = self.reader.get(resources.NODES, "", target.get("name") or "")
         labels = ((node or {}).get("metadata") or {}).get("labels") or {}
-        found = {key: labels[key] for key in TOPOLOGY_LABELS if key in labels}
-        if found:
+        topology = {key: labels[key] for key in TOPOLOGY_LABELS if key in labels}
+        if topology:
             metadata = request.obj.setdefault("metadata", {})
-            metadata["labels"] = {**(metadata.get("labels") or {}), **found}
+            metadata["labels"] = {**(metadata.get("labels") or {}), **topology}

@@ -19,12 +19,12 @@ _LARGE_COMPARISON = 200_000
 def _size(rules: Iterable[PolicyRule]) -> int:
     return sum(
         1
-        + len(one.verbs)
-        + len(one.api_groups)
-        + len(one.resources)
-        + len(one.resource_names)
-        + len(one.non_resource_urls)
-        for one in rules
+        + len(rule.verbs)
+        + len(rule.api_groups)
+        + len(rule.resources)
+        + len(rule.resource_names)
+        + len(rule.non_resource_urls)
+        for rule in rules
     )
 
 

@@ -44,12 +44,12 @@ class RuntimeClass(Plugin):
             return None
         if not name:
             raise ApiError("resource name may not be empty", code=500, reason="")
-        found = self.reader.get(RUNTIME_CLASSES, "", name)
-        if found is None:
-            found = await self.reader.get_current(RUNTIME_CLASSES, "", name)
-        if found is None:
+        runtime_class = self.reader.get(RUNTIME_CLASSES, "", name)
+        if runtime_class is None:
+            runtime_class = await self.reader.get_current(RUNTIME_CLASSES, "", name)
+        if runtime_class is None:
             raise refuse(request, f'pod rejected: RuntimeClass "{name}" not found')
-        return found
+        return runtime_class
 
     def _set_scheduling(self, request: AdmissionRequest, spec: Object, scheduling: Object) -> None:
         selector = spec.get("nodeSelector") or {}

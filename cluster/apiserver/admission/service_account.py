@@ -68,19 +68,19 @@ class ServiceAccount(Plugin):
 
     async def _account(self, request: AdmissionRequest, name: str) -> Object:
         namespace = request.namespace
-        found = self.reader.get(resources.SERVICE_ACCOUNTS, namespace, name)
-        if found is None:
-            found = await self.reader.get_current(resources.SERVICE_ACCOUNTS, namespace, name)
+        account = self.reader.get(resources.SERVICE_ACCOUNTS, namespace, name)
+        if account is None:
+            account = await self.reader.get_current(resources.SERVICE_ACCOUNTS, namespace, name)
         attempts = DEFAULT_ACCOUNT_ATTEMPTS if name == "default" else 0
-        while found is None and attempts:
+        while account is None and attempts:
             # A controller creates the default service account shortly after the namespace.
             attempts -= 1
             await asyncio.sleep(DEFAULT_ACCOUNT_INTERVAL)
-            found = self.reader.get(resources.SERVICE_ACCOUNTS, namespace, name)
-        if found is None:
+            account = self.reader.get(resources.SERVICE_ACCOUNTS, namespace, name)
+        if account is None:
             why = f'error looking up service account {namespace}/{name}: serviceaccount "{name}" not found'
             raise refuse(request, why)
-        return found
+        return account
 
 
 def _mounts_token(account: Object, spec: Object) -> bool:

@@ -45,11 +45,11 @@ class Aggregator:
         """Gauges for /metrics."""
         registry.kind(API_SERVICES).cache.subscribe(self._on_change, self._on_reset)
 
-    def find(self, found: Route) -> "ExtensionServer | None":
+    def find(self, route: Route) -> "ExtensionServer | None":
         """Return the extension API server for the request, or None if the request is served locally."""
-        if found.resource:
-            return self.remote.get((found.group, found.version))
-        match found.path.strip("/").split("/"):
+        if route.resource:
+            return self.remote.get((route.group, route.version))
+        match route.path.strip("/").split("/"):
             case ["apis", group, version]:
                 return self.remote.get((group, version))
             case ["api", version]:
@@ -115,7 +115,7 @@ class Aggregator:
                     await self._changed.wait()
                     self._changed.clear()
                     present = set(self.remote.values())
-                    for server in [one for one in running if one not in present]:
+                    for server in [stale for stale in running if stale not in present]:
                         running.pop(server).cancel()
                         await server.close()
                     for server in present - running.keys():

@@ -81,19 +81,19 @@ def is_available(api_service: Object) -> bool:
 def desired_api_services(definitions: Iterable[Object], built_in: Iterable[GroupVersion]) -> dict[str, Object]:
     """Return, by name, an APIService for each group version that CustomResourceDefinitions serve."""
     own = set(built_in)
-    found: dict[str, Object] = {}
+    api_services: dict[str, Object] = {}
     for definition in definitions:
         spec = definition.get("spec") or {}
         for version in spec.get("versions") or ():
             group, name = spec.get("group") or "", version.get("name") or ""
             if version.get("served") and (group, name) not in own and group not in _REPLACEABLE:
-                found[f"{name}.{group}"] = {
+                api_services[f"{name}.{group}"] = {
                     "apiVersion": API_SERVICES.api_version,
                     "kind": API_SERVICES.kind,
                     "metadata": {"name": f"{name}.{group}", "labels": {AUTOMANAGED: ALWAYS}},
                     "spec": {"group": group, "version": name, **_CUSTOM_PRIORITIES},
                 }
-    return found
+    return api_services
 
 
 @dataclass(frozen=True, slots=True)

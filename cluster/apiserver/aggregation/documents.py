@@ -31,9 +31,9 @@ def resources_of(body: bytes, group: str, version: str) -> tuple[Object, ...] | 
         metadata = item.get("metadata")
         if (metadata.get("name", "") if isinstance(metadata, dict) else "") != group:
             continue
-        for one in _dicts(item.get("versions")):
-            if one.get("version") == version:
-                return tuple(_dicts(one.get("resources")))
+        for entry in _dicts(item.get("versions")):
+            if entry.get("version") == version:
+                return tuple(_dicts(entry.get("resources")))
     return None
 
 
@@ -42,7 +42,7 @@ def resources_of_list(body: bytes, group: str, version: str) -> tuple[Object, ..
     listed = _parse_object(body)
     if listed.get("kind") != "APIResourceList":
         return None
-    found: dict[str, Object] = {}
+    by_name: dict[str, Object] = {}
     entries = [entry for entry in _dicts(listed.get("resources")) if isinstance(entry.get("name"), str)]
     for entry in sorted(entries, key=lambda entry: "/" in entry["name"]):
         name, _, subresource = entry["name"].partition("/")
@@ -52,11 +52,11 @@ def resources_of_list(body: bytes, group: str, version: str) -> tuple[Object, ..
             "kind": entry.get("kind") or "",
         }
         if subresource:
-            parent = found.setdefault(name, {"resource": name, "verbs": [], **_scope(entry)})
+            parent = by_name.setdefault(name, {"resource": name, "verbs": [], **_scope(entry)})
             part = {"subresource": subresource, "responseKind": response_kind, "verbs": _strings(entry.get("verbs"))}
             parent.setdefault("subresources", []).append(part)
             continue
-        found[name] = {
+        by_name[name] = {
             "resource": name,
             "responseKind": response_kind,
             **_scope(entry),
@@ -64,7 +64,7 @@ def resources_of_list(body: bytes, group: str, version: str) -> tuple[Object, ..
             "verbs": _strings(entry.get("verbs")),
             **{key: _strings(entry[key]) for key in ("shortNames", "categories") if entry.get(key)},
         }
-    return tuple(found.values())
+    return tuple(by_name.values())
 
 
 def _scope(entry: Mapping[str, Any]) -> Object:
@@ -73,18 +73,18 @@ def _scope(entry: Mapping[str, Any]) -> Object:
 
 def _parse_object(body: bytes) -> Object:
     try:
-        found = orjson.loads(body)
+        parsed = orjson.loads(body)
     except orjson.JSONDecodeError:
         return {}
-    return found if isinstance(found, dict) else {}
+    return parsed if isinstance(parsed, dict) else {}
 
 
 def _dicts(value: Any) -> list[Object]:
-    return [one for one in value if isinstance(one, dict)] if isinstance(value, list) else []
+    return [item for item in value if isinstance(item, dict)] if isinstance(value, list) else []
 
 
 def _strings(value: Any) -> list[str]:
-    return [one for one in value if isinstance(one, str)] if isinstance(value, list) else []
+    return [item for item in value if isinstance(item, str)] if isinstance(value, list) else []
 
 
 # OpenAPI v3: an index whose entries point to the extension API server.
@@ -121,7 +121,9 @@ def version_2_part(body: bytes, group: str, version: str) -> bytes:
     listed, definitions = document.get("paths"), document.get("definitions")
     if not isinstance(listed, dict) or not isinstance(definitions, dict):
         return b""
-    paths = {path: one for path, one in listed.items() if path.rstrip("/") == root or path.startswith(f"{root}/")}
+    paths = {
+        path: path_item for path, path_item in listed.items() if path.rstrip("/") == root or path.startswith(f"{root}/")
+    }
     if not paths:
         return b""
     needed: dict[str, Any] = {}
@@ -156,14 +158,14 @@ def _definitions_of_kind(definitions: Mapping[str, Any], group: str, version: st
 def _references(node: Any) -> Iterator[str]:
     waiting = [node]
     while waiting:
-        one = waiting.pop()
-        if isinstance(one, dict):
-            reference = one.get("$ref")
+        current = waiting.pop()
+        if isinstance(current, dict):
+            reference = current.get("$ref")
             if isinstance(reference, str) and reference.startswith(_DEFINITION):
                 yield reference.removeprefix(_DEFINITION)
-            waiting.extend(one.values())
-        elif isinstance(one, list):
-            waiting.extend(one)
+            waiting.extend(current.values())
+        elif isinstance(current, list):
+            waiting.extend(current)
 
 
 def merge_version_2(own: Swagger, parts: Iterable[bytes]) -> Swagger:
@@ -171,11 +173,14 @@ def merge_version_2(own: Swagger, parts: Iterable[bytes]) -> Swagger:
     paths, definitions = dict(own.paths), dict(own.definitions)
     for part in parts:
         foreign = _parse_object(part)
-        renamed = {name: _free_name(name, one, definitions) for name, one in foreign.get("definitions", {}).items()}
-        for name, one in foreign.get("definitions", {}).items():
-            definitions.setdefault(renamed[name], encoded(_with_names(one, renamed)))
-        for path, one in foreign.get("paths", {}).items():
-            paths.setdefault(path, encoded(_with_names(one, renamed)))
+        renamed = {
+            name: _free_name(name, definition, definitions)
+            for name, definition in foreign.get("definitions", {}).items()
+        }
+        for name, foreign_entry in foreign.get("definitions", {}).items():
+            definitions.setdefault(renamed[name], encoded(_with_names(foreign_entry, renamed)))
+        for path, foreign_entry in foreign.get("paths", {}).items():
+            paths.setdefault(path, encoded(_with_names(foreign_entry, renamed)))
     return Swagger(own.head, paths, definitions)
 
 
@@ -188,12 +193,12 @@ def _free_name(name: str, definition: Any, taken: Mapping[str, bytes]) -> str:
 
 def _with_names(node: Any, renamed: Mapping[str, str]) -> Any:
     if isinstance(node, list):
-        return [_with_names(one, renamed) for one in node]
+        return [_with_names(item, renamed) for item in node]
     if not isinstance(node, dict):
         return node
-    found = {key: _with_names(value, renamed) for key, value in node.items()}
+    updated = {key: _with_names(value, renamed) for key, value in node.items()}
     reference = node.get("$ref")
     if isinstance(reference, str) and reference.startswith(_DEFINITION):
         name = reference.removeprefix(_DEFINITION)
-        found["$ref"] = _DEFINITION + renamed.get(name, name)
-    return found
+        updated["$ref"] = _DEFINITION + renamed.get(name, name)
+    return updated

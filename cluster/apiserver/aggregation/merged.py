@@ -37,7 +37,9 @@ class MergedOpenApi:
         """GET /openapi/v3"""
         base = (own or built_in_documents(resources)).index
         entries = [server.openapi_index for server in servers]
-        replaced = {f"apis/{one.group}/{one.version}" if one.group else f"api/{one.version}" for one in servers}
+        replaced = {
+            f"apis/{server.group}/{server.version}" if server.group else f"api/{server.version}" for server in servers
+        }
         key = base.etag, entries
         if self._index is None or self._index[0] != key:
             self._index = key, merge_index(base, entries, replaced)

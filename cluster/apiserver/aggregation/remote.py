@@ -44,14 +44,14 @@ class CannotConnectError(Exception):
 
 def identity(user: UserInfo) -> dict[str, list[str]]:
     """Return the user's identity headers. Extra keys are escaped, because header names allow few characters."""
-    found = {"X-Remote-User": [user.name]}
+    identity_headers = {"X-Remote-User": [user.name]}
     if user.uid:
-        found["X-Remote-Uid"] = [user.uid]
+        identity_headers["X-Remote-Uid"] = [user.uid]
     if user.groups:
-        found["X-Remote-Group"] = list(user.groups)
+        identity_headers["X-Remote-Group"] = list(user.groups)
     for key, values in user.extra.items():
-        found[f"X-Remote-Extra-{_escape_header_key(key)}"] = list(values)
-    return found
+        identity_headers[f"X-Remote-Extra-{_escape_header_key(key)}"] = list(values)
+    return identity_headers
 
 
 def _escape_header_key(key: str) -> str:
@@ -73,12 +73,12 @@ class Remote:
 
     # Client requests.
 
-    async def serve(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse:
+    async def serve(self, request: web.BaseRequest, route: Route, user: UserInfo) -> web.StreamResponse:
         if not self.available:
             return _unavailable("service unavailable")
-        if ".." in found.path.split("/"):
+        if ".." in route.path.split("/"):
             # The request was authorized for this path, but the backend might normalize it to a different one.
-            raise BadRequest(f"the path {found.path!r} contains an invalid object name")
+            raise BadRequest(f"the path {route.path!r} contains an invalid object name")
         try:
             target = await self.target(request.rel_url.raw_path_qs)
         except (ApiError, CannotRouteError):
@@ -87,7 +87,7 @@ class Remote:
             return responses.text(f"{error}\n", 500)
         onward = headers.onward(request.headers, request.remote or "")
         headers.replace_headers(onward, identity(user), _IDENTITY)
-        manner = ProxyOptions(_unreachable, _timeout(found), refuse_redirects=True, session=self._connections())
+        manner = ProxyOptions(_unreachable, _timeout(route), refuse_redirects=True, session=self._connections())
         return await forward(request, target, onward, manner)
 
     # The apiserver's own requests.
@@ -122,10 +122,10 @@ class Remote:
 
         Raises NotFound, ServiceUnavailable, BadRequest, CannotRouteError or CannotConnectError.
         """
-        found = self._resolver.resolve(self.backend.namespace, self.backend.service, self.backend.port)
-        host = await addresses.resolve(found.host)
+        target = self._resolver.resolve(self.backend.namespace, self.backend.service, self.backend.port)
+        host = await addresses.resolve(target.host)
         return Target(
-            "https", host, found.port, path, self._context(checked=checked), server_name=self.backend.server_name
+            "https", host, target.port, path, self._context(checked=checked), server_name=self.backend.server_name
         )
 
     def _context(self, *, checked: bool) -> ssl.SSLContext:
@@ -168,11 +168,11 @@ async def _with_size_limit(content: aiohttp.StreamReader) -> AsyncIterator[bytes
         yield chunk
 
 
-def _timeout(found: Route) -> float | None:
+def _timeout(route: Route) -> float | None:
     """Return the request's timeout in seconds, or None for long-running requests."""
-    if not found.resource and found.path.startswith("/api"):
+    if not route.resource and route.path.startswith("/api"):
         return DISCOVERY_SECONDS
-    if found.verb == "watch" or found.subresource in _LONG_RUNNING:
+    if route.verb == "watch" or route.subresource in _LONG_RUNNING:
         return None
     return REQUEST_SECONDS
 

@@ -131,13 +131,13 @@ def load(data: bytes, path: str) -> Policy:
     Raises:
         ValueError: The policy is invalid. The message names the file and lists all errors.
     """
-    found, reader = parse(data, path, "Policy", ("audit.k8s.io/v1",))
-    reader.known(found, "", ("kind", "apiVersion", "metadata", "rules", "omitStages", "omitManagedFields"))
+    document, reader = parse(data, path, "Policy", ("audit.k8s.io/v1",))
+    reader.known(document, "", ("kind", "apiVersion", "metadata", "rules", "omitStages", "omitManagedFields"))
     shared = _Shared(
-        _stages(reader, found.get("omitStages"), "omitStages"),
-        reader.flag(found.get("omitManagedFields"), "omitManagedFields"),
+        _stages(reader, document.get("omitStages"), "omitStages"),
+        reader.flag(document.get("omitManagedFields"), "omitManagedFields"),
     )
-    rules = tuple(_rule(reader, rule, at, shared) for at, rule in reader.objects(found.get("rules"), "rules"))
+    rules = tuple(_rule(reader, rule, at, shared) for at, rule in reader.objects(document.get("rules"), "rules"))
     if not rules:
         reader.errors.append(required("rules", "loaded illegal policy with 0 rules"))
     reader.finish("audit Policy")
@@ -179,7 +179,7 @@ def _rule(reader: ConfigReader, given: Fields, path: str, shared: _Shared) -> Ru
         reader.strings(given.get("userGroups"), f"{path}.userGroups"),
         reader.strings(given.get("verbs"), f"{path}.verbs"),
         reader.strings(given.get("namespaces"), f"{path}.namespaces"),
-        tuple(_resources(reader, one, at) for at, one in listed),
+        tuple(_resources(reader, entry, at) for at, entry in listed),
         urls,
     )
 

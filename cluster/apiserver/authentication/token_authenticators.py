@@ -46,8 +46,12 @@ class TokenSources:
             )
 
             async def by_webhook(token: str, audiences: Sequence[str]) -> AuthenticatedToken | None:
-                found = await webhook.authenticate(token, audiences)
-                return AuthenticatedToken(found.user, found.audiences) if found is not None else None
+                authenticated = await webhook.authenticate(token, audiences)
+                return (
+                    AuthenticatedToken(authenticated.user, authenticated.audiences)
+                    if authenticated is not None
+                    else None
+                )
 
             self.sources.append(by_webhook)
 

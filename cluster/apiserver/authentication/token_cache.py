@@ -42,10 +42,10 @@ class TokenCache:
         return None
 
     def _is_same(self, known: Dependency) -> bool:
-        found = self._reader.get(known.resource, known.namespace, known.name)
-        if found is None:
+        current = self._reader.get(known.resource, known.namespace, known.name)
+        if current is None:
             return False
-        metadata = found["metadata"]
+        metadata = current["metadata"]
         return bool(metadata["uid"] == known.uid and metadata["resourceVersion"] == known.version)
 
     def clear(self) -> None:

@@ -151,7 +151,9 @@ class UnionAuthorizer:
         self._named = tuple(named)
         self._first = first
         self._authorizers = tuple(authorizer for _, authorizer in named)
-        self.rbac = next((one for one in self._authorizers if isinstance(one, RbacAuthorizer)), None)
+        self.rbac = next(
+            (authorizer for authorizer in self._authorizers if isinstance(authorizer, RbacAuthorizer)), None
+        )
         """The RBAC authorizer, for rule resolution and escalation checks. None if RBAC is disabled."""
         self.generation = 0
         """Incremented whenever the chain changes."""

@@ -42,14 +42,14 @@ class AuthorizerSettings:
 
 def load(path: str) -> tuple[AuthorizerSettings, ...]:
     """Load the file. Raises OSError, or ValueError listing all errors."""
-    found, reader = read(path, "AuthorizationConfiguration", API_VERSIONS)
-    reader.known(found, "", ("kind", "apiVersion", "authorizers"))
-    listed = reader.objects(found.get("authorizers"), "authorizers")
+    document, reader = read(path, "AuthorizationConfiguration", API_VERSIONS)
+    reader.known(document, "", ("kind", "apiVersion", "authorizers"))
+    listed = reader.objects(document.get("authorizers"), "authorizers")
     if not listed:
         reader.errors.append(required("authorizers", "at least one authorization mode must be defined"))
     settings: list[AuthorizerSettings] = []
-    for at, one in listed:
-        chosen = _authorizer(reader, one, at)
+    for at, entry in listed:
+        chosen = _authorizer(reader, entry, at)
         if chosen.kind != "Webhook" and chosen.kind in [other.kind for other in settings]:
             reader.errors.append(duplicate(f"{at}.type", chosen.kind))
         if chosen.name and chosen.name in [other.name for other in settings]:
@@ -134,18 +134,18 @@ def _conditions(reader: ConfigReader, given: Fields, path: str) -> tuple[str, ..
         reader.errors.append(too_many(f"{path}.matchConditions", len(listed), _MAX_CONDITIONS))
     if listed:
         _choice(reader, given, path, "matchConditionSubjectAccessReviewVersion", ("v1",))
-    found: list[str] = []
-    for at, one in listed:
-        reader.known(one, at, ("expression",))
-        expression = reader.text(one.get("expression"), f"{at}.expression")
+    expressions: list[str] = []
+    for at, entry in listed:
+        reader.known(entry, at, ("expression",))
+        expression = reader.text(entry.get("expression"), f"{at}.expression")
         if not expression.strip():
             reader.errors.append(required(f"{at}.expression"))
-        elif expression in found:
+        elif expression in expressions:
             reader.errors.append(duplicate(f"{at}.expression", expression))
         else:
             _check_expression(reader, expression, f"{at}.expression")
-        found.append(expression)
-    return tuple(found)
+        expressions.append(expression)
+    return tuple(expressions)
 
 
 def _check_expression(reader: ConfigReader, expression: str, path: str) -> None:

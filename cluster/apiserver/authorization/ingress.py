@@ -44,17 +44,17 @@ class IngressAuthorizer:
     def _secrets(self) -> frozenset[Key]:
         versions = tuple(map(self._version, (INGRESSES, CLASSES, GATEWAYS, GATEWAY_CLASSES)))
         if versions != self._versions:
-            found = {DEFAULT_CERTIFICATE}
-            classes = {one["metadata"]["name"]: one for one in self._reader.list(CLASSES)}
+            secrets = {DEFAULT_CERTIFICATE}
+            classes = {ingress_class["metadata"]["name"]: ingress_class for ingress_class in self._reader.list(CLASSES)}
             for ingress in self._reader.list(INGRESSES):
                 if is_managed_ingress(ingress, classes):
-                    found.update(_ingress_secrets(ingress))
+                    secrets.update(_ingress_secrets(ingress))
             if min(versions) >= 0:
                 managed = managed_class_names(self._reader.list(GATEWAY_CLASSES))
                 for gateway in self._reader.list(GATEWAYS):
                     if gateway["spec"]["gatewayClassName"] in managed:
-                        found.update(_gateway_secrets(gateway))
-            self._named, self._versions = frozenset(found), versions
+                        secrets.update(_gateway_secrets(gateway))
+            self._named, self._versions = frozenset(secrets), versions
         return self._named
 
     def _version(self, kind: Resource) -> int:

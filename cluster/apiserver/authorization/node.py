@@ -194,8 +194,8 @@ class NodeAuthorizer:
                 attachment = self._reader.get(VOLUME_ATTACHMENTS, "", a.name)
                 return attachment is not None and attachment["spec"].get("nodeName") == node
             case "resourceslices":
-                found = self._reader.get(RESOURCE_SLICES, "", a.name) if RESOURCE_SLICES else None
-                return found is not None and found["spec"].get("nodeName") == node
+                resource_slice = self._reader.get(RESOURCE_SLICES, "", a.name) if RESOURCE_SLICES else None
+                return resource_slice is not None and resource_slice["spec"].get("nodeName") == node
             case _:
                 return self._is_used(node, a)
 
@@ -246,11 +246,11 @@ def volume_secrets(volume: Object) -> set[tuple[str, str]]:
     """Return (namespace, name) of the Secrets that a PersistentVolume's driver needs on a node."""
     spec = volume.get("spec") or {}
     claim_namespace = (spec.get("claimRef") or {}).get("namespace") or ""
-    found: set[tuple[str, str]] = set()
+    secrets: set[tuple[str, str]] = set()
 
     def add(reference: Object | None) -> None:
         if reference and reference.get("name"):
-            found.add((reference.get("namespace") or claim_namespace, reference["name"]))
+            secrets.add((reference.get("namespace") or claim_namespace, reference["name"]))
 
     csi = spec.get("csi") or {}
     for field in ("nodePublishSecretRef", "nodeStageSecretRef", "nodeExpandSecretRef"):
@@ -259,7 +259,7 @@ def volume_secrets(volume: Object) -> set[tuple[str, str]]:
         add((spec.get(source) or {}).get("secretRef"))
     if azure := spec.get("azureFile"):
         add({"name": azure.get("secretName"), "namespace": azure.get("secretNamespace")})
-    return found
+    return secrets
 
 
 def _lease(node: str, a: Attributes) -> Decision:

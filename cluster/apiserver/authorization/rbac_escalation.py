@@ -44,7 +44,9 @@ def _missing(held: Sequence[PolicyRule], rule: PolicyRule) -> Iterator[PolicyRul
         ]
 
     verbs = axis(rule.verbs, lambda own, verb: verb in own.verbs or "*" in own.verbs)
-    urls = axis(rule.non_resource_urls, lambda own, url: any(_url_covered(one, url) for one in own.non_resource_urls))
+    urls = axis(
+        rule.non_resource_urls, lambda own, url: any(_url_covered(own_url, url) for own_url in own.non_resource_urls)
+    )
     for verb, url in _uncovered([verbs, urls]):
         yield PolicyRule((verb,), non_resource_urls=(url,))
     groups = axis(rule.api_groups, lambda own, group: group in own.api_groups or "*" in own.api_groups)
@@ -67,12 +69,12 @@ def _uncovered(axes: Sequence[_Axis]) -> Iterator[tuple[str, ...]]:
             if not rules:
                 yield ()
         elif (level, rules) not in covered:
-            found = False
+            any_missing = False
             for value, allowing in axes[level]:
                 for rest in search(level + 1, rules & allowing):
-                    found = True
+                    any_missing = True
                     yield (value, *rest)
-            if not found:
+            if not any_missing:
                 covered.add((level, rules))
 
     return search(0, -1)

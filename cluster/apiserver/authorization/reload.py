@@ -49,7 +49,7 @@ class AuthorizerSources:
         from cluster.apiserver.authorization import configuration
 
         settings = configuration.load(self._options.access.authorization_config)
-        return [one.kind for one in settings], _webhooks_of(settings)
+        return [authorizer.kind for authorizer in settings], _webhooks_of(settings)
 
     def watch_file(self, files: FileChanges) -> None:
         """Reload the webhooks and the order when the file changes. As upstream, the other authorizers cannot change."""
@@ -85,13 +85,13 @@ def _webhook_of_flags(access: AccessOptions) -> "AccessWebhook":
 
 
 def _webhooks_of(settings: "Sequence[AuthorizerSettings]") -> "list[AccessWebhook]":
-    found = []
-    for one in settings:
-        if one.webhook is not None:
+    webhooks = []
+    for authorizer in settings:
+        if authorizer.webhook is not None:
             from cluster.apiserver.authorization import webhook as access_review
             from cluster.apiserver.webhooks import kubeconfig
 
-            config = kubeconfig.load_config(one.webhook.kubeconfig)
-            client = kubeconfig.KubeconfigWebhook(config, timeout=one.webhook.timeout)
-            found.append(access_review.AccessWebhook(client, one.webhook.review))
-    return found
+            config = kubeconfig.load_config(authorizer.webhook.kubeconfig)
+            client = kubeconfig.KubeconfigWebhook(config, timeout=authorizer.webhook.timeout)
+            webhooks.append(access_review.AccessWebhook(client, authorizer.webhook.review))
+    return webhooks

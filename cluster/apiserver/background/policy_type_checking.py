@@ -61,10 +61,10 @@ class PolicyTypeChecker:
         metadata, generation = policy["metadata"], policy["metadata"].get("generation") or 0
         if (policy.get("status") or {}).get("observedGeneration") == generation:
             return
-        found = warnings(policy, [kind.resource for kind in self._registry.kinds])
+        type_warnings = warnings(policy, [kind.resource for kind in self._registry.kinds])
         status: Object = {"observedGeneration": generation, "typeChecking": {}}
-        if found:
-            status["typeChecking"] = {"expressionWarnings": found}
+        if type_warnings:
+            status["typeChecking"] = {"expressionWarnings": type_warnings}
 
         async def make(live: Object) -> Object:
             config: Object = {
@@ -92,13 +92,13 @@ def warnings(policy: Object, served: Sequence[Resource]) -> list[Object]:
     from cluster.apiserver.admission.policies.typed import Types
 
     types = Types(policy, kinds, served)
-    found = []
+    problems = []
     for index, validation in enumerate(policy["spec"].get("validations") or ()):
         for key in ("expression", "messageExpression"):
             text = types.type_errors(validation[key]) if validation.get(key) else ""
             if text:
-                found.append({"fieldRef": f"spec.validations[{index}].{key}", "warning": text})
-    return found
+                problems.append({"fieldRef": f"spec.validations[{index}].{key}", "warning": text})
+    return problems
 
 
 def _kinds(policy: Object, served: Sequence[Resource]) -> Iterator[Resource]:
@@ -111,5 +111,5 @@ def _kinds(policy: Object, served: Sequence[Resource]) -> Iterator[Resource]:
         for version in rule.get("apiVersions", ())
         for plural in rule.get("resources", ())
     }
-    found = [one for one in served if (one.group, one.version, one.plural) in named]
-    yield from sorted(found, key=lambda one: (one.group, one.version, one.kind))[:TYPE_LIMIT]
+    matching = [resource for resource in served if (resource.group, resource.version, resource.plural) in named]
+    yield from sorted(matching, key=lambda resource: (resource.group, resource.version, resource.kind))[:TYPE_LIMIT]

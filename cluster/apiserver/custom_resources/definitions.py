@@ -84,7 +84,11 @@ def _deprecation(spec: Mapping[str, Any], kind: str, version: Mapping[str, Any])
     if text := version.get("deprecationWarning"):
         return str(text)
     group, current = spec["group"], version_priority(version["name"])
-    usable = [one["name"] for one in spec["versions"] if one.get("served") and not one.get("deprecated")]
+    usable = [
+        other_version["name"]
+        for other_version in spec["versions"]
+        if other_version.get("served") and not other_version.get("deprecated")
+    ]
     newer = sorted((name for name in usable if version_priority(name) < current), key=version_priority)
     advice = f"; use {group}/{newer[0]} {kind}" if newer else ""
     return f"{group}/{version['name']} {kind} is deprecated{advice}"

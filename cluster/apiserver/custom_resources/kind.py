@@ -58,15 +58,15 @@ class CustomKind(Kind):
         return obj
 
     async def to_version(self, obj: Object) -> Object:
-        resource, found = self.resource, copy_object(obj)
-        if found["apiVersion"] != resource.api_version:
+        resource, converted = self.resource, copy_object(obj)
+        if converted["apiVersion"] != resource.api_version:
             if self.converter is not None:
-                [found] = await self.converter.objects([found], resource.api_version)
-            found["apiVersion"] = resource.api_version
+                [converted] = await self.converter.objects([converted], resource.api_version)
+            converted["apiVersion"] = resource.api_version
         if isinstance(resource, CustomResource):
-            typed.normalize(resource.shape, found)
-            resource.complete(found)
-        return found
+            typed.normalize(resource.shape, converted)
+            resource.complete(converted)
+        return converted
 
     async def converted(self, entries: Sequence[Entry]) -> list[Entry]:
         if self.converter is None:
@@ -77,5 +77,5 @@ class CustomKind(Kind):
         if self.converter is None or obj["apiVersion"] == self.storage_version:
             return self.to_storage(obj)
         plain = {**obj, "metadata": {k: v for k, v in obj["metadata"].items() if k != "resourceVersion"}}
-        [made] = await self.converter.objects([plain], self.storage_version)
-        return made
+        [converted] = await self.converter.objects([plain], self.storage_version)
+        return converted

@@ -49,8 +49,8 @@ def next_status(definition: Object, others: Iterable[Object], now: str, unenforc
     elif condition(changed, "ValidationRulesEnforced"):
         text = "all rules are evaluated"
         set_condition(changed, "ValidationRulesEnforced", "True", "AllSupported", text, now)
-    found: Object = changed["status"]
-    return found
+    new_status: Object = changed["status"]
+    return new_status
 
 
 def _accept(definition: Object, others: Iterable[Object]) -> tuple[Object, tuple[str, str] | None]:
@@ -116,11 +116,11 @@ def _set_approval_condition(definition: Object, now: str) -> None:
 def set_condition(definition: Object, name: str, status: str, reason: str, message: str, now: str) -> None:
     """Set a condition in place, unless only its time would change."""
     wanted = {"type": name, "status": status, "reason": reason, "message": message}
-    found = condition(definition, name)
-    if all(found.get(key) == value for key, value in wanted.items()):
+    current = condition(definition, name)
+    if all(current.get(key) == value for key, value in wanted.items()):
         return
-    when = found["lastTransitionTime"] if found.get("status") == status else now
+    when = current["lastTransitionTime"] if current.get("status") == status else now
     entry = {"type": name, "status": status, "lastTransitionTime": when, "reason": reason, "message": message}
     conditions = list((definition["status"].get("conditions")) or [])
-    kept = [entry if one.get("type") == name else one for one in conditions]
-    definition["status"]["conditions"] = kept if found else [*kept, entry]
+    kept = [entry if existing.get("type") == name else existing for existing in conditions]
+    definition["status"]["conditions"] = kept if current else [*kept, entry]

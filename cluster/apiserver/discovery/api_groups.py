@@ -101,7 +101,7 @@ class Discovery:
             elsewhere: Aggregated group versions, which replace local resources of the same group and version.
         """
         self._server_address = server_address
-        self._aggregated_versions = {(one.group, one.version): one for one in aggregated}
+        self._aggregated_versions = {(server.group, server.version): server for server in aggregated}
         self._documents: dict[tuple[str, str | None], Document] = {}
         self._groups: dict[str, dict[str, list[Resource]]] = {}
         for resource in resources:
@@ -181,8 +181,8 @@ class Discovery:
 
     def group_version(self, group: str, version: str) -> Document | None:
         """GET /api/v1 or /apis/GROUP/VERSION; None if the group version is not served."""
-        found = self._groups.get(group, {}).get(version)
-        if found is None:
+        resources = self._groups.get(group, {}).get(version)
+        if resources is None:
             return None
         if (known := self._documents.get((group, version))) is not None:
             return known
@@ -190,7 +190,7 @@ class Discovery:
         if group:
             head["apiVersion"] = "v1"
         name = f"{group}/{version}" if group else version
-        listed = [entry for resource in _by_name(found) for entry in _legacy_entries(resource)]
+        listed = [entry for resource in _by_name(resources) for entry in _legacy_entries(resource)]
         document = self._documents[group, version] = Document.of({**head, "groupVersion": name, "resources": listed})
         return document
 
@@ -288,12 +288,12 @@ def _legacy_subresource(resource: Resource, subresource: Subresource) -> Object:
 
 
 def _names(resource: Resource) -> Object:
-    found: Object = {}
+    names: Object = {}
     if resource.short_names:
-        found["shortNames"] = list(resource.short_names)
+        names["shortNames"] = list(resource.short_names)
     if resource.categories:
-        found["categories"] = list(resource.categories)
-    return found
+        names["categories"] = list(resource.categories)
+    return names
 
 
 def _storage_version_hash(resource: Resource) -> str:
@@ -341,20 +341,20 @@ def serve(
     Args:
         merged: The cached documents, which include the extension API servers.
     """
-    found = merged or Discovery(resources, server_address)
+    discovery = merged or Discovery(resources, server_address)
     parts = path.strip("/").split("/")
     match parts:
         case [""]:
-            return found.root
+            return discovery.root
         case ["api"]:
-            return found.core_aggregated if wants_aggregated(accept) else found.core
+            return discovery.core_aggregated if wants_aggregated(accept) else discovery.core
         case ["apis"]:
-            return found.groups_aggregated if wants_aggregated(accept) else found.groups
+            return discovery.groups_aggregated if wants_aggregated(accept) else discovery.groups
         case ["api", version]:
-            return found.group_version("", version)
+            return discovery.group_version("", version)
         case ["apis", group]:
-            return found.group(group)
+            return discovery.group(group)
         case ["apis", group, version] if group:
-            return found.group_version(group, version)
+            return discovery.group_version(group, version)
         case _:
             return None

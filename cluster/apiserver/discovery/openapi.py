@@ -67,11 +67,11 @@ class OpenApi:
         """GET /openapi/v3/PATH, e.g. `api/v1` or `apis/apps/v1`; None if the group version is not served."""
         if path not in self._by_path:
             return None
-        found = self._documents.get(path)
-        if found is None:
+        document = self._documents.get(path)
+        if document is None:
             body = orjson.dumps(self._version_3(path))
-            found = self._documents[path] = Document(body, f'"{self._hash(path)}"')
-        return found
+            document = self._documents[path] = Document(body, f'"{self._hash(path)}"')
+        return document
 
     @functools.cached_property
     def version_2(self) -> Swagger:
@@ -86,7 +86,7 @@ class OpenApi:
                 for operation in openapi_paths.operations(resource, names, custom=self._is_custom(resource)):
                     items.setdefault(operation.path, {})[operation.method] = openapi_paths.version_2(operation)
                 paths |= {path: encoded(item) for path, item in items.items()}
-        shown = {name: encoded(_for_version_2(one)) for name, one in definitions.items()}
+        shown = {name: encoded(_for_version_2(definition)) for name, definition in definitions.items()}
         for kind, schema in self._custom.items():
             shown[_custom_name(*kind)] = encoded(_custom_definition_2(kind, schema))
         head = {"swagger": "2.0", "info": _INFO, "securityDefinitions": _SECURITY, "security": [{"BearerToken": []}]}
@@ -116,7 +116,9 @@ class OpenApi:
 
     def _version_3(self, path: str) -> Object:
         definitions = _load()
-        kinds = [(one.group, one.version, one.kind) for one in self._by_path[path] if self._is_custom(one)]
+        kinds = [
+            (served.group, served.version, served.kind) for served in self._by_path[path] if self._is_custom(served)
+        ]
         names = _add_custom(definitions, {kind: self._custom[kind] for kind in kinds})
         paths: Object = {}
         used = {STATUS}
@@ -160,14 +162,14 @@ def _digest_of_definitions() -> str:
 
 def _closure(names: Iterable[str], definitions: Mapping[str, Any]) -> set[str]:
     """Return the names of the definitions and of all that they reference, transitively."""
-    found: set[str] = set()
+    reached: set[str] = set()
     open_names = list(names)
     while open_names:
         name = open_names.pop()
-        if name not in found and name in definitions:
-            found.add(name)
+        if name not in reached and name in definitions:
+            reached.add(name)
             open_names.extend(_references(definitions[name]))
-    return found
+    return reached
 
 
 def _references(node: Any) -> Iterable[str]:
@@ -243,26 +245,26 @@ def _custom_definition(kind: tuple[str, str, str], schema: Mapping[str, Any], *,
 
 def _expand_extensions(schema: Mapping[str, Any], *, for_v2: bool) -> Object:
     """Expand the x-kubernetes extensions of a structural schema. With `for_v2`, use only OpenAPI v2 keywords."""
-    found = dict(schema)
+    expanded = dict(schema)
     if schema.get("properties"):
-        found["properties"] = {
+        expanded["properties"] = {
             name: _expand_extensions(part, for_v2=for_v2) for name, part in schema["properties"].items()
         }
     for key in ("items", "additionalProperties"):
         if isinstance(schema.get(key), Mapping):
-            found[key] = _expand_extensions(schema[key], for_v2=for_v2)
+            expanded[key] = _expand_extensions(schema[key], for_v2=for_v2)
     first: Mapping[str, Any] = next(iter(schema.get("allOf") or ()), {})
     either = schema.get("x-kubernetes-int-or-string") and not for_v2
     if either and _INT_OR_STRING not in (schema.get("anyOf"), first.get("anyOf")):
         if schema.get("anyOf"):
-            found["allOf"] = [{"anyOf": _INT_OR_STRING}, *(schema.get("allOf") or ())]
+            expanded["allOf"] = [{"anyOf": _INT_OR_STRING}, *(schema.get("allOf") or ())]
         else:
-            found["anyOf"] = _INT_OR_STRING
+            expanded["anyOf"] = _INT_OR_STRING
     if schema.get("x-kubernetes-embedded-resource") and not (for_v2 and schema.get(_PRESERVES)):
-        found["properties"] = {**(found.get("properties") or {}), **_EVERY_KIND}
+        expanded["properties"] = {**(expanded.get("properties") or {}), **_EVERY_KIND}
         required = schema.get("required") or []
-        found["required"] = [*required, *(key for key in ("kind", "apiVersion") if key not in required)]
-    return found
+        expanded["required"] = [*required, *(key for key in ("kind", "apiVersion") if key not in required)]
+    return expanded
 
 
 def _custom_definition_2(kind: tuple[str, str, str], schema: Mapping[str, Any]) -> Object:
@@ -274,32 +276,32 @@ def _custom_definition_2(kind: tuple[str, str, str], schema: Mapping[str, Any]) 
 
 def _reduce_to_version_2(schema: Mapping[str, Any]) -> Object:
     """Reduce a structural schema to what OpenAPI v2 can express. Source: apiextensions, pkg/controller/openapi/v2."""
-    found = {
+    reduced = {
         key: value
         for key, value in schema.items()
         if key not in ("allOf", "anyOf", "default", "not", "nullable", "oneOf")
     }
     if schema.get("nullable"):
-        found.pop("type", None)
+        reduced.pop("type", None)
     if schema.get("nullable") or schema.get(_PRESERVES):
-        found.pop("items", None)
-        found.pop("properties", None)
-    if found.get("type") == "array" and "items" not in found:
-        del found["type"]
-    if schema.get(_PRESERVES) and found.get("type") == "object":
-        del found["type"]
-    fields, values = found.get("properties") or {}, found.get("additionalProperties")
-    if "required" in found:
-        kept = [name for name in found["required"] if not (fields.get(name) or {}).get("nullable")]
-        found["required"] = kept if not (isinstance(values, dict) and values.get("nullable")) else []
-        if not found["required"]:
-            del found["required"]
+        reduced.pop("items", None)
+        reduced.pop("properties", None)
+    if reduced.get("type") == "array" and "items" not in reduced:
+        del reduced["type"]
+    if schema.get(_PRESERVES) and reduced.get("type") == "object":
+        del reduced["type"]
+    fields, values = reduced.get("properties") or {}, reduced.get("additionalProperties")
+    if "required" in reduced:
+        kept = [name for name in reduced["required"] if not (fields.get(name) or {}).get("nullable")]
+        reduced["required"] = kept if not (isinstance(values, dict) and values.get("nullable")) else []
+        if not reduced["required"]:
+            del reduced["required"]
     if fields:
-        found["properties"] = {name: _reduce_to_version_2(field) for name, field in fields.items()}
+        reduced["properties"] = {name: _reduce_to_version_2(field) for name, field in fields.items()}
     for key in ("items", "additionalProperties"):
-        if isinstance(found.get(key), dict):
-            found[key] = _reduce_to_version_2(found[key])
-    return found
+        if isinstance(reduced.get(key), dict):
+            reduced[key] = _reduce_to_version_2(reduced[key])
+    return reduced
 
 
 def _selectable(schema: Mapping[str, Any]) -> Object:
@@ -338,13 +340,13 @@ def serve(
     """
     if "protobuf" in accept and "json" not in accept and "*/*" not in accept:
         raise NotAcceptable("406: Not Acceptable\n\nAvailable representations: application/json", details={})
-    found = documents or built_in_documents(resources)
+    openapi = documents or built_in_documents(resources)
     match path.strip("/").split("/", 2):
         case ["openapi", "v2"]:
-            return found.version_2
+            return openapi.version_2
         case ["openapi", "v3"]:
-            return found.index
+            return openapi.index
         case ["openapi", "v3", group_version]:
-            return found.document(group_version)
+            return openapi.document(group_version)
         case _:
             return None

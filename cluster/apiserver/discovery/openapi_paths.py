@@ -244,7 +244,7 @@ def version_3(operation: Operation) -> Object:
     ]
     schema = {"$ref": f"#/components/schemas/{operation.response}"} if operation.response else {"type": "string"}
     content = {_RESPONSE_TYPE if operation.response else "*/*": {"schema": schema}}
-    found: Object = {
+    described: Object = {
         "tags": [operation.tag],
         "operationId": operation.operation_id,
         "parameters": parameters,
@@ -258,11 +258,11 @@ def version_3(operation: Operation) -> Object:
     if operation.body:
         reference = {"$ref": f"#/components/schemas/{operation.body}"}
         required = operation.method != "delete"
-        found["requestBody"] = {
+        described["requestBody"] = {
             "content": {kind: {"schema": reference} for kind in operation.body_types},
             **({"required": True} if required else {}),
         }
-    return found
+    return described
 
 
 def version_2(operation: Operation) -> Object:

@@ -64,7 +64,7 @@ def _message(content: Any, fields: Fields, extensions: int = 0) -> bytes:
             if encode is _number:
                 out.append(_varint(number << 3) + _number(value))
             elif isinstance(value, list):
-                out += [_field(number, encode(one)) for one in value]
+                out += [_field(number, encode(item)) for item in value]
             else:
                 out.append(_field(number, encode(value)))
         elif extensions and key.startswith(_NAMED_EXTENSION):
@@ -89,7 +89,7 @@ def _additional(content: Any) -> bytes:
 
 
 def _type(content: Any) -> bytes:
-    return b"".join(_field(1, _text(one)) for one in (content if isinstance(content, list) else [content]))
+    return b"".join(_field(1, _text(item)) for item in (content if isinstance(content, list) else [content]))
 
 
 _SCHEMA: Fields = {
@@ -112,10 +112,10 @@ def _parameter(content: Any) -> bytes:
     if location == "body":
         return _field(1, _field(1, _message(content, _BODY, 6)))
     if location == "query":
-        found = _field(3, _message(content, _QUERY, 23))
+        encoded = _field(3, _message(content, _QUERY, 23))
     else:
-        found = _field(4 if location == "path" else 1, _message(content, _PATH, 22))
-    return _field(1, _field(2, found))
+        encoded = _field(4 if location == "path" else 1, _message(content, _PATH, 22))
+    return _field(1, _field(2, encoded))
 
 
 _BODY: Fields = {

@@ -50,7 +50,7 @@ def compressed_now(parts: Sequence[bytes]) -> tuple[bytes, ...] | None:
 
 async def compressed(parts: Sequence[bytes], address: str) -> tuple[bytes, ...]:
     """Return the compressed body in parts. Clients at the same address take turns."""
-    return gzip_stream.stream([each for part in parts for each in await _segments(part, address)])
+    return gzip_stream.stream([segment for part in parts for segment in await _segments(part, address)])
 
 
 async def compress(response: web.Response, address: str) -> None:
@@ -75,9 +75,9 @@ async def _compressed_stream(parts: AsyncIterable[bytes], address: str) -> Async
     yield gzip_stream.HEADER
     sent: list[Segment] = []
     async for part in _gathered(parts):
-        for each in await _segments(part, address):
-            yield each.blocks
-            sent.append(Segment(b"", each.length, each.checksum, each.shift))
+        for segment in await _segments(part, address):
+            yield segment.blocks
+            sent.append(Segment(b"", segment.length, segment.checksum, segment.shift))
     yield gzip_stream.trailer(sent)
 
 
@@ -104,6 +104,6 @@ async def _segments(part: bytes, address: str) -> Sequence[Segment]:
         view, turn = memoryview(part), f"compression for {address}"
         steps = range(0, len(view), _STEP)
         segments = [await threads.run(turn, gzip_stream.segment, view[at : at + _STEP]) for at in steps]
-        if isinstance(part, ReusedBytes) and sum(len(each.blocks) for each in segments) <= part.reserve:
+        if isinstance(part, ReusedBytes) and sum(len(segment.blocks) for segment in segments) <= part.reserve:
             part.segments = segments
     return segments

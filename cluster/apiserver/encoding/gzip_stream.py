@@ -46,14 +46,14 @@ def segment(data: bytes | memoryview) -> Segment:
 def trailer(segments: Sequence[Segment]) -> bytes:
     """Return the end of a stream that has the header and the blocks of these segments."""
     checksum = 0
-    for each in segments:
-        checksum = _product(each.shift, checksum) ^ each.checksum
-    return _FINAL_BLOCK + struct.pack("<II", checksum, sum(each.length for each in segments) & 0xFFFFFFFF)
+    for current in segments:
+        checksum = _product(current.shift, checksum) ^ current.checksum
+    return _FINAL_BLOCK + struct.pack("<II", checksum, sum(part.length for part in segments) & 0xFFFFFFFF)
 
 
 def stream(segments: Sequence[Segment]) -> tuple[bytes, ...]:
     """Return the parts of the complete stream."""
-    return HEADER, *(each.blocks for each in segments), trailer(segments)
+    return HEADER, *(part.blocks for part in segments), trailer(segments)
 
 
 def _product(first: int, second: int) -> int:

@@ -67,8 +67,8 @@ def split(data: bytes) -> tuple[bytes, bytes] | None:
     if len(data) > HEAD_LIMIT or not data.startswith(b"GET /") or data.find(_END) != len(data) - 4:
         return None
     line, _, block = data.partition(b"\r\n")
-    found = _TARGET.fullmatch(line)
-    return None if found is None else (found[1], block)
+    match = _TARGET.fullmatch(line)
+    return None if match is None else (match[1], block)
 
 
 def split_write(data: bytes, limit: int) -> WriteHead | None:
@@ -78,22 +78,22 @@ def split_write(data: bytes, limit: int) -> WriteHead | None:
     Args:
         limit: The maximum body size in bytes.
     """
-    found = _WRITE.match(data)
+    match = _WRITE.match(data)
     end = data.find(_END, 0, HEAD_LIMIT) + 4
-    if found is None or end < 4:
+    if match is None or end < 4:
         return None
-    first = found.end() - 2
+    first = match.end() - 2
     content_length = _LENGTH_LINE.search(data, first, end)
     if content_length is not None:
         length = int(content_length[1])
         block = data[first + 2 : content_length.start() + 2] + data[content_length.end() + 2 : end]
-    elif found[1] == b"DELETE":
+    elif match[1] == b"DELETE":
         length, block = 0, data[first + 2 : end]
     else:
         return None
     if length > limit or len(data) > end + length:
         return None
-    return WriteHead(found[1].decode(), found[2], block, end, length)
+    return WriteHead(match[1].decode(), match[2], block, end, length)
 
 
 def read_headers(block: bytes) -> ParsedHeaders | None:
@@ -103,13 +103,13 @@ def read_headers(block: bytes) -> ParsedHeaders | None:
     if len(lines) > 64:
         return None
     for line in lines:
-        found = _HEADER.fullmatch(line)
-        if found is None:
+        match = _HEADER.fullmatch(line)
+        if match is None:
             return None
-        name = found[1].lower()
+        name = match[1].lower()
         if _UNSUPPORTED_HEADERS.fullmatch(name) or (name in _SINGLE_VALUE_HEADERS and name in seen):
             return None
-        seen.setdefault(name, found[2].strip())
+        seen.setdefault(name, match[2].strip())
     if seen.get(b"connection", b"keep-alive").lower() != b"keep-alive":
         return None
     token = None
@@ -216,5 +216,5 @@ def body_length(head: bytes) -> int | None:
     content_length = lines.count(b"\ncontent-length")
     if content_length == 0:
         return 0
-    found = _LENGTH.search(lines)
-    return int(found[1]) if content_length == 1 and found is not None else None
+    match = _LENGTH.search(lines)
+    return int(match[1]) if content_length == 1 and match is not None else None

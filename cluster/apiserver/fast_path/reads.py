@@ -202,43 +202,47 @@ class FastReads:
         self, key: Hashable, read: Callable[[bytes, bytes], ReadRoute | None], path: bytes, query: bytes
     ) -> ReadRoute | None:
         try:
-            found = read(path, query)
+            request_route = read(path, query)
         except (ApiError, UnicodeDecodeError, ValueError):
-            found = None  # the handler reports the error
-        return self._routes.put(key, found, size_of(key) if found is None else route_size(path, query))
+            request_route = None  # the handler reports the error
+        return self._routes.put(key, request_route, size_of(key) if request_route is None else route_size(path, query))
 
     def _read_object(self, base: bytes, query: bytes) -> ReadRoute | None:
-        found = route("GET", f"{base.decode()}/{_PLACEHOLDER}", query.decode())
-        kind = self._kind(found, "get")
-        if kind is None or found.name != _PLACEHOLDER or kind.resource.namespaced != bool(found.namespace):
+        request_route = route("GET", f"{base.decode()}/{_PLACEHOLDER}", query.decode())
+        kind = self._kind(request_route, "get")
+        if (
+            kind is None
+            or request_route.name != _PLACEHOLDER
+            or kind.resource.namespaced != bool(request_route.namespace)
+        ):
             return None
-        version = found.query.get("resourceVersion", "")
+        version = request_route.query.get("resourceVersion", "")
         return (
-            ReadRoute(found, kind, self.in_flight.ended_with(found, 200), version == "")
+            ReadRoute(request_route, kind, self.in_flight.ended_with(request_route, 200), version == "")
             if version in ("", "0")
             else None
         )
 
     def _read_list(self, path: bytes, query: bytes) -> ReadRoute | None:
-        found = route("GET", path.decode(), query.decode())
-        kind = self._kind(found, "list")
-        if kind is None or found.name or (found.namespace and not kind.resource.namespaced):
+        request_route = route("GET", path.decode(), query.decode())
+        kind = self._kind(request_route, "list")
+        if kind is None or request_route.name or (request_route.namespace and not kind.resource.namespaced):
             return None
-        options = list_options.parse(found)
+        options = list_options.parse(request_route)
         if not is_served_from_cache(options) or options.resource_version not in ("", "0"):
             return None
         matches = selection.build(kind.resource, options.label_selector, options.field_selector)
-        ended = self.in_flight.ended_with(found, 200)
-        return ReadRoute(found, kind, ended, options.resource_version == "", options, matches)
+        ended = self.in_flight.ended_with(request_route, 200)
+        return ReadRoute(request_route, kind, ended, options.resource_version == "", options, matches)
 
-    def _kind(self, found: Route, verb: str) -> Kind | None:
+    def _kind(self, request_route: Route, verb: str) -> Kind | None:
         """Return the route's kind if the fast path can serve this verb for it, otherwise None."""
-        if found.verb != verb or found.subresource or not segments_are_safe(found):
+        if request_route.verb != verb or request_route.subresource or not segments_are_safe(request_route):
             return None
-        if not found.query.keys() <= _PARAMETERS:
+        if not request_route.query.keys() <= _PARAMETERS:
             return None
-        seconds_allowed(found, 1.0)  # raises for a timeout that the handler rejects
-        kind = self._registry.find(found.group, found.version, found.resource)
+        seconds_allowed(request_route, 1.0)  # raises for a timeout that the handler rejects
+        kind = self._registry.find(request_route.group, request_route.version, request_route.resource)
         if kind is None or kind.resource.deprecation:
             return None
         return kind if verb in kind.resource.verbs else None

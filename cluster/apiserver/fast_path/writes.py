@@ -259,24 +259,28 @@ class FastWrites:
         names_one = bool(subresource) or method != "POST"
         text = f"{path.decode()}/{_PLACEHOLDER}{subresource.decode()}" if names_one else path.decode()
         try:
-            found = route(method, text, query.decode())
-            seconds = seconds_allowed(found, self._request_timeout)
+            request_route = route(method, text, query.decode())
+            seconds = seconds_allowed(request_route, self._request_timeout)
         except ApiError:
             return None  # the handler reports the error
-        if found.verb not in _VERBS or found.subresource != subresource[1:].decode() or not segments_are_safe(found):
+        if (
+            request_route.verb not in _VERBS
+            or request_route.subresource != subresource[1:].decode()
+            or not segments_are_safe(request_route)
+        ):
             return None
-        if found.name != (_PLACEHOLDER if names_one else "") or not found.query.keys() <= _PARAMETERS:
+        if request_route.name != (_PLACEHOLDER if names_one else "") or not request_route.query.keys() <= _PARAMETERS:
             return None
-        kind = self._registry.find(found.group, found.version, found.resource)
+        kind = self._registry.find(request_route.group, request_route.version, request_route.resource)
         if kind is None or kind.resource.deprecation:
             return None
-        served = kind.resource.subresource(found.subresource) if subresource else kind.resource
-        if served is None or found.verb not in served.verbs:
+        served = kind.resource.subresource(request_route.subresource) if subresource else kind.resource
+        if served is None or request_route.verb not in served.verbs:
             return None
-        if kind.resource.namespaced != bool(found.namespace):
+        if kind.resource.namespaced != bool(request_route.namespace):
             return None
         deadlines = self._deadlines.get(seconds) or self._deadlines.put(seconds, Deadlines(seconds), KIB)
-        return WriteRoute(found, kind, deadlines)
+        return WriteRoute(request_route, kind, deadlines)
 
 
 def _is_simple_name(name: str) -> bool:

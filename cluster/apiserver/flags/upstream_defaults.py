@@ -53,7 +53,9 @@ def _peek(arguments: Sequence[str]) -> SimpleNamespace:
         if name in values:
             values[name].append(value if equals else following)
     # Upstream joins the values of a repeated list flag, and envtest relies on it.
-    joined = {name: ",".join(found if name in _LIST_FLAGS else found[-1:]) for name, found in values.items()}
+    joined = {
+        name: ",".join(occurrences if name in _LIST_FLAGS else occurrences[-1:]) for name, occurrences in values.items()
+    }
     return SimpleNamespace(**{name[2:].replace("-", "_"): value for name, value in joined.items()})
 
 
@@ -64,7 +66,7 @@ def _configures_anonymous(path: str) -> bool:
     import yaml
 
     try:
-        found = yaml.safe_load(Path(path).read_bytes())
+        document = yaml.safe_load(Path(path).read_bytes())
     except (OSError, yaml.YAMLError):
         return False  # the apiserver reports the invalid file
-    return isinstance(found, dict) and found.get("anonymous") is not None
+    return isinstance(document, dict) and document.get("anonymous") is not None

@@ -36,11 +36,11 @@ def dangling(level: str, *, exists: bool) -> Object:
 def missing_condition(schema: Object, *, exists: bool) -> Object | None:
     """Return the condition to write, or None if the FlowSchema's status is up to date."""
     wanted = dangling(schema["spec"]["priorityLevelConfiguration"]["name"], exists=exists)
-    for found in (schema.get("status") or {}).get("conditions") or []:
-        if found.get("type") == "Dangling":
-            if all(found.get(field) == value for field, value in wanted.items()):
+    for condition in (schema.get("status") or {}).get("conditions") or []:
+        if condition.get("type") == "Dangling":
+            if all(condition.get(field) == value for field, value in wanted.items()):
                 return None
-            same = found.get("status") == wanted["status"] and found.get("lastTransitionTime")
+            same = condition.get("status") == wanted["status"] and condition.get("lastTransitionTime")
             return {**wanted, "lastTransitionTime": same or now_text()}
     return {**wanted, "lastTransitionTime": now_text()}
 

@@ -181,7 +181,9 @@ class Level:
 
     def _dispatch(self) -> None:
         while self._busy:
-            queue = min(self._busy, key=lambda one: one.start + one.waiting[0].width * ESTIMATED_SECONDS)
+            queue = min(
+                self._busy, key=lambda busy_queue: busy_queue.start + busy_queue.waiting[0].width * ESTIMATED_SECONDS
+            )
             waiter = queue.waiting[0]
             if not waiter.future.done():
                 if not self.settings.exempt and not self._has_free_seats(waiter.width):

@@ -65,7 +65,7 @@ class Seats:
 def divide_seats(server: int, levels: Sequence[LevelSettings]) -> dict[str, Seats]:
     """Divide the `server` seats among the levels according to their shares."""
     total = sum(level.shares for level in levels) or 1
-    found = {}
+    seats = {}
     for level in levels:
         nominal = math.ceil(server * level.shares / total)
         lendable = round(nominal * level.lendable_percent / 100)
@@ -73,8 +73,8 @@ def divide_seats(server: int, levels: Sequence[LevelSettings]) -> dict[str, Seat
             maximum = max(server, nominal)
         else:
             maximum = nominal + round(nominal * level.borrowing_percent / 100)
-        found[level.name] = Seats(nominal, nominal - lendable, maximum)
-    return found
+        seats[level.name] = Seats(nominal, nominal - lendable, maximum)
+    return seats
 
 
 @dataclass(frozen=True, slots=True)

@@ -133,10 +133,10 @@ def read_schema(obj: Object) -> FlowSchema:
 def in_order(schemas: Iterable[FlowSchema], levels: Iterable[str]) -> list[FlowSchema]:
     """Return the schemas in matching order (by precedence, then name), omitting those whose level does not exist."""
     known = set(levels)
-    found = {schema.name: schema for schema in schemas if schema.level in known}
+    by_name = {schema.name: schema for schema in schemas if schema.level in known}
     for mandatory in (EXEMPT, CATCH_ALL):
-        found.setdefault(mandatory.name, mandatory)
-    return sorted(found.values(), key=lambda schema: (schema.precedence, schema.name))
+        by_name.setdefault(mandatory.name, mandatory)
+    return sorted(by_name.values(), key=lambda schema: (schema.precedence, schema.name))
 
 
 def _rule(rule: Object) -> Rule:
@@ -154,17 +154,17 @@ def _rule(rule: Object) -> Rule:
                 raise ValueError(f"subject kind {other!r} of a FlowSchema is neither User, Group nor ServiceAccount")
     resources = tuple(
         ResourceRule(
-            verbs=frozenset(one.get("verbs") or ()),
-            groups=frozenset(one.get("apiGroups") or ()),
-            resources=frozenset(one.get("resources") or ()),
-            cluster_scope=bool(one.get("clusterScope")),
-            namespaces=frozenset(one.get("namespaces") or ()),
+            verbs=frozenset(resource_rule.get("verbs") or ()),
+            groups=frozenset(resource_rule.get("apiGroups") or ()),
+            resources=frozenset(resource_rule.get("resources") or ()),
+            cluster_scope=bool(resource_rule.get("clusterScope")),
+            namespaces=frozenset(resource_rule.get("namespaces") or ()),
         )
-        for one in rule.get("resourceRules") or ()
+        for resource_rule in rule.get("resourceRules") or ()
     )
     paths = tuple(
-        PathRule(frozenset(one.get("verbs") or ()), tuple(one.get("nonResourceURLs") or ()))
-        for one in rule.get("nonResourceRules") or ()
+        PathRule(frozenset(path_rule.get("verbs") or ()), tuple(path_rule.get("nonResourceURLs") or ()))
+        for path_rule in rule.get("nonResourceRules") or ()
     )
     return Rule(Subjects(frozenset(users), frozenset(groups), frozenset(accounts)), resources, paths)
 

@@ -18,14 +18,14 @@ def check(shape: Shape, new: Object, old: Object | None) -> None:
 
 def _longest(shape: Shape, value: Any, name: str) -> tuple[int, str]:
     """Return the length and field name of the longest list of objects."""
-    found = [(0, "")]
+    lengths = [(0, "")]
     if shape.kind == "object" and isinstance(value, dict):
         fields = shape.fields
-        found += [
+        lengths += [
             _longest(fields[key].shape, child, key)
             for key, child in value.items()
             if key in fields and isinstance(child, (dict, list))
         ]
     elif shape.kind == "list" and shape.element.kind == "object" and isinstance(value, list):
-        found += [(len(value), name), *(_longest(shape.element, item, name) for item in value)]
-    return max(found)
+        lengths += [(len(value), name), *(_longest(shape.element, item, name) for item in value)]
+    return max(lengths)

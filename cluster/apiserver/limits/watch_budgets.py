@@ -46,7 +46,9 @@ class WatchBudget:
         self._unsent[connection] = unsent
         if self._total <= self._limit:
             return
-        self._unsent = {one: one.get_write_buffer_size() for one in self._unsent if not one.is_closing()}
+        self._unsent = {
+            transport: transport.get_write_buffer_size() for transport in self._unsent if not transport.is_closing()
+        }
         self._total = sum(self._unsent.values())
         if self._total <= self._limit:
             return

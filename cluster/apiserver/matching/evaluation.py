@@ -64,7 +64,7 @@ class Evaluation:
         if self._budget <= 0:
             raise OutOfBudgetError(OUT_OF_BUDGET)
         try:
-            found, cost = program.evaluate(variables, self._budget, self._deadline)
+            result, cost = program.evaluate(variables, self._budget, self._deadline)
         except OutOfTimeError:
             if not self._last:
                 raise _TooLongError from None
@@ -73,7 +73,7 @@ class Evaluation:
             self._budget -= program.limit  # the actual cost is unknown, so charge the maximum
             raise
         self._budget -= cost
-        return found
+        return result
 
     def for_match_conditions(self) -> "Evaluation":
         """Return an evaluation with the separate budget for matchConditions."""

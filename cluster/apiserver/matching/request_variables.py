@@ -28,7 +28,7 @@ def request_value(request: AdmissionRequest, matched_as: Resource | None = None)
         "dryRun": request.dry_run,
         "options": _options(request),
     }
-    return {key: found for key, found in value.items() if found not in ("", {})}
+    return {key: field_value for key, field_value in value.items() if field_value not in ("", {})}
 
 
 def user_value(user: UserInfo) -> Object:
@@ -37,9 +37,9 @@ def user_value(user: UserInfo) -> Object:
         "username": user.name,
         "uid": user.uid,
         "groups": list(user.groups),
-        "extra": {key: list(found) for key, found in user.extra.items()},
+        "extra": {key: list(values) for key, values in user.extra.items()},
     }
-    return {key: found for key, found in value.items() if found}
+    return {key: field_value for key, field_value in value.items() if field_value}
 
 
 def _request_kind(request: AdmissionRequest) -> Object:

@@ -123,12 +123,12 @@ class Selectors:
         elif not request.namespace:
             return True
         name = namespace_of(request)
-        found = reader.get(resources.NAMESPACES, "", name)
-        if found is None:  # the namespace may be too new for the cache
-            found = await reader.get_current(resources.NAMESPACES, "", name)
-        if found is None:
+        namespace = reader.get(resources.NAMESPACES, "", name)
+        if namespace is None:  # the namespace may be too new for the cache
+            namespace = await reader.get_current(resources.NAMESPACES, "", name)
+        if namespace is None:
             raise not_found("", "namespaces", name)
-        return self.namespaces.matches(found["metadata"].get("labels"))
+        return self.namespaces.matches(namespace["metadata"].get("labels"))
 
 
 def _selector(wanted: Object | None) -> Selector:

@@ -73,7 +73,7 @@ def table(items: Sequence[Object], metadata: Object, version: str, more: Sequenc
 
 def _row(item: Object, labels: Sequence[str]) -> Object:
     metadata = item["metadata"]
-    usages = [item.get("usage") or {}, *(one.get("usage") or {} for one in item.get("containers") or ())]
+    usages = [item.get("usage") or {}, *(container.get("usage") or {} for container in item.get("containers") or ())]
     cpu = f"{sum(_amount(usage.get('cpu')).milli for usage in usages)}m"
     memory = f"{sum(_amount(usage.get('memory')).value for usage in usages) >> 10}Ki"
     more = [(metadata.get("labels") or {}).get(label) for label in labels]

@@ -33,11 +33,11 @@ class ControlPlaneMetrics:
     def serves(self, path: str) -> bool:
         return path in self._urls
 
-    async def serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
+    async def serve(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         """Raises ServiceUnavailable if the service fails or does not run on this host."""
-        if found.method not in ("GET", "HEAD"):
+        if route.method not in ("GET", "HEAD"):
             raise method_not_allowed()
-        url = self._urls[found.path.rstrip("/")]
+        url = self._urls[route.path.rstrip("/")]
         try:
             async with (
                 aiohttp.ClientSession(timeout=_TIMEOUT) as session,

@@ -39,75 +39,75 @@ class CustomMetricsApi:
         self._prometheus = prometheus
         self._pods = pods
 
-    async def serve(self, found: Route) -> web.StreamResponse | None:
+    async def serve(self, route: Route) -> web.StreamResponse | None:
         """Serve a request, or return None if it is for another group. Raises ApiError."""
-        if VERSIONS.get(found.group) != found.version:
+        if VERSIONS.get(route.group) != route.version:
             return None
-        if found.verb not in ("get", "list"):
+        if route.verb not in ("get", "list"):
             raise method_not_allowed()
-        if found.group == EXTERNAL:
-            return responses.json(await self._external(found))
-        return responses.json(await self._custom(found))
+        if route.group == EXTERNAL:
+            return responses.json(await self._external(route))
+        return responses.json(await self._custom(route))
 
-    async def _external(self, found: Route) -> Object:
-        metric = found.resource
+    async def _external(self, route: Route) -> Object:
+        metric = route.resource
         series = await self._query(
             metric,
-            queries.external_query(metric, found.namespace, Selector.parse(found.query.get("labelSelector", ""))),
+            queries.external_query(metric, route.namespace, Selector.parse(route.query.get("labelSelector", ""))),
         )
         items = [
             {
                 "metricName": metric,
-                "metricLabels": {key: text for key, text in one["metric"].items() if key != "__name__"},
-                **_metric_value(one),
+                "metricLabels": {key: text for key, text in sample["metric"].items() if key != "__name__"},
+                **_metric_value(sample),
             }
-            for one in series
+            for sample in series
         ]
         if not items:
             raise NotFound(f"the server could not find the metric {metric}")
         return {"kind": "ExternalMetricValueList", "apiVersion": f"{EXTERNAL}/v1beta1", "metadata": {}, "items": items}
 
-    async def _custom(self, found: Route) -> Object:
+    async def _custom(self, route: Route) -> Object:
         """Serve a custom metric. `pods/*/NAME` covers all selected Pods; `metrics/NAME` is for the namespace itself."""
-        of_namespace = found.resource == "metrics" and not found.subresource
-        metric = found.name if of_namespace else found.subresource
-        resource = _NAMESPACE if of_namespace else _resource(found.resource)
-        name = found.namespace if of_namespace else found.name
+        of_namespace = route.resource == "metrics" and not route.subresource
+        metric = route.name if of_namespace else route.subresource
+        resource = _NAMESPACE if of_namespace else _resource(route.resource)
+        name = route.namespace if of_namespace else route.name
         missing = NotFound(f"the server could not find the metric {metric} for {resource.qualified}")
         if not metric:
             raise missing
         label = resource.kind.lower()
-        selector = Selector.parse(found.query.get("metricLabelSelector", ""))
-        series = await self._query(metric, queries.object_query(metric, label, found.namespace, name, selector))
+        selector = Selector.parse(route.query.get("metricLabelSelector", ""))
+        series = await self._query(metric, queries.object_query(metric, label, route.namespace, name, selector))
         if name == "*" and resource == resources.PODS:
-            pods = Selector.parse(found.query.get("labelSelector", ""))
+            pods = Selector.parse(route.query.get("labelSelector", ""))
             wanted = {
                 pod["metadata"]["name"]
-                for pod in self._pods(found.namespace)
+                for pod in self._pods(route.namespace)
                 if pods.matches(pod["metadata"].get("labels"))
             }
-            series = [one for one in series if one["metric"].get(label) in wanted]
+            series = [sample for sample in series if sample["metric"].get(label) in wanted]
         if not series:
             raise missing
         items = [
             {
                 "describedObject": {
                     "kind": resource.kind,
-                    "namespace": found.namespace,
-                    "name": one["metric"].get(label, name),
+                    "namespace": route.namespace,
+                    "name": sample["metric"].get(label, name),
                     "apiVersion": resource.api_version,
                 },
                 "metric": {"name": metric, "selector": None},
-                **_metric_value(one),
+                **_metric_value(sample),
             }
-            for one in series
+            for sample in series
         ]
         return {"kind": "MetricValueList", "apiVersion": f"{CUSTOM}/v1beta2", "metadata": {}, "items": items}
 
     async def _query(self, metric: str, promql: str) -> Sequence[dict[str, Any]]:
         if not queries.is_metric(metric):
             return ()
-        return [one for one in await self._prometheus.query(promql) if math.isfinite(float(one["value"][1]))]
+        return [sample for sample in await self._prometheus.query(promql) if math.isfinite(float(sample["value"][1]))]
 
 
 def _resource(name: str) -> Resource:

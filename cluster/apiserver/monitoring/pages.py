@@ -34,15 +34,15 @@ class PrometheusPages:
     def serves(self, path: str) -> bool:
         return path == PREFIX or path in self._targets or path.startswith(f"{PREFIX}/")
 
-    async def serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
+    async def serve(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         """Raises ApiError."""
-        if (render_targets := self._targets.get(found.path.rstrip("/"))) is not None:
+        if (render_targets := self._targets.get(route.path.rstrip("/"))) is not None:
             return responses.body(render_targets())
-        if found.method not in _METHODS:
+        if route.method not in _METHODS:
             raise method_not_allowed()
-        if ".." in found.path.split("/"):
+        if ".." in route.path.split("/"):
             # The request was authorized for this path, but Prometheus might normalize it to a different one.
-            raise BadRequest(f"the path {found.path!r} must not contain '..'")
+            raise BadRequest(f"the path {route.path!r} must not contain '..'")
         onward = headers.onward(request.headers, request.remote or "")
         target = self._prometheus.target(request.rel_url.raw_path_qs)
         manner = ProxyOptions(_unreachable, _SECONDS, session=self._prometheus.session())

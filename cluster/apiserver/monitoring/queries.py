@@ -33,8 +33,8 @@ def object_query(metric: str, label: str, namespace: str, name: str, selector: S
     wanted = [f"namespace={_quote_promql(namespace)}", *matchers(selector)]
     if label != "namespace":
         wanted.append(f'{label}!=""' if name == "*" else f"{label}={_quote_promql(name)}")
-    found = _candidate_queries(metric, wanted)
-    return " or ".join(f"sum by ({label}) ({one})" for one in found)
+    queries = _candidate_queries(metric, wanted)
+    return " or ".join(f"sum by ({label}) ({query})" for query in queries)
 
 
 def external_query(metric: str, namespace: str, selector: Selector) -> str:
@@ -57,7 +57,7 @@ def _candidate_queries(metric: str, wanted: Sequence[str]) -> list[str]:
 
 def matchers(selector: Selector) -> list[str]:
     """Convert a selector to PromQL label matchers. Raises BadRequest if PromQL cannot express it."""
-    return [f"{_label(one)}{_matcher(one)}" for one in selector.requirements]
+    return [f"{_label(requirement)}{_matcher(requirement)}" for requirement in selector.requirements]
 
 
 def _label(requirement: Requirement) -> str:

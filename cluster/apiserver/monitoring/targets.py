@@ -26,20 +26,20 @@ def node_targets(nodes: Iterable[Object], address_of: Callable[[str], tuple[str,
     Args:
         address_of: Returns the host and port of a node's kubelet, or raises ApiError if it has reported none.
     """
-    found = []
+    targets = []
     for node in nodes:
         name = node["metadata"]["name"]
         try:
             host, port = address_of(name)
         except ApiError:
             continue  # the node is joining or being deleted
-        found.append({"targets": [_authority(host, port)], "labels": {"instance": name, "node": name}})
-    return orjson.dumps(found)
+        targets.append({"targets": [_authority(host, port)], "labels": {"instance": name, "node": name}})
+    return orjson.dumps(targets)
 
 
 def pod_targets(pods: Iterable[Object]) -> bytes:
     """Return the Pod scrape targets. Annotations can set port, path and scheme; the default is the first TCP port."""
-    found = []
+    targets = []
     for pod in pods:
         annotations, status = pod["metadata"].get("annotations") or {}, pod.get("status") or {}
         if annotations.get(SCRAPE_ANNOTATION) != "true" or status.get("phase") != "Running":
@@ -54,8 +54,8 @@ def pod_targets(pods: Iterable[Object]) -> bytes:
             "__metrics_path__": annotations.get(f"{_ANNOTATION}path") or "/metrics",
             "__scheme__": "https" if annotations.get(f"{_ANNOTATION}scheme") == "https" else "http",
         }
-        found.append({"targets": [_authority(status["podIP"], int(port))], "labels": labels})
-    return orjson.dumps(found)
+        targets.append({"targets": [_authority(status["podIP"], int(port))], "labels": labels})
+    return orjson.dumps(targets)
 
 
 def _ports(pod: Object) -> Iterator[int]:

@@ -61,14 +61,14 @@ class RequestMetrics:
         self.lines: list[Callable[[], list[str]]] = []
         """Callbacks that return additional lines on every scrape."""
 
-    def count(self, found: Route, status: int, seconds: float) -> None:
-        labels = _labels(found)
+    def count(self, route: Route, status: int, seconds: float) -> None:
+        labels = _labels(route)
         series = self._series.get(labels) or self._new_series(labels, status)
-        series.add(status, None if found.verb == "watch" else seconds)
+        series.add(status, None if route.verb == "watch" else seconds)
 
-    def counter(self, found: Route, status: int) -> Callable[[float], None]:
+    def counter(self, route: Route, status: int) -> Callable[[float], None]:
         """Return a faster form of `count` for one route and status, which computes the labels only once."""
-        labels, get = _labels(found), self._series.get
+        labels, get = _labels(route), self._series.get
         return lambda seconds: (get(labels) or self._new_series(labels, status)).add(status, seconds)
 
     def _new_series(self, labels: Labels, status: int) -> _Series:
@@ -140,18 +140,18 @@ def _families(values: Mapping[str, float], kind: str) -> Iterator[str]:
         yield from prometheus_text.family(name, kind, lines)
 
 
-def _labels(found: Route) -> Labels:
+def _labels(route: Route) -> Labels:
     scope = ""
-    if found.resource:
-        one = found.name or found.verb == "create"
-        scope = "resource" if one else "namespace" if found.namespace else "cluster"
-    verb = _VERBS.get(found.verb, found.verb.upper())
+    if route.resource:
+        is_single = route.name or route.verb == "create"
+        scope = "resource" if is_single else "namespace" if route.namespace else "cluster"
+    verb = _VERBS.get(route.verb, route.verb.upper())
     return (
         verb if verb in _KNOWN_VERBS else "other",
-        found.group,
-        found.version,
-        found.resource,
-        found.subresource,
+        route.group,
+        route.version,
+        route.resource,
+        route.subresource,
         scope,
     )
 

@@ -42,10 +42,10 @@ async def resolve(host: str) -> str:
     except ValueError:
         pass
     try:
-        found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        address_infos = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except OSError as error:
         raise BadRequest(f"lookup {host}: {error.strerror or error}") from None
-    addresses = [str(entry[4][0]) for entry in found]
+    addresses = [str(entry[4][0]) for entry in address_infos]
     if not addresses:
         raise BadRequest("no addresses for hostname")
     for address in addresses:

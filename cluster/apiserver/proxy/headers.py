@@ -36,18 +36,18 @@ def is_upgrade(headers: Headers) -> bool:
 def onward(headers: Headers, client_address: str, drop: Iterable[str] = ()) -> CIMultiDict[str]:
     """Return the request headers to send to the backend. `drop` lists additional lowercase names to remove."""
     dropped = _HOP_BY_HOP | _NOT_FORWARDED | _named_by_connection(headers) | set(drop)
-    found = CIMultiDict(
+    forwarded = CIMultiDict(
         (name, value)
         for name, value in headers.items()
         if name.lower() not in dropped and not name.lower().startswith("impersonate-")
     )
-    remove_websocket_token(found)
+    remove_websocket_token(forwarded)
     if is_upgrade(headers):
-        found["Connection"], found["Upgrade"] = "Upgrade", headers["Upgrade"]
+        forwarded["Connection"], forwarded["Upgrade"] = "Upgrade", headers["Upgrade"]
     if client_address:
-        before = found.popall("X-Forwarded-For", [])
-        found["X-Forwarded-For"] = ", ".join([*before, client_address])
-    return found
+        before = forwarded.popall("X-Forwarded-For", [])
+        forwarded["X-Forwarded-For"] = ", ".join([*before, client_address])
+    return forwarded
 
 
 def remove_websocket_token(headers: CIMultiDict[str]) -> None:

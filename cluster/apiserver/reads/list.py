@@ -92,12 +92,12 @@ class Lister:
             return await kind.converted(entries), meta
         unlimited = replace(options, limit=0, match=options.match or (EXACT if _is_page(options) else ""))
         entries, meta = await self._as_stored(kind, namespace, unlimited, everything)
-        found = list(filter(matches, await kind.converted(entries)))
-        if not options.limit or len(found) <= options.limit or options.resource_version == "0":
-            return found, meta
-        found = found[: options.limit]
-        return found, representations.ListMeta(
-            meta.revision, self._token(meta.revision, namespace, found[-1].namespace, found[-1].name)
+        matching = list(filter(matches, await kind.converted(entries)))
+        if not options.limit or len(matching) <= options.limit or options.resource_version == "0":
+            return matching, meta
+        matching = matching[: options.limit]
+        return matching, representations.ListMeta(
+            meta.revision, self._token(meta.revision, namespace, matching[-1].namespace, matching[-1].name)
         )
 
     async def _as_stored(
@@ -131,13 +131,13 @@ class Lister:
         if kind.cache.unreadable:
             kind.cache.check_readable(namespace)
         start = cache_key(namespace, after) if namespace and after else after
-        found = candidates(kind.cache, namespace, matches, start)
+        selected = candidates(kind.cache, namespace, matches, start)
         if matches is not everything:
-            found = filter(matches, found)
+            selected = filter(matches, selected)
         if not limit:
-            return list(found), representations.ListMeta(revision)
-        entries = list(islice(found, limit))
-        if next(found, None) is None:
+            return list(selected), representations.ListMeta(revision)
+        entries = list(islice(selected, limit))
+        if next(selected, None) is None:
             return entries, representations.ListMeta(revision)
         last = entries[-1]
         remaining = 0
@@ -166,7 +166,7 @@ class Lister:
         is_compacted = 0 < revision < self._cache.compacted
         if kind.cache.version <= (revision or self._cache.revision) and not is_compacted:
             return self._from_cache(kind, namespace, revision or self._cache.revision, after, options.limit, matches)
-        found: list[Entry] = []
+        entries: list[Entry] = []
         start = cache_key(namespace, after) if namespace and after else after
         while True:
             try:
@@ -178,15 +178,15 @@ class Lister:
             revision = revision or page.revision
             for at, entry in enumerate(page.entries):
                 if matches(entry):
-                    found.append(entry)
-                if options.limit and len(found) == options.limit:
+                    entries.append(entry)
+                if options.limit and len(entries) == options.limit:
                     rest = page.remaining + len(page.entries) - at - 1
                     if rest == 0:
-                        return found, representations.ListMeta(revision)
+                        return entries, representations.ListMeta(revision)
                     token = self._token(revision, namespace, entry.namespace, entry.name)
-                    return found, representations.ListMeta(revision, token, rest if matches is everything else 0)
+                    return entries, representations.ListMeta(revision, token, rest if matches is everything else 0)
             if page.remaining == 0:
-                return found, representations.ListMeta(revision)
+                return entries, representations.ListMeta(revision)
             last = page.entries[-1]
             start = cache_key(last.namespace, last.name)
 

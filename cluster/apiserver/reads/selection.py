@@ -113,15 +113,15 @@ def _unsupported_field_message(resource: Resource, field: str) -> str:
 
 
 def field_values(resource: Resource, entry: Entry) -> dict[str, str]:
-    found = entry.fields
-    if found is None:
+    values = entry.fields
+    if values is None:
         obj = entry.decode()
-        found = selectable_fields.selectable_fields(resource, obj)
+        values = selectable_fields.selectable_fields(resource, obj)
         if resource.kind == "Event":  # both Event groups share one entry, and therefore its cached fields
             for alike in _EVENTS:
-                found |= selectable_fields.selectable_fields(alike, obj)
-        entry.fields = found
-        found.setdefault("metadata.name", entry.name)
+                values |= selectable_fields.selectable_fields(alike, obj)
+        entry.fields = values
+        values.setdefault("metadata.name", entry.name)
         if resource.namespaced:
-            found.setdefault("metadata.namespace", entry.namespace)
-    return found
+            values.setdefault("metadata.namespace", entry.namespace)
+    return values

@@ -113,19 +113,19 @@ class WatchStream:
         if self._view.shape == TABLE and not self._headers_sent:
             self._headers_sent = True
             return self._frame(kind.encode(), representations.one(self._kind, entry, self._view, self._include))
-        found = change.frames.get(key)
-        if found is None:
+        encoded = change.frames.get(key)
+        if encoded is None:
             shown = entry
             if kind == DELETED and change.type != DELETED and change.old is not None:
                 # The object no longer matches: send its last matching state, at the new revision.
                 shown = change.old.at_revision(change.revision)
-            found = self._frame(
+            encoded = self._frame(
                 kind.encode(), representations.one(self._kind, shown, self._view, self._include, headers=False)
             )
-            change.frames[key] = found
+            change.frames[key] = encoded
             if self.batcher is not None:
                 self.batcher.encoded(change)
-        return found
+        return encoded
 
     def _write(self, chunk: bytes) -> None:
         """Write a chunk after any batched events."""
@@ -314,8 +314,8 @@ class Watcher:
         """Send the initial or missed events. Nothing is awaited between the subscription and the snapshot."""
         if state:
             revision = self._cache.revision
-            found = candidates(kind.cache, namespace, matches)
-            entries = list(found if matches is everything or kind.converts else filter(matches, found))
+            selected = candidates(kind.cache, namespace, matches)
+            entries = list(selected if matches is everything or kind.converts else filter(matches, selected))
             stream.from_revision = revision
             await stream.write_state(entries)
             if options.send_initial_events and options.allow_bookmarks:

@@ -33,13 +33,17 @@ def is_requested(request: web.BaseRequest) -> bool:
 
 async def accept(request: web.BaseRequest) -> web.WebSocketResponse:
     """Complete the handshake. Raises Forbidden for a cross-origin request that relies on the browser's credentials."""
-    offered = [one.strip() for one in request.headers.get("Sec-WebSocket-Protocol", "").split(",") if one.strip()]
+    offered = [
+        protocol.strip()
+        for protocol in request.headers.get("Sec-WebSocket-Protocol", "").split(",")
+        if protocol.strip()
+    ]
     origin = request.headers.get("Origin")
     is_foreign = origin is not None and not _is_trusted_origin(origin, request.headers.get("Host", ""))
     if is_foreign and not _has_own_token(request, offered):
         raise Forbidden(f"the origin {origin!r} may not watch with the browser's credentials; send a bearer token")
     response = web.WebSocketResponse(
-        protocols=[one for one in offered if not one.startswith(WEBSOCKET_TOKEN_PREFIX)][:1],
+        protocols=[protocol for protocol in offered if not protocol.startswith(WEBSOCKET_TOKEN_PREFIX)][:1],
         compress=False,
         heartbeat=_HEARTBEAT,
         timeout=_CLOSE_SECONDS,

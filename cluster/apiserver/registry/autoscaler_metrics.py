@@ -25,20 +25,20 @@ _NEEDED = {
 
 def old_metric(metric: Object, side: str) -> Object:
     """Convert a v2 metric to v1. `side` is `target` for the spec and `current` for the status."""
-    found: Object = {"type": metric.get("type", "")}
+    converted: Object = {"type": metric.get("type", "")}
     for source in _SOURCES:
         if isinstance(given := metric.get(source), dict):
-            found[source] = _old_source(source, given, side)
-    return found
+            converted[source] = _old_source(source, given, side)
+    return converted
 
 
 def new_metric(metric: Object, side: str) -> Object:
     """Convert a metric from a v1 annotation to v2."""
-    found: Object = {"type": metric.get("type", "")}
+    converted: Object = {"type": metric.get("type", "")}
     for source in _SOURCES:
         if isinstance(given := metric.get(source), dict):
-            found[source] = _new_source(source, given, side)
-    return found
+            converted[source] = _new_source(source, given, side)
+    return converted
 
 
 def _value_names(source: str, side: str) -> Mapping[str, str]:
@@ -74,8 +74,8 @@ def _new_source(source: str, given: Object, side: str) -> Object:
             del values["value"]
         values = {"type": _target_type(source, values), **values}
     if source in _NAMED:
-        found: Object = {key: given[key] for key in ("name", "container") if key in given}
-        return found | {side: values}
+        converted: Object = {key: given[key] for key in ("name", "container") if key in given}
+        return converted | {side: values}
     selector = given.get("metricSelector" if source == "external" else "selector")
     metric = {"name": given.get("metricName", ""), **({"selector": selector} if selector is not None else {})}
     described = {"describedObject": given.get("target") or {}} if source == "object" else {}

@@ -99,7 +99,7 @@ def _to_v1(obj: Object) -> Object:
         annotations[_BEHAVIOR_ANNOTATION] = orjson.dumps(inner).decode()
     conditions = status.pop("conditions", None)
     if conditions:
-        ordered = [{name: each[name] for name in _CONDITION if name in each} for each in conditions]
+        ordered = [{name: condition[name] for name in _CONDITION if name in condition} for condition in conditions]
         annotations[_CONDITIONS_ANNOTATION] = orjson.dumps(ordered).decode()
     status.setdefault("currentReplicas", 0)
     status.setdefault("desiredReplicas", 0)
@@ -117,8 +117,8 @@ def _annotation_value(obj: Object, name: str) -> Any:
 
 
 def _annotation_list(obj: Object, name: str) -> list[Object]:
-    found = _annotation_value(obj, name)
-    return found if isinstance(found, list) and all(isinstance(item, dict) for item in found) else []
+    value = _annotation_value(obj, name)
+    return value if isinstance(value, list) and all(isinstance(item, dict) for item in value) else []
 
 
 def _to_external(value: Any) -> Any:

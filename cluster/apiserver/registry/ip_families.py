@@ -64,8 +64,8 @@ def _is_unchanged_prefer_dual_stack(spec: Object, before: Object | None) -> bool
 
 
 def same_addresses(spec: Object, before: Object) -> bool:
-    one = (spec.get("clusterIP") or "") == (before.get("clusterIP") or "")
-    return one and (spec.get("clusterIPs") or []) == (before.get("clusterIPs") or [])
+    same_primary = (spec.get("clusterIP") or "") == (before.get("clusterIP") or "")
+    return same_primary and (spec.get("clusterIPs") or []) == (before.get("clusterIPs") or [])
 
 
 def _same_families(spec: Object, before: Object) -> bool:

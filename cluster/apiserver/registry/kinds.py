@@ -88,10 +88,10 @@ class Kind:
 
     async def to_version(self, obj: Object) -> Object:
         """Return a copy of the object converted to this kind's version."""
-        found = copy_object(obj)
-        if self.convert is not None and found["apiVersion"] != self.resource.api_version:
-            found = self.convert(found, self.resource.api_version)
-        return found
+        converted = copy_object(obj)
+        if self.convert is not None and converted["apiVersion"] != self.resource.api_version:
+            converted = self.convert(converted, self.resource.api_version)
+        return converted
 
     # Asynchronous conversion, needed only if `converts` is set.
 
@@ -102,8 +102,8 @@ class Kind:
     async def converted_entry(self, entry: Entry) -> Entry:
         if not self.converts:
             return entry
-        [found] = await self.converted([entry])
-        return found
+        [converted] = await self.converted([entry])
+        return converted
 
     async def stored(self, obj: Object) -> Object:
         """Like `to_storage`, but may call a conversion webhook."""

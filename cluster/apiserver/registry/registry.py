@@ -93,13 +93,17 @@ class Registry:
 
     def others(self, resource: Resource) -> Sequence[Resource]:
         key = resource.group, resource.version, resource.plural
-        found = self._others.get(key)
-        if found is None:
+        other_resources = self._others.get(key)
+        if other_resources is None:
             kind = self.find(*key)
             location = kind.place if kind is not None else ""
-            found = tuple(one.resource for one in self._kinds.values() if one.place == location and one is not kind)
-            self._others.put(key, found, size_of(key) + 8 * len(found))
-        return found
+            other_resources = tuple(
+                other_kind.resource
+                for other_kind in self._kinds.values()
+                if other_kind.place == location and other_kind is not kind
+            )
+            self._others.put(key, other_resources, size_of(key) + 8 * len(other_resources))
+        return other_resources
 
     async def to_version(self, obj: Object, resource: Resource) -> Object:
         return await self.kind(resource).to_version(obj)

@@ -29,7 +29,7 @@ class RevisionKind(Kind):
 
     def inspect_body(self, obj: Object, body: bytes) -> None:
         data = obj.get("data")
-        if type(data) is not dict or not any(found[1] for found in _SPACES.finditer(body)):
+        if type(data) is not dict or not any(match[1] for match in _SPACES.finditer(body)):
             return
         if orjson.dumps(data) not in body:
             obj["data"] = Spaced(data)

@@ -16,7 +16,7 @@ SERVICE_CIDRS = resources.named("servicecidrs.networking.k8s.io")
 
 def ready_ranges(service_cidrs: Iterable[Object], own: Network) -> list[Network]:
     """Return the ready ranges in the IP family of `own`, excluding `own`."""
-    found = {
+    networks = {
         ipaddress.ip_network(cidr, strict=False)
         for service_cidr in service_cidrs
         if not service_cidr["metadata"].get("deletionTimestamp")
@@ -26,4 +26,4 @@ def ready_ranges(service_cidrs: Iterable[Object], own: Network) -> list[Network]
         )
         for cidr in service_cidr["spec"].get("cidrs") or ()
     }
-    return sorted((network for network in found if network.version == own.version and network != own), key=str)
+    return sorted((network for network in networks if network.version == own.version and network != own), key=str)

@@ -44,13 +44,13 @@ async def run(registry: Registry, store: ObjectStore, cache: Cacher, allocator: 
                 for address in registry.list(IP_ADDRESSES)
                 if ((address.get("spec") or {}).get("parentRef") or {}).get("resource") == "services"
             }
-            found = orphans(list(registry.list(resources.SERVICES)), taken, ports)
-            for address in found[0] & suspected[0]:
+            orphaned = orphans(list(registry.list(resources.SERVICES)), taken, ports)
+            for address in orphaned[0] & suspected[0]:
                 log.warning("releasing cluster IP %s, which no Service uses", address)
                 await allocator.free_address(address)
-            for port in found[1] & suspected[1]:
+            for port in orphaned[1] & suspected[1]:
                 log.warning("releasing node port %s, which no Service uses", port)
                 await allocator.free_port(int(port))
-            suspected = found
+            suspected = orphaned
         except (ApiError, StoreError, TooNewError) as error:
             log.warning("cannot check for leaked cluster IPs and node ports: %s", error)

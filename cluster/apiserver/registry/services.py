@@ -113,7 +113,7 @@ class ServiceStrategy(Strategy):
 
 def _addresses(spec: Object) -> list[str]:
     """Return the Service's allocated cluster IPs."""
-    return [one for one in spec.get("clusterIPs") or [spec.get("clusterIP")] if one and one != "None"]
+    return [address for address in spec.get("clusterIPs") or [spec.get("clusterIP")] if address and address != "None"]
 
 
 async def _allocate_addresses(

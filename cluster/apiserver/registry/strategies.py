@@ -144,7 +144,7 @@ class ServiceAccountStrategy(Strategy):
 
     def prepare_for_create(self, obj: Object) -> None:
         if obj.get("secrets"):
-            obj["secrets"] = [{"name": each["name"]} if each.get("name") else {} for each in obj["secrets"]]
+            obj["secrets"] = [{"name": secret["name"]} if secret.get("name") else {} for secret in obj["secrets"]]
 
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
         self.prepare_for_create(new)
@@ -268,10 +268,10 @@ def strategy_for(resource: Resource, custom: Mapping[str, MakeStrategy] = OWN_ST
     """Return the resource's strategy. `custom` has the resource-specific strategies, by `Resource.qualified`."""
     name = resource.qualified
     make = custom.get(name) or (Generational if name in _GENERATIONAL else Strategy)
-    found = make(resource)
-    found.counts_empty = name in _COUNTS_EMPTY
-    found.returns_deleted = name in _RETURNS_DELETED
-    found.unconditional_update = name not in _CONDITIONAL_UPDATE
-    found.create_on_update = name in _CREATE_ON_UPDATE
-    found.status_keeps_metadata = name in _STATUS_KEEPS_METADATA
-    return found
+    strategy = make(resource)
+    strategy.counts_empty = name in _COUNTS_EMPTY
+    strategy.returns_deleted = name in _RETURNS_DELETED
+    strategy.unconditional_update = name not in _CONDITIONAL_UPDATE
+    strategy.create_on_update = name in _CREATE_ON_UPDATE
+    strategy.status_keeps_metadata = name in _STATUS_KEEPS_METADATA
+    return strategy

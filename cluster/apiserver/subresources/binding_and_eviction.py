@@ -141,16 +141,16 @@ class Evictor:
         unhealthy Pod, which uses no disruption.
         """
         metadata = pod["metadata"]
-        found = [b for b in self._registry.list(BUDGETS, metadata["namespace"]) if _covers(b, metadata)]
-        if not found:
+        budgets = [b for b in self._registry.list(BUDGETS, metadata["namespace"]) if _covers(b, metadata)]
+        if not budgets:
             return "", False
-        if len(found) > 1:
+        if len(budgets) > 1:
             raise ApiError(
                 "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.",
                 code=500,
             )
-        budget = found[0]["metadata"]["name"]
-        spec, status = found[0].get("spec") or {}, found[0].get("status") or {}
+        budget = budgets[0]["metadata"]["name"]
+        spec, status = budgets[0].get("spec") or {}, budgets[0].get("status") or {}
         ready = any(c.get("type") == "Ready" and c.get("status") == "True" for c in _conditions(pod))
         if not ready:
             healthy = status.get("currentHealthy", 0)
@@ -222,8 +222,8 @@ def _budget_violation(why: str, retry_after: int | None = None) -> TooManyReques
 
 
 def _conditions(pod: Object) -> list[Object]:
-    found: list[Object] = (pod.get("status") or {}).get("conditions") or []
-    return found
+    conditions: list[Object] = (pod.get("status") or {}).get("conditions") or []
+    return conditions
 
 
 def _covers(budget: Object, metadata: Object) -> bool:

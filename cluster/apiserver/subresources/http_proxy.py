@@ -58,10 +58,10 @@ class HttpProxy:
             if listed is None:
                 raise ServiceUnavailable(f'no service port {int(port)} found for service "{destination.name}"')
             port = listed.get("name") or ""
-        found = list(self._endpoints(call.route.namespace, destination.name, port))
-        if not found:
+        endpoints = list(self._endpoints(call.route.namespace, destination.name, port))
+        if not endpoints:
             raise ServiceUnavailable(f'no endpoints available for service "{call.route.name}"')
-        host, number = random.choice(found)  # noqa: S311
+        host, number = random.choice(endpoints)  # noqa: S311
         return await self._proxy(call, destination.scheme, host, number)
 
     async def node(self, verbs: Verbs, call: Call) -> web.StreamResponse:
@@ -122,16 +122,16 @@ def split_scheme_name_port(text: str, what: str) -> SchemeNamePort:
     """
     match text.split(":"):
         case [name]:
-            found = SchemeNamePort("http", name, "")
+            parsed = SchemeNamePort("http", name, "")
         case [name, port]:
-            found = SchemeNamePort("http", name, port)
+            parsed = SchemeNamePort("http", name, port)
         case [("" | "http" | "https") as scheme, name, port]:
-            found = SchemeNamePort(scheme or "http", name, port)
+            parsed = SchemeNamePort(scheme or "http", name, port)
         case _:
-            found = SchemeNamePort("", "", "")
-    if not found.name:
+            parsed = SchemeNamePort("", "", "")
+    if not parsed.name:
         raise BadRequest(f'invalid {what} request "{text}"')
-    return found
+    return parsed
 
 
 def _number(destination: SchemeNamePort, what: str) -> int:

@@ -110,8 +110,8 @@ class StaticPages:
         if not self._pages:
             files = [file for folder in (_BASE, self._folder) for file in folder.iterdir() if file.suffix in _TYPES]
             modules = sorted(file.name for file in files if file.suffix == ".js")
-            found = {f"{self._root}/{file.name}": self._page(file, modules) for file in files}
-            self._pages = {**found, f"{self._root}/": found[f"{self._root}/index.html"]}
+            pages = {f"{self._root}/{file.name}": self._page(file, modules) for file in files}
+            self._pages = {**pages, f"{self._root}/": pages[f"{self._root}/index.html"]}
         return self._pages
 
     def _page(self, file: Path, modules: Sequence[str]) -> Page:

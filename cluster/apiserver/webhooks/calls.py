@@ -74,7 +74,7 @@ class WebhookCaller:
         if not hook.equivalent:
             return None
         others = self._versions.others(request.resource)
-        return next((one for rule in hook.rules for one in others if rule.matches(request, one)), None)
+        return next((resource for rule in hook.rules for resource in others if rule.matches(request, resource)), None)
 
     async def _convert(self, request: AdmissionRequest, resource: Resource) -> VersionedRequest:
         obj, old = request.obj, request.old

@@ -149,18 +149,18 @@ class WebhookClient:
             return response.status, bytes(received)
 
     def _open(self, proxy: str) -> aiohttp.ClientSession:
-        found = self._sessions.get(proxy)
-        if found is None:
+        session = self._sessions.get(proxy)
+        if session is None:
             # No connection limit: the number of in-flight requests already bounds the number of calls.
             connector = connector_through(proxy, limit=0, keepalive_timeout=_IDLE_SECONDS)
-            found = self._sessions[proxy] = aiohttp.ClientSession(
+            session = self._sessions[proxy] = aiohttp.ClientSession(
                 connector=connector,
                 timeout=aiohttp.ClientTimeout(total=None, sock_connect=None),
                 auto_decompress=False,
                 cookie_jar=aiohttp.DummyCookieJar(),
                 headers={"User-Agent": "kube-apiserver-admission"},
             )
-        return found
+        return session
 
     def _context(self, bundle: bytes) -> SSLContext:
         size = 64 * KIB + 8 * len(bundle) if bundle else MIB  # without a bundle, the system's CAs are loaded

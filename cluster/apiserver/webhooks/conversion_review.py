@@ -30,12 +30,12 @@ def request(version: str, uid: str, objects: Sequence[Object], api_version: str)
 
 def converted(response: Object, version: str, uid: str, objects: Sequence[Object], api_version: str) -> list[Object]:
     """Return the converted objects, with their original metadata. Raises BadResponseError."""
-    found = _objects(response, version, uid)
-    if len(found) != len(objects):
-        raise BadResponseError(f"returned {len(found)} objects, expected {len(objects)}")
+    converted_objects = _objects(response, version, uid)
+    if len(converted_objects) != len(objects):
+        raise BadResponseError(f"returned {len(converted_objects)} objects, expected {len(objects)}")
     return [
         _validate_converted(before, after, api_version, index)
-        for index, (before, after) in enumerate(zip(objects, found, strict=True))
+        for index, (before, after) in enumerate(zip(objects, converted_objects, strict=True))
     ]
 
 
@@ -54,10 +54,10 @@ def _objects(answer: Object, version: str, uid: str) -> list[Any]:
     if result.get("status") != "Success":
         default_message = f"response.result.status was '{result.get('status') or ''}', not 'Success'"
         raise BadResponseError(f"failed: {result.get('message') or default_message}")
-    found = response.get("convertedObjects") or []
-    if not isinstance(found, list):
-        raise BadResponseError(f"failed: response.convertedObjects is of type {go_kind(found)}, not a list")
-    return found
+    converted_objects = response.get("convertedObjects") or []
+    if not isinstance(converted_objects, list):
+        raise BadResponseError(f"failed: response.convertedObjects is of type {go_kind(converted_objects)}, not a list")
+    return converted_objects
 
 
 def _validate_converted(before: Object, after: Any, api_version: str, index: int) -> Object:

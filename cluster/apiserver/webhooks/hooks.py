@@ -100,7 +100,7 @@ class ConfiguredHooks:
 
     def _compile(self) -> None:
         compiled: dict[tuple[str, str], tuple[Hook, ...]] = {}
-        for configuration in sorted(self._reader.list(self._resource), key=lambda one: str(one["metadata"]["name"])):
+        for configuration in sorted(self._reader.list(self._resource), key=lambda obj: str(obj["metadata"]["name"])):
             metadata = configuration["metadata"]
             key = metadata["name"], metadata.get("resourceVersion") or ""
             try:

@@ -62,12 +62,12 @@ class KubeconfigWebhook:
         if not data:
             return {}
         try:
-            found: Any = orjson.loads(data)
+            document: Any = orjson.loads(data)
         except ValueError:
             raise WebhookError("the webhook's response is not valid JSON", 500) from None
-        if not isinstance(found, dict):
+        if not isinstance(document, dict):
             raise WebhookError("the webhook's response is not a JSON object", 500)
-        return found
+        return document
 
     async def _exchange(self, body: bytes) -> bytes:
         rejected = False

@@ -61,7 +61,7 @@ class ServiceResolver:
         return Target(address, int(wanted["port"]))
 
     def _endpoints(self, namespace: str, name: str, port: Object) -> list[Target]:
-        found = [
+        targets = [
             Target(str(endpoint["addresses"][0]), int(listed["port"]))
             for part in self._reader.list(resources.ENDPOINT_SLICES, namespace)
             if (part["metadata"].get("labels") or {}).get("kubernetes.io/service-name") == name
@@ -70,9 +70,9 @@ class ServiceResolver:
             for endpoint in part.get("endpoints") or ()
             if (endpoint.get("conditions") or {}).get("ready") is not False and endpoint.get("addresses")
         ]
-        if not found:
+        if not targets:
             raise ServiceUnavailable(f'no endpoints available for service "{name}"')
-        return found
+        return targets
 
 
 def _port(spec: Object, name: str, port: int) -> Object:

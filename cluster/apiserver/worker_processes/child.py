@@ -111,8 +111,8 @@ def _run(main: Main, assignment: Assignment, supervisor: int, inherited: Iterabl
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: None)
         gc.freeze()  # the supervisor's objects must not be finalized here
-        for one in inherited:
-            one.close()
+        for handle in inherited:
+            handle.close()
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
         if os.getppid() == supervisor:
             code = main(assignment)

@@ -80,7 +80,10 @@ class Dispatcher:
             self._pause()
 
     def _give(self, connection: socket.socket) -> bool:
-        for child in sorted(self._candidates(), key=lambda one: (one.connections, one.index <= self._last, one.index)):
+        for child in sorted(
+            self._candidates(),
+            key=lambda candidate: (candidate.connections, candidate.index <= self._last, candidate.index),
+        ):
             if child.give(connection):
                 self._last = child.index
                 return True

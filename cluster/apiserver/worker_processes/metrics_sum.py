@@ -80,14 +80,16 @@ class MetricsSum:
             combine = _COMBINE.get(name, sum)
             if name.endswith("_info"):
                 # Such a series names an active configuration. Key rotation must not see it before every worker has it.
-                values = {series: found for series, found in values.items() if len(found) == len(self._workers)}
+                values = {
+                    series: per_worker for series, per_worker in values.items() if len(per_worker) == len(self._workers)
+                }
                 combine = max
             lines += family.comments.values()
-            lines += [prometheus_text.sample(series, {}, combine(found)) for series, found in values.items()]
+            lines += [prometheus_text.sample(series, {}, combine(per_worker)) for series, per_worker in values.items()]
         return lines
 
     def _parse(self, page: str) -> dict[str, Samples]:
-        found: dict[str, Samples] = {}
+        by_metric: dict[str, Samples] = {}
         samples: Samples = {}
         for line in page.split("\n"):
             if line.startswith("#"):
@@ -96,8 +98,8 @@ class MetricsSum:
                 family.comments[keyword] = line
                 if keyword == "TYPE":
                     family.cumulative = text in _CUMULATIVE
-                samples = found.setdefault(name, {})
+                samples = by_metric.setdefault(name, {})
             elif line:
                 series, _, value = line.rpartition(" ")
                 samples[series] = float(value)
-        return found
+        return by_metric

@@ -76,5 +76,8 @@ def provisioning(name: str, api: str, authority: str, token: str, dashboards: It
     return {
         f"datasources/hanse-{name}.yaml": yaml.safe_dump(render.source(name, api, authority, token), sort_keys=False),
         "dashboards/hanse.yaml": yaml.safe_dump(render.provider(), sort_keys=False),
-        **{f"dashboards/hanse/{one}.json": json.dumps(render.dashboard(one), indent=1) + "\n" for one in dashboards},
+        **{
+            f"dashboards/hanse/{dashboard}.json": json.dumps(render.dashboard(dashboard), indent=1) + "\n"
+            for dashboard in dashboards
+        },
     }

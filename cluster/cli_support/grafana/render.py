@@ -27,10 +27,10 @@ _NUMBER, _LINES = (4, 4), (12, 8)
 
 def load_definition(name: str) -> dict[str, Any]:
     """Load a dashboard definition."""
-    found: dict[str, Any] = yaml.safe_load(
+    definition: dict[str, Any] = yaml.safe_load(
         files("cluster.cli_support.grafana").joinpath("boards", f"{name}.yaml").read_text("utf-8")
     )
-    return found
+    return definition
 
 
 def dashboard(name: str) -> dict[str, Any]:
@@ -87,7 +87,7 @@ def source(name: str, api: str, authority: str, token: str) -> dict[str, Any]:
         authority: PEM of the CA that signed the server's certificate.
         token: a token that may query Prometheus.
     """
-    one = {
+    data_source = {
         "name": f"Hanse {name}",
         "uid": f"hanse-{name}",
         "type": "prometheus",
@@ -98,7 +98,7 @@ def source(name: str, api: str, authority: str, token: str) -> dict[str, Any]:
         },
         "secureJsonData": {"tlsCACert": authority, "httpHeaderValue1": f"Bearer {token}"},
     }  # fmt: skip
-    return {"apiVersion": 1, "datasources": [one]}
+    return {"apiVersion": 1, "datasources": [data_source]}
 
 
 def provider() -> dict[str, Any]:

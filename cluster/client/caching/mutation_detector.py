@@ -36,7 +36,7 @@ class MutationDetector:
         if key in self._cached:
             obj, before = self._cached.pop(key)
             if (after := orjson.dumps(obj)) != before:
-                at = next(at for at, (one, other) in enumerate(zip(before, after, strict=False)) if one != other)
+                at = next(at for at, (item, other) in enumerate(zip(before, after, strict=False)) if item != other)
                 # The values are not shown, because the object may be a Secret.
                 detected.append(f"{self._resource} {key} was modified in the cache, at byte {at} of its JSON")
                 log.error("%s", detected[-1])

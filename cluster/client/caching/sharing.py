@@ -46,22 +46,22 @@ def _owner_of(obj: Object) -> str:
 
 def _share_fields(fields: Object, first: Object, second: Object) -> None:
     for name, value in fields.items():
-        if json_equal(value, one := first.get(name)):
-            fields[name] = one
+        if json_equal(value, shared := first.get(name)):
+            fields[name] = shared
         elif json_equal(value, other := second.get(name)):
             fields[name] = other
         elif type(value) is not str:
-            _share_inside(value, one, other)
+            _share_inside(value, shared, other)
 
 
 def _share_items(items: list[Any], first: list[Any], second: list[Any]) -> None:
     for at, value in enumerate(items):
-        if json_equal(value, one := first[at] if at < len(first) else None):
-            items[at] = one
+        if json_equal(value, shared := first[at] if at < len(first) else None):
+            items[at] = shared
         elif json_equal(value, other := second[at] if at < len(second) else None):
             items[at] = other
         else:
-            _share_inside(value, one, other)
+            _share_inside(value, shared, other)
 
 
 def _share_inside(value: Any, first: Any, second: Any) -> None:

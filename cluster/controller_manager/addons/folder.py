@@ -42,11 +42,11 @@ Signature = tuple[tuple[str, int, int, int], ...]
 
 def signature_of(directory: Path) -> Signature:
     """Return a value that changes whenever a file changes. Raises OSError if the directory is unreadable."""
-    found = []
+    signature = []
     for file in manifest_files(directory):
         status = file.stat() if file.exists() else file.lstat()
-        found.append((str(file.relative_to(directory)), status.st_ino, status.st_size, status.st_mtime_ns))
-    return tuple(found)
+        signature.append((str(file.relative_to(directory)), status.st_ino, status.st_size, status.st_mtime_ns))
+    return tuple(signature)
 
 
 def read_folder(directory: Path) -> Folder:

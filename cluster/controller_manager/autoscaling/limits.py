@@ -74,7 +74,7 @@ class ScalingHistory:
             return
         changes, rules = (self.added, behavior["scaleUp"]) if after > before else (self.removed, behavior["scaleDown"])
         longest = max((policy["periodSeconds"] for policy in rules.get("policies") or ()), default=0)
-        changes[:] = [one for one in changes if one.at >= now - longest]
+        changes[:] = [change for change in changes if change.at >= now - longest]
         changes.append(_TimedReplicas(now, abs(after - before)))
 
 
@@ -103,8 +103,8 @@ def limited(
 
 
 def _stabilize(past: ScalingHistory, wanted: int, now: float, window: float) -> tuple[int, Condition]:
-    past.wanted = [one for one in past.wanted if one.at >= now - window]
-    stable = max([wanted, *(one.number for one in past.wanted)])
+    past.wanted = [recommendation for recommendation in past.wanted if recommendation.at >= now - window]
+    stable = max([wanted, *(recommendation.number for recommendation in past.wanted)])
     past.wanted.append(_TimedReplicas(now, wanted))
     return stable, _READY if stable == wanted else _KEPT_HIGH
 
@@ -122,10 +122,16 @@ def _stabilize_with_behavior(
     past: ScalingHistory, current: int, wanted: int, now: float, up_window: float, down_window: float
 ) -> tuple[int, Condition]:
     """Clamp the current count between the lowest and highest recent recommendations."""
-    lowest = min([wanted, *(one.number for one in past.wanted if one.at > now - up_window)])
-    highest = max([wanted, *(one.number for one in past.wanted if one.at > now - down_window)])
+    lowest = min(
+        [wanted, *(recommendation.number for recommendation in past.wanted if recommendation.at > now - up_window)]
+    )
+    highest = max(
+        [wanted, *(recommendation.number for recommendation in past.wanted if recommendation.at > now - down_window)]
+    )
     stable = min(max(current, lowest), highest)
-    past.wanted = [one for one in past.wanted if one.at >= now - max(up_window, down_window)]
+    past.wanted = [
+        recommendation for recommendation in past.wanted if recommendation.at >= now - max(up_window, down_window)
+    ]
     past.wanted.append(_TimedReplicas(now, wanted))
     if stable == wanted:
         return stable, _READY
@@ -153,19 +159,19 @@ def _limit(past: ScalingHistory, rules: Object, current: int, now: float, direct
     choice = rules.get("selectPolicy") or "Max"
     if choice == "Disabled":
         return current
-    found = []
+    limits = []
     for policy in rules.get("policies") or ():
         since = now - policy["periodSeconds"]
         base = current - _sum(past.added, since) + _sum(past.removed, since)
         if policy["type"] == "Pods":
-            found.append(base + direction * policy["value"])
+            limits.append(base + direction * policy["value"])
         else:
             # Round up when scaling up, or a small count would never grow. Uses floats, as upstream does.
             share = base * (1 + direction * policy["value"] / 100)
-            found.append(min(math.ceil(share), MAX_REPLICAS) if direction > 0 else int(share))
+            limits.append(min(math.ceil(share), MAX_REPLICAS) if direction > 0 else int(share))
     farthest: Callable[[Iterable[int]], int] = max if (choice == "Max") == (direction > 0) else min
-    return farthest(found) if found else current
+    return farthest(limits) if limits else current
 
 
 def _sum(changes: Sequence[_TimedReplicas], since: float) -> int:
-    return sum(one.number for one in changes if one.at > since)
+    return sum(change.number for change in changes if change.at > since)

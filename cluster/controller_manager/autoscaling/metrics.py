@@ -85,7 +85,7 @@ async def _resource(
         except MetricError as error:
             raise MetricError(f"unable to get metrics for resource {name}: {error}") from error
         if by_value:
-            found = replicas.average_proposal(
+            proposal = replicas.average_proposal(
                 target.wanted, Quantity.parse(goal["averageValue"]).milli, name, target.pods, samples, now,
                 tolerance=settings.tolerance, startup=settings.startup,
             )  # fmt: skip
@@ -95,7 +95,7 @@ async def _resource(
                 "target was set"
             )
         else:
-            found = replicas.utilization_proposal(
+            proposal = replicas.utilization_proposal(
                 target.wanted, goal["averageUtilization"], name, target.pods, samples, now,
                 container=container, tolerance=settings.tolerance, startup=settings.startup,
             )  # fmt: skip
@@ -104,14 +104,14 @@ async def _resource(
         what = f"{container} container" if of_container else f"{name} resource"
         reason = "FailedGetContainerResourceMetric" if of_container else "FailedGetResourceMetric"
         raise FailedMetric(reason, why, f"failed to get {what} metric value: {why}") from error
-    current: Object = {"averageValue": _amount(found.average, binary=name == "memory")}
+    current: Object = {"averageValue": _amount(proposal.average, binary=name == "memory")}
     if by_value:
         shown = f"{name} resource"
     else:
-        current["averageUtilization"] = found.utilization
+        current["averageUtilization"] = proposal.utilization
         shown = f"{name} {'container resource' if of_container else 'resource'} utilization (percentage of request)"
     about = {"name": name, **({"container": container} if of_container else {})}
-    return MetricResult(found.replicas, shown, {"type": metric["type"], field: {**about, "current": current}})
+    return MetricResult(proposal.replicas, shown, {"type": metric["type"], field: {**about, "current": current}})
 
 
 async def _pods(
@@ -125,13 +125,13 @@ async def _pods(
         except MetricError as error:
             raise MetricError(f"unable to get metric {name}: {error}") from error
         goal = Quantity.parse(source["target"]["averageValue"]).milli
-        found = replicas.average_proposal(
+        proposal = replicas.average_proposal(
             target.wanted, goal, "", target.pods, samples, now, tolerance=settings.tolerance, startup=settings.startup
         )
     except MetricError as error:
         raise FailedMetric("FailedGetPodsMetric", str(error), f"failed to get pods metric value: {error}") from error
-    status = {"metric": source["metric"], "current": {"averageValue": _amount(found.average)}}
-    return MetricResult(found.replicas, f"pods metric {name}", {"type": "Pods", "pods": status})
+    status = {"metric": source["metric"], "current": {"averageValue": _amount(proposal.average)}}
+    return MetricResult(proposal.replicas, f"pods metric {name}", {"type": "Pods", "pods": status})
 
 
 async def _object(
@@ -145,7 +145,7 @@ async def _object(
         except (ApiError, MetricError) as error:
             where = f"{described['kind']} {target.namespace}/{described['name']}"
             raise MetricError(f"unable to get metric {name}: {error} on {where}") from error
-        found, current = _object_metric_result(source["target"], usage, target, settings, "object")
+        proposal, current = _object_metric_result(source["target"], usage, target, settings, "object")
     except MetricError as error:
         text = f"failed to get object metric value: {error}"
         raise FailedMetric("FailedGetObjectMetric", str(error), text) from error
@@ -153,7 +153,7 @@ async def _object(
     if "averageValue" in current:
         shown = f"external metric {name}({format_selector(source['metric'].get('selector'))})"  # upstream's wording
     status = {"describedObject": described, "metric": source["metric"], "current": current}
-    return MetricResult(found.replicas, shown, {"type": "Object", "object": status})
+    return MetricResult(proposal.replicas, shown, {"type": "Object", "object": status})
 
 
 async def _external(
@@ -167,14 +167,16 @@ async def _external(
         except MetricError as error:
             where = f"{target.namespace}/{name}/{selector}"
             raise MetricError(f"unable to get external metric {where}: {error}") from error
-        found, current = _object_metric_result(source["target"], usage, target, settings, "external")
+        proposal, current = _object_metric_result(source["target"], usage, target, settings, "external")
     except MetricError as error:
         by_share = source["target"].get("averageValue") is not None
         what = f"{name} external metric" if by_share else f"external metric {name}"
         text = f"failed to get {name} external metric value: failed to get {what}: {error}"
         raise FailedMetric("FailedGetExternalMetric", str(error), text) from error
     status = {"metric": source["metric"], "current": current}
-    return MetricResult(found.replicas, f"external metric {name}({selector})", {"type": "External", "external": status})
+    return MetricResult(
+        proposal.replicas, f"external metric {name}({selector})", {"type": "External", "external": status}
+    )
 
 
 def _object_metric_result(
@@ -183,12 +185,12 @@ def _object_metric_result(
     """Return the proposal and current status for an object or external metric."""
     if goal.get("averageValue") is not None:
         wanted = Quantity.parse(goal["averageValue"]).milli
-        found = replicas.share_proposal(target.present, wanted, usage, settings.tolerance)
-        return found, {"averageValue": _amount(found.average)}
+        proposal = replicas.share_proposal(target.present, wanted, usage, settings.tolerance)
+        return proposal, {"averageValue": _amount(proposal.average)}
     if goal.get("value") is not None:
         wanted = Quantity.parse(goal["value"]).milli
-        found = replicas.value_proposal(target.wanted, wanted, usage, target.pods, settings.tolerance)
-        return found, {"value": _amount(found.average)}
+        proposal = replicas.value_proposal(target.wanted, wanted, usage, target.pods, settings.tolerance)
+        return proposal, {"value": _amount(proposal.average)}
     raise MetricError(f"invalid {what} metric source: neither a value target nor an average value target was set")
 
 

@@ -241,16 +241,16 @@ def _request(pod: Object, container: str, resource: str) -> int:
         if amount is None:
             raise MetricError(f"missing pod-level request for {resource} in Pod {name}")
         return amount.milli
-    containers = [*spec["containers"], *(one for one in spec.get("initContainers") or () if is_sidecar(one))]
+    containers = [*spec["containers"], *(entry for entry in spec.get("initContainers") or () if is_sidecar(entry))]
     if container:
-        containers = [one for one in containers if one["name"] == container]
+        containers = [entry for entry in containers if entry["name"] == container]
         if not containers:
             raise MetricError(f"container {container} not found in Pod {name}")
     total = 0
-    for one in containers:
-        requests = (one.get("resources") or {}).get("requests") or {}
+    for measured in containers:
+        requests = (measured.get("resources") or {}).get("requests") or {}
         if resource not in requests:
-            raise MetricError(f"missing request for {resource} in container {one['name']} of Pod {name}")
+            raise MetricError(f"missing request for {resource} in container {measured['name']} of Pod {name}")
         total += Quantity.parse(requests[resource]).milli
     return total
 

@@ -39,11 +39,11 @@ class MetricSources:
     async def resource(self, resource: str, namespace: str, pods: Selector, container: str = "") -> dict[str, Sample]:
         """Return the `cpu` or `memory` usage of Pods, omitting Pods with a container that reports none."""
         try:
-            found = await self._client.list(POD_METRICS, namespace=namespace, label_selector=str(pods))
+            response = await self._client.list(POD_METRICS, namespace=namespace, label_selector=str(pods))
         except ApiError as error:
             why = _text(error, "pods", POD_METRICS.group)
             raise MetricError(f"unable to fetch metrics from resource metrics API: {why}") from error
-        items = found.get("items") or []
+        items = response.get("items") or []
         if not items:
             raise MetricError("no metrics returned from resource metrics API")
         return _read(
@@ -94,11 +94,11 @@ class MetricSources:
         selector = str(selector_of(metric.get("selector") or {}))
         path = f"/apis/{_EXTERNAL}/v1beta1/namespaces/{namespace}/{metric['name']}"
         try:
-            found = orjson.loads(await self._client.request("GET", path, params={"labelSelector": selector}))
+            response = orjson.loads(await self._client.request("GET", path, params={"labelSelector": selector}))
         except ApiError as error:
             why = _text(error, metric["name"], _EXTERNAL)
             raise MetricError(f"unable to fetch metrics from external metrics API: {why}") from error
-        items = _read("external", lambda: list(found.get("items") or ()))
+        items = _read("external", lambda: list(response.get("items") or ()))
         if not items:
             raise MetricError("no metrics returned from external metrics API")
         return _read("external", lambda: sum(_milli(item) for item in items))
@@ -107,11 +107,13 @@ class MetricSources:
         try:
             version = await self._custom_version()
             given = {key: value for key, value in query.items() if value}
-            found = orjson.loads(await self._client.request("GET", f"/apis/{_CUSTOM}/{version}/{path}", params=given))
+            response = orjson.loads(
+                await self._client.request("GET", f"/apis/{_CUSTOM}/{version}/{path}", params=given)
+            )
         except ApiError as error:
             why = _text(error, path.rpartition("/")[2], _CUSTOM)
             raise MetricError(f"unable to fetch metrics from custom metrics API: {why}") from error
-        return _read("custom", lambda: list(found.get("items") or ()))
+        return _read("custom", lambda: list(response.get("items") or ()))
 
     async def _custom_version(self) -> str:
         """Raises ApiError."""
@@ -121,10 +123,10 @@ class MetricSources:
             raise NotFound(f"no custom metrics API ({_CUSTOM}) registered") from None
         served = {version.get("version") for version in group.get("versions") or ()}
         preferred = (group.get("preferredVersion") or {}).get("version")
-        found = next((version for version in (preferred, *_CUSTOM_VERSIONS) if version in served), None)
-        if found not in _CUSTOM_VERSIONS:
+        chosen = next((version for version in (preferred, *_CUSTOM_VERSIONS) if version in served), None)
+        if chosen not in _CUSTOM_VERSIONS:
             raise ApiError("no known available metric versions found")
-        return found
+        return chosen
 
 
 def unknown_kind(reference: Object) -> str:
@@ -147,8 +149,8 @@ def _milli(item: Object) -> int:
 def _usage_of(item: Object, resource: str, container: str) -> int | None:
     containers = item.get("containers") or []
     if container:
-        containers = [one for one in containers if one["name"] == container]
-    usages = [(one.get("usage") or {}).get(resource) for one in containers]
+        containers = [entry for entry in containers if entry["name"] == container]
+    usages = [(entry.get("usage") or {}).get(resource) for entry in containers]
     if not usages or None in usages:
         return None
     return sum(Quantity.parse(usage).milli for usage in usages if usage is not None)

@@ -44,9 +44,9 @@ class AwsCloud:
     def states(self, provider_ids: Collection[str]) -> Mapping[str, str]:
         by_id = {provider_id.rpartition("/")[2]: provider_id for provider_id in provider_ids}
         with _translate_errors():
-            known = {one["InstanceId"]: one for one in self._instances(by_id)}
-            states = {id_: one["State"]["Name"] for id_, one in known.items()}
-            if any(one.get("InstanceLifecycle") == "spot" for one in known.values()):
+            known = {instance["InstanceId"]: instance for instance in self._instances(by_id)}
+            states = {id_: instance["State"]["Name"] for id_, instance in known.items()}
+            if any(instance.get("InstanceLifecycle") == "spot" for instance in known.values()):
                 interrupted = self._interrupted_instances()
                 states |= {id_: "interrupted" for id_ in interrupted & known.keys() if states[id_] == "running"}
         return {by_id[id_]: _STATES.get(state, state) for id_, state in states.items()}
@@ -54,15 +54,17 @@ class AwsCloud:
     def _interrupted_instances(self) -> set[str]:
         """Return the Spot Instances that received a two-minute interruption notice."""
         marked = [{"Name": "status-code", "Values": list(_MARKED)}]
-        found: set[str] = set()
+        instance_ids: set[str] = set()
         try:
             for page in self._ec2.get_paginator("describe_spot_instance_requests").paginate(Filters=marked):
-                found |= {one["InstanceId"] for one in page["SpotInstanceRequests"] if one.get("InstanceId")}
+                instance_ids |= {
+                    request["InstanceId"] for request in page["SpotInstanceRequests"] if request.get("InstanceId")
+                }
         except ClientError as error:
             if error.response["Error"]["Code"] != "UnauthorizedOperation":
                 raise
             log.warning("cannot drain Spot nodes: the masters' IAM role lacks ec2:DescribeSpotInstanceRequests")
-        return found
+        return instance_ids
 
     def _instances(self, ids: Collection[str]) -> Iterator[Mapping[str, Any]]:
         """Yield the instances that exist. Uses a filter, because a query by ID fails if any ID is unknown."""
@@ -70,7 +72,7 @@ class AwsCloud:
         for begin in range(0, len(every), _BATCH_SIZE):
             requested = [{"Name": "instance-id", "Values": every[begin : begin + _BATCH_SIZE]}]
             for page in self._ec2.get_paginator("describe_instances").paginate(Filters=requested):
-                yield from (one for reservation in page["Reservations"] for one in reservation["Instances"])
+                yield from (instance for reservation in page["Reservations"] for instance in reservation["Instances"])
 
     # --- load balancers ------------------------------------------------------------------------------------
 
@@ -78,7 +80,7 @@ class AwsCloud:
         with _translate_errors():
             requested = {node.rpartition("/")[2] for node in wanted.nodes}
             # A stopped instance may still be Ready, and would make the whole registration fail.
-            nodes = [one for one in self._instances(requested) if one["State"]["Name"] == "running"]
+            nodes = [instance for instance in self._instances(requested) if instance["State"]["Name"] == "running"]
             if not nodes:
                 raise CloudError("no node is ready to receive traffic yet")
             vpc = nodes[0]["VpcId"]
@@ -90,10 +92,11 @@ class AwsCloud:
             if wanted.attributes:
                 self._set_attributes(arn, wanted.attributes)
             listening = {
-                one["Port"]: one for one in _every(self._elb, "describe_listeners", "Listeners", LoadBalancerArn=arn)
+                listener["Port"]: listener
+                for listener in _every(self._elb, "describe_listeners", "Listeners", LoadBalancerArn=arn)
             }
             for port, targets in groups.items():
-                self._register(targets, port, {one["InstanceId"] for one in nodes})
+                self._register(targets, port, {node["InstanceId"] for node in nodes})
                 self._ensure_listener(wanted, port, arn, targets, listening.pop(port.port, None))
             for stale in listening.values():
                 self._elb.delete_listener(ListenerArn=stale["ListenerArn"])
@@ -103,8 +106,8 @@ class AwsCloud:
 
     def remove_balancer(self, uid: str) -> None:
         with _translate_errors():
-            if found := self._describe_by_name("describe_load_balancers", "LoadBalancers", _name(uid)):
-                self._elb.delete_load_balancer(LoadBalancerArn=found["LoadBalancerArn"])
+            if balancer := self._describe_by_name("describe_load_balancers", "LoadBalancers", _name(uid)):
+                self._elb.delete_load_balancer(LoadBalancerArn=balancer["LoadBalancerArn"])
             self._remove_targets(uid, ())
             for group in self._groups():
                 self._revoke(group, _rules_of(group, uid), uid)
@@ -119,10 +122,10 @@ class AwsCloud:
     def _balancer(self, wanted: Balancer, nodes: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
         name, scheme = _name(wanted.uid), "internal" if wanted.is_internal else "internet-facing"
         known = self._describe_by_name("describe_load_balancers", "LoadBalancers", name)
-        of_nodes = {one["Placement"]["AvailabilityZone"]: one["SubnetId"] for one in nodes}
+        of_nodes = {node["Placement"]["AvailabilityZone"]: node["SubnetId"] for node in nodes}
         vpc = nodes[0]["VpcId"]
         if known and known["Scheme"] == scheme:
-            served = {one["ZoneName"]: one["SubnetId"] for one in known["AvailabilityZones"]}
+            served = {zone["ZoneName"]: zone["SubnetId"] for zone in known["AvailabilityZones"]}
             new = [subnet for zone, subnet in of_nodes.items() if zone not in served and not wanted.subnets]
             if new and (added := self._suitable(wanted, new, vpc)):
                 self._elb.set_subnets(
@@ -138,10 +141,10 @@ class AwsCloud:
             )
         if known:  # the scheme is immutable
             self._elb.delete_load_balancer(LoadBalancerArn=known["LoadBalancerArn"])
-        made = self._elb.create_load_balancer(
+        created = self._elb.create_load_balancer(
             Name=name, Type="network", Scheme=scheme, Subnets=subnets, Tags=self._tags(wanted)
         )
-        first: Mapping[str, Any] = made["LoadBalancers"][0]
+        first: Mapping[str, Any] = created["LoadBalancers"][0]
         return first
 
     def _suitable(self, wanted: Balancer, subnets: Collection[str], vpc: str) -> list[str]:
@@ -188,7 +191,7 @@ class AwsCloud:
             attributes.pop(PRESERVE_CLIENT_IP, None)
         if attributes:
             given = self._elb.describe_target_group_attributes(TargetGroupArn=arn)["Attributes"]
-            have = {one["Key"]: one["Value"] for one in given}
+            have = {attribute["Key"]: attribute["Value"] for attribute in given}
             if missing := {key: value for key, value in attributes.items() if have.get(key) != value}:
                 self._elb.modify_target_group_attributes(TargetGroupArn=arn, Attributes=_pairs(missing))
         return arn
@@ -196,7 +199,9 @@ class AwsCloud:
     def _register(self, targets: str, port: Port, nodes: Collection[str]) -> None:
         health = self._elb.describe_target_health(TargetGroupArn=targets)["TargetHealthDescriptions"]
         have = {
-            (one["Target"]["Id"], one["Target"]["Port"]) for one in health if one["TargetHealth"]["State"] != "draining"
+            (description["Target"]["Id"], description["Target"]["Port"])
+            for description in health
+            if description["TargetHealth"]["State"] != "draining"
         }
         want = {(node, port.node_port) for node in nodes}
         if added := want - have:
@@ -218,26 +223,26 @@ class AwsCloud:
             self._elb.create_listener(LoadBalancerArn=balancer, Port=port.port, Tags=self._tags(wanted), **settings)
             return
         leads_to = [action.get("TargetGroupArn") for action in known.get("DefaultActions", ())]
-        shown = [one["CertificateArn"] for one in known.get("Certificates", ())]
+        shown = [certificate["CertificateArn"] for certificate in known.get("Certificates", ())]
         same_certificate = port.protocol != "TLS" or shown == [wanted.certificate]
         if known["Protocol"] != port.protocol or leads_to != [targets] or not same_certificate:
             self._elb.modify_listener(ListenerArn=known["ListenerArn"], **settings)
 
     def _set_attributes(self, balancer: str, wanted: Mapping[str, str]) -> None:
         given = self._elb.describe_load_balancer_attributes(LoadBalancerArn=balancer)["Attributes"]
-        have = {one["Key"]: one["Value"] for one in given}
+        have = {attribute["Key"]: attribute["Value"] for attribute in given}
         if any(have.get(key) != value for key, value in wanted.items()):
             self._elb.modify_load_balancer_attributes(LoadBalancerArn=balancer, Attributes=_pairs(wanted))
 
     def _remove_targets(self, uid: str, kept: Collection[str]) -> None:
         for page in self._elb.get_paginator("describe_target_groups").paginate():
-            for one in page["TargetGroups"]:
-                if one["TargetGroupName"].startswith(f"{_short(uid)}-") and one["TargetGroupName"] not in kept:
-                    self._elb.delete_target_group(TargetGroupArn=one["TargetGroupArn"])
+            for group in page["TargetGroups"]:
+                if group["TargetGroupName"].startswith(f"{_short(uid)}-") and group["TargetGroupName"] not in kept:
+                    self._elb.delete_target_group(TargetGroupArn=group["TargetGroupArn"])
 
     def _describe_by_name(self, call: str, where: str, name: str) -> Mapping[str, Any] | None:
         try:
-            found: Sequence[Mapping[str, Any]] = getattr(self._elb, call)(Names=[name])[where]
+            described: Sequence[Mapping[str, Any]] = getattr(self._elb, call)(Names=[name])[where]
         except ClientError as error:
             if error.response["Error"]["Code"].removesuffix("Exception") in (
                 "LoadBalancerNotFound",
@@ -245,7 +250,7 @@ class AwsCloud:
             ):
                 return None
             raise
-        return found[0] if found else None
+        return described[0] if described else None
 
     # --- node security group ---
 
@@ -264,8 +269,8 @@ class AwsCloud:
         Health checks come from the VPC, as does all traffic when client IPs are not preserved.
         """
         blocks = self._ec2.describe_vpcs(VpcIds=[vpc])["Vpcs"][0]["CidrBlockAssociationSet"]
-        networks = {one["CidrBlock"] for one in blocks if one["CidrBlockState"]["State"] == "associated"}
-        health = {("tcp", int(wanted.health.port), one) for one in networks if wanted.health.port.isdecimal()}
+        networks = {block["CidrBlock"] for block in blocks if block["CidrBlockState"]["State"] == "associated"}
+        health = {("tcp", int(wanted.health.port), network) for network in networks if wanted.health.port.isdecimal()}
         rules: set[_Rule] = set() if wanted.health.port == PROXY_HEALTH else set(health)
         for port in wanted.ports:
             protocol = "udp" if port.protocol == "UDP" else "tcp"
@@ -289,15 +294,15 @@ _Rule = tuple[str, int, str]
 
 
 def _every(client: Any, call: str, where: str, **parameters: Any) -> list[Mapping[str, Any]]:
-    return [one for page in client.get_paginator(call).paginate(**parameters) for one in page[where]]
+    return [item for page in client.get_paginator(call).paginate(**parameters) for item in page[where]]
 
 
 def _all_rules(group: Mapping[str, Any]) -> set[tuple[_Rule, str]]:
     """Return the group's ingress rules, each with its description."""
     return {
-        ((rule["IpProtocol"], rule.get("FromPort", 0), one["CidrIp"]), one.get("Description", ""))
+        ((rule["IpProtocol"], rule.get("FromPort", 0), ip_range["CidrIp"]), ip_range.get("Description", ""))
         for rule in group["IpPermissions"]
-        for one in rule.get("IpRanges", ())
+        for ip_range in rule.get("IpRanges", ())
     }
 
 

@@ -16,7 +16,7 @@ _MIRROR = "kubernetes.io/config.mirror"
 def should_evict(pod: Object) -> bool:
     """Return whether to evict the Pod. DaemonSet and static Pods stay until the Node is deleted."""
     owners = pod["metadata"].get("ownerReferences") or ()
-    stays = any(one.get("kind") == "DaemonSet" and one.get("controller") for one in owners)
+    stays = any(owner.get("kind") == "DaemonSet" and owner.get("controller") for owner in owners)
     return is_active(pod) and not stays and _MIRROR not in (pod["metadata"].get("annotations") or {})
 
 

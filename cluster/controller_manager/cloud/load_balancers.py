@@ -115,4 +115,4 @@ class CloudLoadBalancerController:
 
 def _hostname(service: Object) -> str:
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-    return next((each["hostname"] for each in ingress if each.get("hostname")), "")
+    return next((entry["hostname"] for entry in ingress if entry.get("hostname")), "")

@@ -35,12 +35,12 @@ def is_done(pod: Object) -> bool:
 
 def claims_of(pod: Object) -> Iterator[tuple[Object, str | None]]:
     """Yield each Pod claim with its ResourceClaim name: None if not yet created, "" if none is needed."""
-    made = {
+    claim_names = {
         status["name"]: status.get("resourceClaimName") or ""
         for status in (pod.get("status") or {}).get("resourceClaimStatuses") or ()
     }
     for pod_claim in pod["spec"].get("resourceClaims") or ():
-        yield pod_claim, pod_claim.get("resourceClaimName") or made.get(pod_claim["name"])
+        yield pod_claim, pod_claim.get("resourceClaimName") or claim_names.get(pod_claim["name"])
 
 
 def name_prefix(pod_name: str, claim_name: str) -> str:
@@ -147,19 +147,19 @@ class ResourceClaimController:
             return None
         if not self._written.seen(pod["metadata"]["uid"]):
             return Requeue(CATCH_UP)
-        made: dict[str, str] = {}
+        claim_names: dict[str, str] = {}
         for pod_claim, name in claims_of(pod):
             try:
                 if (new := await self._provide_one(pod, pod_claim, name)) is not None:
-                    made[pod_claim["name"]] = new
+                    claim_names[pod_claim["name"]] = new
             except (ApiError, _NoTemplate) as error:
                 why = f"PodResourceClaim {pod_claim['name']}: {error}"
                 self._events.record(pod, "Warning", "FailedResourceClaimCreation", why)
                 if isinstance(error, _NoTemplate):
                     return None  # creating the template requeues the Pod
                 raise
-        if made:
-            await self._record_claim_names(pod, made)
+        if claim_names:
+            await self._record_claim_names(pod, claim_names)
         elif pod["spec"].get("nodeName"):
             await self._reserve(pod)
         return None
@@ -186,8 +186,8 @@ class ResourceClaimController:
         self._written.wrote(uid, self._claims, claim)
         return str(claim["metadata"]["name"])
 
-    async def _record_claim_names(self, pod: Object, made: Mapping[str, str]) -> None:
-        statuses = [{"name": wanted, "resourceClaimName": name} for wanted, name in made.items()]
+    async def _record_claim_names(self, pod: Object, claim_names: Mapping[str, str]) -> None:
+        statuses = [{"name": wanted, "resourceClaimName": name} for wanted, name in claim_names.items()]
         try:
             written = await patch_pod_status(self._client, pod, {"resourceClaimStatuses": statuses})
         except (NotFound, Conflict):

@@ -51,17 +51,17 @@ def ignored_settings(service: Object) -> Iterator[str]:
 
 def read_pool(pool: Object, name: str = "") -> list[Network]:
     """Parse a pool, or only its part with this name. Raises ValueError for an invalid address, CIDR or range."""
-    found: list[Network] = []
+    networks: list[Network] = []
     for key, text in (pool.get("data") or {}).items():
         if name and name not in (key, pool["metadata"]["name"]):
             continue
         for part in re.sub(" ?- ?", "-", " ".join(text.split())).replace(",", " ").split():
             first, dash, last = part.partition("-")
             if dash:
-                found += _range(ip_address(first), ip_address(last))
+                networks += _range(ip_address(first), ip_address(last))
             else:
-                found.append(ip_network(part))
-    return found
+                networks.append(ip_network(part))
+    return networks
 
 
 def has_gap(pool: Object) -> bool:
@@ -114,16 +114,16 @@ def choose_address(
             raise NoAddress(f"{wanted} is taken; request another address, or share it with the annotation {SHARED}")
         return wanted
     shared = [
-        one
-        for one, others in taken.items()
-        if others and family.address(one) and usable(one) and any(ip_address(one) in pool for pool in pools)
+        address
+        for address, others in taken.items()
+        if others and family.address(address) and usable(address) and any(ip_address(address) in pool for pool in pools)
     ]
     every = (str(address) for pool in pools for address in pool if not _is_router_anycast(address))
     free = (address for address in every if address not in taken and usable(address))
-    found = next(iter(sorted(shared)), None) or next(free, None)
-    if found is None:
+    chosen = next(iter(sorted(shared)), None) or next(free, None)
+    if chosen is None:
         raise NoAddress(f"all addresses are taken; add some to a ConfigMap in kube-system with the label {POOL_LABEL}")
-    return found
+    return chosen
 
 
 def _is_router_anycast(address: IPv4Address | IPv6Address) -> bool:
@@ -141,24 +141,24 @@ def wanted_addresses(service: Object) -> list[str]:
     text = annotation_of(service, WANTED) or service["spec"].get("loadBalancerIP") or ""
     named = [part.strip() for part in text.split(",") if part.strip()]
     try:
-        found = [ip_address(one) for one in named]
+        addresses = [ip_address(literal) for literal in named]
     except ValueError as error:
         raise NoAddress(f"{text!r} is not a valid IP address") from error
-    families = [f"IPv{address.version}" for address in found]
+    families = [f"IPv{address.version}" for address in addresses]
     if len(set(families)) < len(families):
         raise NoAddress(f"{text!r} has more than one address of an IP family")
     if other := set(families).difference(service["spec"].get("ipFamilies") or families):
         raise NoAddress(f"{text!r} has an {other.pop()} address, but spec.ipFamilies does not list that family")
-    return [str(address) for address in found]
+    return [str(address) for address in addresses]
 
 
-def may_share(one: Object, other: Object) -> bool:
-    keys = {annotation_of(each, SHARED) or None for each in (one, other)}
-    if len(keys) > 1 or None in keys or _ports(one) & _ports(other):
+def may_share(service: Object, other: Object) -> bool:
+    keys = {annotation_of(candidate, SHARED) or None for candidate in (service, other)}
+    if len(keys) > 1 or None in keys or _ports(service) & _ports(other):
         return False
     # With the Local policy, only nodes that run the Service's Pods can announce the address.
-    local = "Local" in (one["spec"].get("externalTrafficPolicy"), other["spec"].get("externalTrafficPolicy"))
-    return not local or one["spec"].get("selector") == other["spec"].get("selector")
+    local = "Local" in (service["spec"].get("externalTrafficPolicy"), other["spec"].get("externalTrafficPolicy"))
+    return not local or service["spec"].get("selector") == other["spec"].get("selector")
 
 
 def _ports(service: Object) -> set[tuple[str, int]]:

@@ -40,8 +40,8 @@ def _family(address: Object) -> str | None:
 
 
 def _endpoint(address: Object, *, ready: bool) -> Object:
-    found: Object = {"addresses": [str(ipaddress.ip_address(address["ip"]))], "conditions": {"ready": ready}}
-    return found | {name: address[name] for name in ("hostname", "nodeName", "targetRef") if address.get(name)}
+    endpoint: Object = {"addresses": [str(ipaddress.ip_address(address["ip"]))], "conditions": {"ready": ready}}
+    return endpoint | {name: address[name] for name in ("hostname", "nodeName", "targetRef") if address.get(name)}
 
 
 def _ports(subset: Object) -> list[Object]:
@@ -76,9 +76,9 @@ def mirrored(endpoints: Object) -> tuple[list[Object], int, int]:
         surplus += max(len(valid) - MAX_ADDRESSES, 0)
         for address, is_ready in valid[:MAX_ADDRESSES]:
             family = str(_family(address))
-            made = slices.get((family, repr(ports)))
-            if made is None:
-                made = slices[family, repr(ports)] = {
+            mirror = slices.get((family, repr(ports)))
+            if mirror is None:
+                mirror = slices[family, repr(ports)] = {
                     "apiVersion": resources.ENDPOINT_SLICES.api_version,
                     "kind": resources.ENDPOINT_SLICES.kind,
                     "metadata": {
@@ -92,7 +92,7 @@ def mirrored(endpoints: Object) -> tuple[list[Object], int, int]:
                     "ports": ports,
                     "endpoints": [],
                 }
-            made["endpoints"].append(_endpoint(address, ready=is_ready))
+            mirror["endpoints"].append(_endpoint(address, ready=is_ready))
     return list(slices.values()), invalid, surplus
 
 
@@ -162,15 +162,15 @@ class EndpointSliceMirroringController:
 
     async def _apply(self, key: Key, wanted: Sequence[Object], existing: Sequence[Object]) -> None:
         left = list(existing)
-        for made in wanted:
-            if (same := next((s for s in left if _same_content(made, s)), None)) is not None:
+        for desired in wanted:
+            if (same := next((s for s in left if _same_content(desired, s)), None)) is not None:
                 left.remove(same)
                 continue
-            alike = next((s for s in left if s["addressType"] == made["addressType"]), None)
+            alike = next((s for s in left if s["addressType"] == desired["addressType"]), None)
             if alike is not None:  # update in place, so that the endpoints never disappear
                 left.remove(alike)
-                await self._rewrite(key, alike, made)
-            elif not await self._create(key, made):
+                await self._rewrite(key, alike, desired)
+            elif not await self._create(key, desired):
                 return
         for surplus in left:
             try:
@@ -180,15 +180,17 @@ class EndpointSliceMirroringController:
                 continue
             self._written.wrote(key, self._slices, last)
 
-    async def _rewrite(self, key: Key, old: Object, made: Object) -> None:
-        changed = copy_object(old) | {name: made[name] for name in ("ports", "endpoints")}
-        changed["metadata"] |= {name: made["metadata"][name] for name in ("labels", "annotations", "ownerReferences")}
+    async def _rewrite(self, key: Key, old: Object, desired: Object) -> None:
+        changed = copy_object(old) | {name: desired[name] for name in ("ports", "endpoints")}
+        changed["metadata"] |= {
+            name: desired["metadata"][name] for name in ("labels", "annotations", "ownerReferences")
+        }
         self._written.wrote(key, self._slices, await self._client.update(resources.ENDPOINT_SLICES, changed))
 
-    async def _create(self, key: Key, made: Object) -> bool:
+    async def _create(self, key: Key, desired: Object) -> bool:
         """Create a slice. Return False if the namespace is terminating."""
         try:
-            created = await self._client.create(resources.ENDPOINT_SLICES, made)
+            created = await self._client.create(resources.ENDPOINT_SLICES, desired)
         except ApiError as error:
             if is_being_emptied(error):
                 return False

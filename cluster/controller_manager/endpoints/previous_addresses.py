@@ -26,10 +26,10 @@ def is_in_pools(address: str, pools: Collection[Network]) -> bool:
 
 
 def previous_addresses(service: Object, now: datetime.datetime) -> list[str]:
-    found = condition(service, PREVIOUS)
-    if found is None or now - parse_time(found["lastTransitionTime"]) > MEMORY:
+    previous = condition(service, PREVIOUS)
+    if previous is None or now - parse_time(previous["lastTransitionTime"]) > MEMORY:
         return []
-    return str(found["message"]).split(",")
+    return str(previous["message"]).split(",")
 
 
 def previous_condition(

@@ -78,13 +78,13 @@ def families_of(service: Object) -> list[str]:
 
 def ports_at(service: Object, pod: Object) -> tuple[ResolvedPort, ...]:
     """Return the Service's ports resolved for a Pod, omitting named ports that the Pod lacks."""
-    found, named = [], _named_ports(pod)
+    resolved, named = [], _named_ports(pod)
     for port in service["spec"].get("ports") or ():
         protocol = port.get("protocol") or "TCP"
         number = _target_port(port, protocol, named)
         if number is not None:
-            found.append(ResolvedPort(port.get("name") or "", protocol, number, port.get("appProtocol") or ""))
-    return tuple(found)
+            resolved.append(ResolvedPort(port.get("name") or "", protocol, number, port.get("appProtocol") or ""))
+    return tuple(resolved)
 
 
 def _target_port(port: Object, protocol: str, named: dict[tuple[str, str], int]) -> int | None:
@@ -98,13 +98,13 @@ def _target_port(port: Object, protocol: str, named: dict[tuple[str, str], int])
 
 def _named_ports(pod: Object) -> dict[tuple[str, str], int]:
     """Return the Pod's container ports by name and protocol. The first of a name wins."""
-    found: dict[tuple[str, str], int] = {}
+    numbers: dict[tuple[str, str], int] = {}
     sidecars = [c for c in pod["spec"].get("initContainers") or () if c.get("restartPolicy") == "Always"]
     for container in (*(pod["spec"].get("containers") or ()), *sidecars):
         for port in container.get("ports") or ():
             if port.get("name"):
-                found.setdefault((port["name"], port.get("protocol") or "TCP"), int(port["containerPort"]))
-    return found
+                numbers.setdefault((port["name"], port.get("protocol") or "TCP"), int(port["containerPort"]))
+    return numbers
 
 
 def addresses_of(pod: Object, family: str) -> list[str]:
@@ -117,7 +117,7 @@ def addresses_of(pod: Object, family: str) -> list[str]:
 
 def backends_of(service: Object, pods: Iterable[Object], family: str, zones: dict[str, str]) -> list[Backend]:
     """Return the Service's Pods that have an address of this family, in a stable order."""
-    found = []
+    backends = []
     unready = bool(service["spec"].get("publishNotReadyAddresses"))
     for pod in pods:
         addresses = addresses_of(pod, family)
@@ -128,7 +128,7 @@ def backends_of(service: Object, pods: Iterable[Object], family: str, zones: dic
         spec, (namespace, name) = pod["spec"], key_of(pod)
         has_name = spec.get("hostname") and spec.get("subdomain") == service["metadata"]["name"]
         node = spec.get("nodeName") or ""
-        found.append(
+        backends.append(
             Backend(
                 address=addresses[0],
                 ports=ports_at(service, pod),
@@ -143,15 +143,15 @@ def backends_of(service: Object, pods: Iterable[Object], family: str, zones: dic
                 uid=pod["metadata"].get("uid") or "",
             )
         )
-    return sorted(found, key=lambda backend: (backend.namespace, backend.name))
+    return sorted(backends, key=lambda backend: (backend.namespace, backend.name))
 
 
 def by_ports(backends: Sequence[Backend]) -> dict[tuple[ResolvedPort, ...], list[Backend]]:
     """Group backends by their ports. Each group gets its own slices."""
-    found: dict[tuple[ResolvedPort, ...], list[Backend]] = {}
+    groups: dict[tuple[ResolvedPort, ...], list[Backend]] = {}
     for backend in backends:
-        found.setdefault(backend.ports, []).append(backend)
-    return found
+        groups.setdefault(backend.ports, []).append(backend)
+    return groups
 
 
 def repacked(subsets: Sequence[Object]) -> list[Object]:
@@ -170,9 +170,9 @@ def repacked(subsets: Sequence[Object]) -> list[Object]:
                     location = address.get("ip") or "", (address.get("targetRef") or {}).get("uid") or ""
                     places.setdefault(location, address)
                     offered[location] = offered.get(location, True) and ready
-    found: dict[frozenset[tuple[tuple[str, str], bool]], Object] = {}
+    by_addresses: dict[frozenset[tuple[tuple[str, str], bool]], Object] = {}
     for ports, offered in by_port.values():
-        subset = found.setdefault(
+        subset = by_addresses.setdefault(
             frozenset(offered.items()),
             {
                 "addresses": [places[location] for location, ready in offered.items() if ready],
@@ -181,4 +181,4 @@ def repacked(subsets: Sequence[Object]) -> list[Object]:
             },
         )
         subset["ports"] += ports
-    return list(found.values())
+    return list(by_addresses.values())

@@ -75,17 +75,17 @@ def allocate_zones(backends: Sequence[Backend], shares: Shares, current: Mapping
     counts = Counter(kept.values())
     if len(kept) == len(ready) and all(counts[zone] >= least[zone] for zone in shares):
         return kept
-    found = {backend.address: backend.zone for backend in ready}
-    counts = Counter(found.values())
+    zone_by_address = {backend.address: backend.zone for backend in ready}
+    counts = Counter(zone_by_address.values())
     surplus = {zone: counts[zone] - max(shares[zone] * len(ready), least[zone]) for zone in shares}
     while True:
         giving, receiving = max(sorted(surplus), key=surplus.__getitem__), min(sorted(surplus), key=surplus.__getitem__)
         gap = surplus[giving], -surplus[receiving]
         if min(gap) < 0.5 or max(gap) < 1:
-            return found
-        own = [address for address, zone in found.items() if zone == giving]
+            return zone_by_address
+        own = [address for address, zone in zone_by_address.items() if zone == giving]
         moved = next((address for address in own if current.get(address) == receiving), own[0])
-        found[moved] = receiving
+        zone_by_address[moved] = receiving
         surplus[giving] -= 1
         surplus[receiving] += 1
 

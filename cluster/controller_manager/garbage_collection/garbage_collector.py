@@ -127,7 +127,7 @@ class GarbageCollector:
     async def _sync_resources(self, tasks: asyncio.TaskGroup, groups: Collection[str] = ()) -> None:
         """Start and stop the watches of some API groups, or of all."""
         try:
-            found, missing = await (
+            served, missing = await (
                 preferred_resources_of(self._client, groups) if groups else preferred_resources(self._client)
             )
         except ApiError as error:
@@ -135,7 +135,7 @@ class GarbageCollector:
             return
         wanted = {
             (r.group, r.version, r.plural): r
-            for r in found
+            for r in served
             if {"list", "watch", "delete"} <= r.verbs and r.qualified not in IGNORED
         }
         self._update_kinds(wanted.values(), groups, missing)

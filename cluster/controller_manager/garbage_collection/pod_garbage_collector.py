@@ -57,12 +57,12 @@ def unscheduled_terminating(pods: Sequence[Object]) -> list[Object]:
 
 
 def on_missing_nodes(pods: Sequence[Object], nodes: Collection[str]) -> dict[str, list[Object]]:
-    found: dict[str, list[Object]] = {}
+    by_node: dict[str, list[Object]] = {}
     for pod in pods:
         name = pod["spec"].get("nodeName")
         if name and name not in nodes:
-            found.setdefault(name, []).append(pod)
-    return found
+            by_node.setdefault(name, []).append(pod)
+    return by_node
 
 
 class PodGarbageCollector:

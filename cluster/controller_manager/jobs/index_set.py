@@ -10,11 +10,11 @@ class IndexSet:
 
     def __init__(self, ranges: Iterable[range] = ()) -> None:
         merged: list[range] = []
-        for one in sorted(filter(None, ranges), key=_start):
-            if merged and one.start <= merged[-1].stop:
-                merged[-1] = range(merged[-1].start, max(one.stop, merged[-1].stop))
+        for interval in sorted(filter(None, ranges), key=_start):
+            if merged and interval.start <= merged[-1].stop:
+                merged[-1] = range(merged[-1].start, max(interval.stop, merged[-1].stop))
             else:
-                merged.append(one)
+                merged.append(interval)
         self.ranges = tuple(merged)
 
     def __len__(self) -> int:
@@ -41,9 +41,9 @@ class IndexSet:
     def missing(self, stop: int) -> Iterator[int]:
         """Yield the indexes below `stop` that are not in the set, lowest first."""
         start = 0
-        for one in self.ranges:
-            yield from range(start, min(one.start, stop))
-            start = one.stop
+        for interval in self.ranges:
+            yield from range(start, min(interval.start, stop))
+            start = interval.stop
         yield from range(start, stop)
 
 

@@ -29,12 +29,12 @@ def has_limit_per_index(job: Object) -> bool:
 
 def parse_indexes(text: str, completions: int = _MAX_INDEXES) -> IndexSet:
     """Parse `0-2,5` as {0, 1, 2, 5}, ignoring malformed parts and indexes of `completions` or more."""
-    found: list[range] = []
+    intervals: list[range] = []
     for part in text.split(","):
         first, dash, last = part.partition("-")
         if _is_number(first) and (not dash or _is_number(last)):
-            found.append(range(int(first), min(int(last or first) + 1, completions)))
-    return IndexSet(found)
+            intervals.append(range(int(first), min(int(last or first) + 1, completions)))
+    return IndexSet(intervals)
 
 
 def _is_number(text: str) -> bool:
@@ -85,8 +85,8 @@ def failure_annotations(replaced: Object | None, *, counts: bool) -> dict[str, s
     if replaced is None:
         return {FAILURES: "0"}
     ignored = _number(replaced, IGNORED_FAILURES) + (not counts)
-    found = {FAILURES: str(_number(replaced, FAILURES) + counts)}
-    return found | ({IGNORED_FAILURES: str(ignored)} if ignored else {})
+    annotations = {FAILURES: str(_number(replaced, FAILURES) + counts)}
+    return annotations | ({IGNORED_FAILURES: str(ignored)} if ignored else {})
 
 
 def name_prefix(job_name: str, index: int) -> str:

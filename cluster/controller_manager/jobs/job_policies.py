@@ -54,8 +54,8 @@ def _matching_container(pod: Object, wanted: Object) -> Object | None:
         if not code or wanted.get("containerName") not in (None, container["name"]):
             continue
         if (code in (wanted.get("values") or ())) == (wanted["operator"] == "In"):
-            found: Object = container
-            return found
+            matching: Object = container
+            return matching
     return None
 
 
@@ -63,8 +63,8 @@ def _matching_condition(pod: Object, patterns: Collection[Object]) -> Object | N
     wanted = {(pattern["type"], pattern.get("status") or "True") for pattern in patterns}
     for condition in (pod.get("status") or {}).get("conditions") or ():
         if (condition["type"], condition["status"]) in wanted:
-            found: Object = condition
-            return found
+            matching: Object = condition
+            return matching
     return None
 
 

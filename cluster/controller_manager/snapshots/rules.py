@@ -46,7 +46,7 @@ def driver_of(volume: Object) -> str:
 
 def class_for(snapshot: Object, driver: str, classes: Iterable[Object]) -> Object:
     """Return the snapshot's named class, or the driver's default class. Raises SnapshotError."""
-    by_name = {one["metadata"]["name"]: one for one in classes}
+    by_name = {snapshot_class["metadata"]["name"]: snapshot_class for snapshot_class in classes}
     wanted = snapshot["spec"].get("volumeSnapshotClassName")
     if wanted:
         if wanted not in by_name:
@@ -55,10 +55,14 @@ def class_for(snapshot: Object, driver: str, classes: Iterable[Object]) -> Objec
             text = f"it is for driver {by_name[wanted]['driver']}, but the volume uses {driver}"
             raise SnapshotError(f"VolumeSnapshotClass {wanted} does not match: {text}")
         return by_name[wanted]
-    marked = [one for one in by_name.values() if annotation(one, kinds.DEFAULT_CLASS) == "true"]
-    fitting = [one for one in marked if one["driver"] == driver]
+    marked = [
+        snapshot_class
+        for snapshot_class in by_name.values()
+        if annotation(snapshot_class, kinds.DEFAULT_CLASS) == "true"
+    ]
+    fitting = [snapshot_class for snapshot_class in marked if snapshot_class["driver"] == driver]
     if len(fitting) != 1:
-        names = ", ".join(sorted(one["metadata"]["name"] for one in fitting)) or "none"
+        names = ", ".join(sorted(snapshot_class["metadata"]["name"] for snapshot_class in fitting)) or "none"
         raise SnapshotError(f"driver {driver} needs exactly one default VolumeSnapshotClass, found {names}")
     return fitting[0]
 
@@ -117,16 +121,16 @@ def is_bound(content: Object, snapshot: Object) -> bool:
 
 def snapshot_status(content: Object) -> Object:
     """Return a VolumeSnapshot's status, derived from its content."""
-    found = content.get("status") or {}
+    content_status = content.get("status") or {}
     status: Object = {
         "boundVolumeSnapshotContentName": content["metadata"]["name"],
-        "readyToUse": bool(found.get("readyToUse")),
+        "readyToUse": bool(content_status.get("readyToUse")),
     }
-    if (nanoseconds := found.get("creationTime")) is not None:
+    if (nanoseconds := content_status.get("creationTime")) is not None:
         at = datetime.fromtimestamp(int(nanoseconds) // 10**9, UTC)
         status["creationTime"] = at.strftime("%Y-%m-%dT%H:%M:%SZ")
-    if (size := found.get("restoreSize")) is not None:
+    if (size := content_status.get("restoreSize")) is not None:
         status["restoreSize"] = str(Quantity(int(size) * 10**9, BINARY_SI))
-    if error := found.get("error"):
+    if error := content_status.get("error"):
         status["error"] = error
     return status

@@ -22,7 +22,7 @@ def needs_volumes(pod: Object) -> bool:
         return True
     status = pod.get("status") or {}
     kinds = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
-    states = (one.get("state") or {} for kind in kinds for one in status.get(kind) or ())
+    states = (container.get("state") or {} for kind in kinds for container in status.get(kind) or ())
     return any(not state.get("terminated") and not state.get("waiting") for state in states)
 
 
@@ -53,8 +53,8 @@ class AttachableVolumes:
         """Return the volume in CSI form, or None if it does not exist or is not a CSI volume."""
         if not name.startswith(_DISK):
             volume = self._volumes.get(Key("", name))
-            found = as_csi(volume) if volume is not None else None
-            return found if found is not None and found["spec"].get("csi") else None
+            csi_volume = as_csi(volume) if volume is not None else None
+            return csi_volume if csi_volume is not None and csi_volume["spec"].get("csi") else None
         for pod in self._pods.by_index(_PODS_BY_DISK, name):
             return _disks(pod)[name]
         for attachment in self._attachments.by_index(BY_VOLUME, name):
@@ -78,11 +78,11 @@ class AttachableVolumes:
 
     def users(self, name: str) -> Mapping[str, list[Object]]:
         """Return the Pods that need the volume, by Node."""
-        found: dict[str, list[Object]] = {}
+        by_node: dict[str, list[Object]] = {}
         for pod in self._pods_with(name):
             if pod["spec"].get("nodeName") and needs_volumes(pod):
-                found.setdefault(pod["spec"]["nodeName"], []).append(pod)
-        return found
+                by_node.setdefault(pod["spec"]["nodeName"], []).append(pod)
+        return by_node
 
     def _pods_with(self, name: str) -> list[Object]:
         if name.startswith(_DISK):
@@ -101,6 +101,6 @@ class AttachableVolumes:
 def _disks(pod: Object) -> dict[str, Object]:
     """Return the Pod's inline cloud disks by name."""
     namespace = key_of(pod).namespace
-    found = (inline_volume_as_csi(volume, namespace) for volume in pod["spec"].get("volumes") or ())
-    disks = (disk for disk in found if disk is not None)
+    volumes = (inline_volume_as_csi(volume, namespace) for volume in pod["spec"].get("volumes") or ())
+    disks = (disk for disk in volumes if disk is not None)
     return {name_on_node(disk["spec"]["csi"]["driver"], disk["spec"]["csi"]["volumeHandle"]): disk for disk in disks}

@@ -68,9 +68,9 @@ def plan_claim(claim: Object, context: BindingContext) -> ClaimStep:
     storage_class = context.classes.get(class_of_claim(claim))
     late = binds_late(storage_class)
     for group in by_access_modes(claim, context.candidates()):
-        found = find_matching_volume(claim, group, excluded=context.taken, late_binding=late)
-        if found is not None:
-            return ClaimStep(bind=found)
+        matching = find_matching_volume(claim, group, excluded=context.taken, late_binding=late)
+        if matching is not None:
+            return ClaimStep(bind=matching)
     if not has_chosen_class(claim) and (default := default_class(context.classes.values())) is not None:
         return ClaimStep(class_name=str(default["metadata"]["name"]))
     if late and annotation(claim, annotations.SELECTED_NODE) is None:

@@ -90,22 +90,22 @@ class LocalSources:
         wanted, (namespace, _) = claim["spec"]["dataSource"], key_of(claim)
         match wanted.get("apiGroup") or "", wanted["kind"]:
             case "", "PersistentVolumeClaim":
-                found = self._of_other_claim(Key(namespace, wanted["name"]))
+                source = self._of_other_claim(Key(namespace, wanted["name"]))
             case kinds.GROUP, "VolumeSnapshot":
-                found = await self._of_snapshot(namespace, wanted["name"])
+                source = await self._of_snapshot(namespace, wanted["name"])
             case _:
                 raise NoSource(
                     f"a local volume's dataSource must be a VolumeSnapshot or a claim, not a {wanted['kind']}"
                 )
-        if requested_bytes(claim) < found.size:
-            least = Quantity(found.size * 10**9, BINARY_SI)
+        if requested_bytes(claim) < source.size:
+            least = Quantity(source.size * 10**9, BINARY_SI)
             raise NoSource(f"{wanted['kind']} {wanted['name']} needs {least}, which is more than the claim requests")
-        if found.mode not in ("", volume_mode(claim)):
-            raise NoSource(f"{wanted['kind']} {wanted['name']} has volumeMode {found.mode}, unlike the claim")
-        if found.is_image != wants_image(storage_class):
-            backing = "image" if found.is_image else "directory"
+        if source.mode not in ("", volume_mode(claim)):
+            raise NoSource(f"{wanted['kind']} {wanted['name']} has volumeMode {source.mode}, unlike the claim")
+        if source.is_image != wants_image(storage_class):
+            backing = "image" if source.is_image else "directory"
             raise NoSource(f"{wanted['kind']} {wanted['name']} needs a class whose volumes have `backing: {backing}`")
-        return found
+        return source
 
     def _of_other_claim(self, key: Key) -> LocalSource:
         other = self._claims.get(key)

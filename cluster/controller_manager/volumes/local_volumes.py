@@ -228,10 +228,10 @@ class NodeDisks:
         except TimeoutError:
             raise ServiceUnavailable(f"no response to {method} {path} within {KUBELET_TIMEOUT:g} s") from None
         try:
-            found: Object = json.loads(response) if response else {}
+            result: Object = json.loads(response) if response else {}
         except ValueError as error:  # another program is listening on the port
             raise ServiceUnavailable(f"the response to {method} {path} is not valid JSON: {error}") from error
-        return found
+        return result
 
 
 def _location(response: Object) -> VolumeLocation:

@@ -25,13 +25,13 @@ CLASSES = resources.named("volumeattributesclasses.storage.k8s.io")
 
 def claims_of_pod(pod: Object) -> list[str]:
     """Return the names of the Pod's claims, including those of ephemeral volumes."""
-    found = []
+    claim_names = []
     for volume in pod["spec"].get("volumes") or ():
         if volume.get("persistentVolumeClaim"):
-            found.append(str(volume["persistentVolumeClaim"]["claimName"]))
+            claim_names.append(str(volume["persistentVolumeClaim"]["claimName"]))
         elif volume.get("ephemeral"):
-            found.append(f"{pod['metadata']['name']}-{volume['name']}")
-    return found
+            claim_names.append(f"{pod['metadata']['name']}-{volume['name']}")
+    return claim_names
 
 
 PODS_BY_CLAIM = "by-claim"

@@ -86,7 +86,9 @@ def recycler_pod(volume: Object, node: str) -> Object:
 def failure_of(pod: Object) -> str:
     """Return why a recycler Pod failed."""
     status = pod["status"]
-    states = [(one.get("state") or {}).get("terminated") or {} for one in status.get("containerStatuses") or ()]
+    states = [
+        (container.get("state") or {}).get("terminated") or {} for container in status.get("containerStatuses") or ()
+    ]
     why = status.get("message") or next((state["message"] for state in states if state.get("message")), "")
     return (
         f"Recycle failed: pod {NAMESPACE}/{pod['metadata']['name']}: {why.strip()[:500] or 'it exited with an error'}"

@@ -31,8 +31,8 @@ _MAX_PREFIX = 223
 def revision_data(owner: Object) -> Object:
     """Return a revision's data. Keys are sorted, because clients compare it byte for byte with their own."""
     data = {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
-    found: Object = orjson.loads(orjson.dumps(data, option=orjson.OPT_SORT_KEYS))
-    return found
+    normalized: Object = orjson.loads(orjson.dumps(data, option=orjson.OPT_SORT_KEYS))
+    return normalized
 
 
 def data_hash(data: Object, collisions: int) -> str:

@@ -33,15 +33,15 @@ ByNode = Mapping[str, Sequence[Object]]
 
 def tolerations_for(spec: Object) -> list[Object]:
     """Return the template's tolerations plus those that every daemon Pod gets."""
-    found = list(spec.get("tolerations") or ())
+    tolerations = list(spec.get("tolerations") or ())
     wanted = _ALWAYS_TOLERATED + ((_ON_HOST_NETWORK,) if spec.get("hostNetwork") else ())
     for key, effect in wanted:
         entry = {"key": key, "operator": "Exists", "effect": effect}
         # This replaces the template's own toleration, whose tolerationSeconds would get the Pod evicted.
-        found = [entry if entry.items() <= toleration.items() else toleration for toleration in found]
-        if entry not in found:
-            found.append(entry)
-    return found
+        tolerations = [entry if entry.items() <= toleration.items() else toleration for toleration in tolerations]
+        if entry not in tolerations:
+            tolerations.append(entry)
+    return tolerations
 
 
 def node_of(pod: Object) -> str:

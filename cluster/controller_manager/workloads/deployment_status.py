@@ -44,14 +44,14 @@ def counts(deployment: Object, new: Object | None, every: Sequence[Object]) -> O
 
     available = total("availableReplicas", every)
     spec_total = sum(desired_replicas(s) for s in every)
-    found = {
+    totals = {
         "replicas": total("replicas", every),
         "updatedReplicas": total("replicas", [new] if new is not None else []),
         "readyReplicas": total("readyReplicas", every),
         "availableReplicas": available,
         "unavailableReplicas": max(spec_total - available, 0),
     }
-    status: Object = {name: count for name, count in found.items() if count}
+    status: Object = {name: count for name, count in totals.items() if count}
     terminating = terminating_replicas(every)
     if terminating is not None:
         status["terminatingReplicas"] = terminating

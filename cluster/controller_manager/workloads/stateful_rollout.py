@@ -42,8 +42,8 @@ def _strategy(stateful_set: Object) -> str:
 
 
 def _rolling(stateful_set: Object) -> Object | None:
-    found: Object | None = (stateful_set["spec"].get("updateStrategy") or {}).get("rollingUpdate")
-    return found
+    rolling_update: Object | None = (stateful_set["spec"].get("updateStrategy") or {}).get("rollingUpdate")
+    return rolling_update
 
 
 def first_updated(stateful_set: Object) -> int:

@@ -26,9 +26,9 @@ def without_empty(value: Any) -> Any:
     return value
 
 
-def is_equivalent(one: Object, other: Object) -> bool:
+def is_equivalent(template: Object, other: Object) -> bool:
     """Compare two objects that contain Pod specs, ignoring empty fields that have no effect."""
-    return bool(without_empty(one) == without_empty(other) and _selectors(one) == _selectors(other))
+    return bool(without_empty(template) == without_empty(other) and _selectors(template) == _selectors(other))
 
 
 def _selectors(value: Any, path: tuple[str | int, ...] = ()) -> set[tuple[str | int, ...]]:
@@ -48,8 +48,8 @@ def canonical(template: Object, *ignored_labels: str) -> bytes:
     return orjson.dumps({**cleaned, "metadata": metadata}, option=orjson.OPT_SORT_KEYS)
 
 
-def same_template(one: Object, other: Object) -> bool:
-    return canonical(one, HASH_LABEL) == canonical(other, HASH_LABEL) and _selectors(one) == _selectors(other)
+def same_template(template: Object, other: Object) -> bool:
+    return canonical(template, HASH_LABEL) == canonical(other, HASH_LABEL) and _selectors(template) == _selectors(other)
 
 
 def fnv32a(data: bytes) -> int:

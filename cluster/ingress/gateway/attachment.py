@@ -43,14 +43,18 @@ def _attach(route: Object, parent: Object, listeners: Sequence[GatewayListener],
         return Attachment(parent, Condition("Accepted", False, reason, message))
 
     section, port = parent.get("sectionName"), parent.get("port")
-    named = [one for one in listeners if section in (None, one.name) and port in (None, one.port)]
+    named = [listener for listener in listeners if section in (None, listener.name) and port in (None, listener.port)]
     if not named:
         return rejected("NoMatchingParent", f"the Gateway {parent['name']} has no such listener")
-    open_ones = [one for one in named if route["kind"] in one.kinds and _is_namespace_allowed(route, one, snapshot)]
+    open_ones = [
+        listener
+        for listener in named
+        if route["kind"] in listener.kinds and _is_namespace_allowed(route, listener, snapshot)
+    ]
     if not open_ones:
         return rejected("NotAllowedByListeners", "no listener allows routes of this kind from this namespace")
     names = route["spec"].get("hostnames") or ()
-    places = tuple((one, hosts) for one in open_ones if (hosts := shared(one.host, names)))
+    places = tuple((listener, hosts) for listener in open_ones if (hosts := shared(listener.host, names)))
     if not places:
         return rejected("NoMatchingListenerHostname", "no hostname of the route matches a listener")
     return Attachment(parent, Condition("Accepted", True, "Accepted"), places)

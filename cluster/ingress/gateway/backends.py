@@ -33,16 +33,16 @@ def backends_of(
     shares: list[Share] = []
     resolved, protocol = RESOLVED, "HTTP"
     for reference in references:
-        error, found = _port_of(route, reference, snapshot)
+        error, service_port = _port_of(route, reference, snapshot)
         if error is not None:
             resolved = resolved if not resolved.is_true else error
         weight = int(reference.get("weight", 1))
         if not weight:
             continue
-        if found is None:
+        if service_port is None:
             shares.append(Share(BROKEN, weight))
             continue
-        protocol = _SERVER_PROTOCOLS.get(str(found.get("appProtocol")), protocol)
+        protocol = _SERVER_PROTOCOLS.get(str(service_port.get("appProtocol")), protocol)
         target = target_of(reference, route["metadata"]["namespace"])
         location = ServicePort(target.namespace, target.name, str(reference["port"]))
         shares.append(Share(location, weight, filters_of(reference)))
@@ -51,8 +51,10 @@ def backends_of(
 
 def mirrors_of(route: Object, filters: Iterable[Object], snapshot: Snapshot) -> tuple[tuple[Mirror, ...], Condition]:
     """Return the request mirrors and the ResolvedRefs condition. Mirrors to missing Services are skipped."""
-    found, resolved = [], RESOLVED
-    for wanted in (one["requestMirror"] for one in filters if one["type"] == "RequestMirror"):
+    mirrors, resolved = [], RESOLVED
+    for wanted in (
+        route_filter["requestMirror"] for route_filter in filters if route_filter["type"] == "RequestMirror"
+    ):
         reference = wanted["backendRef"]
         error, port = _port_of(route, reference, snapshot)
         if port is None:
@@ -61,8 +63,8 @@ def mirrors_of(route: Object, filters: Iterable[Object], snapshot: Snapshot) -> 
         target = target_of(reference, route["metadata"]["namespace"])
         fraction = wanted.get("fraction") or {"numerator": wanted.get("percent", 100)}
         location = ServicePort(target.namespace, target.name, str(reference["port"]))
-        found.append(Mirror(location, int(fraction["numerator"]), int(fraction.get("denominator", 100))))
-    return tuple(found), resolved
+        mirrors.append(Mirror(location, int(fraction["numerator"]), int(fraction.get("denominator", 100))))
+    return tuple(mirrors), resolved
 
 
 def _port_of(route: Object, reference: Object, snapshot: Snapshot) -> tuple[Condition | None, Object | None]:
@@ -85,7 +87,10 @@ def _port_of(route: Object, reference: Object, snapshot: Snapshot) -> tuple[Cond
         return unresolved(
             "UnsupportedProtocol", f"the Service {target} has the type ExternalName, which is not supported"
         )
-    port = next((one for one in service["spec"].get("ports") or () if one["port"] == reference.get("port")), None)
+    port = next(
+        (candidate for candidate in service["spec"].get("ports") or () if candidate["port"] == reference.get("port")),
+        None,
+    )
     if port is None:
         return unresolved("BackendNotFound", f"the Service {target} has no port {reference.get('port')}")
     policy = _tls_policy(target, port, snapshot)

@@ -16,17 +16,17 @@ class Unsupported(ValueError):
 
 def filters_of(filters: Iterable[Object]) -> tuple[Filter, ...]:
     """Translate Gateway API filters. Raises Unsupported."""
-    return tuple(_filter(one) for one in filters)
+    return tuple(_filter(route_filter) for route_filter in filters)
 
 
-def _filter(one: Object) -> Filter:
-    match one["type"]:
+def _filter(route_filter: Object) -> Filter:
+    match route_filter["type"]:
         case "RequestHeaderModifier":
-            return _headers(one["requestHeaderModifier"], on_response=False)
+            return _headers(route_filter["requestHeaderModifier"], on_response=False)
         case "ResponseHeaderModifier":
-            return _headers(one["responseHeaderModifier"], on_response=True)
+            return _headers(route_filter["responseHeaderModifier"], on_response=True)
         case "RequestRedirect":
-            wanted = one["requestRedirect"]
+            wanted = route_filter["requestRedirect"]
             return Redirect(
                 status=int(wanted.get("statusCode", 302)),
                 scheme=wanted.get("scheme", ""),
@@ -35,14 +35,14 @@ def _filter(one: Object) -> Filter:
                 path=_path(wanted.get("path")),
             )
         case "URLRewrite":
-            wanted = one["urlRewrite"]
+            wanted = route_filter["urlRewrite"]
             return Rewrite(host=wanted.get("hostname", ""), path=_path(wanted.get("path")))
         case kind:
             raise Unsupported(f"filters of type {kind} are not supported")
 
 
 def cors_of(filters: Iterable[Object]) -> Cors | None:
-    wanted = next((one["cors"] for one in filters if one["type"] == "CORS"), None)
+    wanted = next((route_filter["cors"] for route_filter in filters if route_filter["type"] == "CORS"), None)
     if wanted is None:
         return None
     allow_credentials = bool(wanted.get("allowCredentials"))

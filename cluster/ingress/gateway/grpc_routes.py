@@ -25,7 +25,7 @@ def _rule(route: Object, rule: Object, snapshot: Snapshot) -> Rule:
     try:
         filters = filters_of(rule.get("filters") or ())
         backends = backends_of(
-            route, rule.get("backendRefs") or (), snapshot, lambda one: filters_of(one.get("filters") or ())
+            route, rule.get("backendRefs") or (), snapshot, lambda reference: filters_of(reference.get("filters") or ())
         )
     except Unsupported as error:
         return Rule(matches, (Share(BROKEN),), error=str(error))

@@ -16,14 +16,14 @@ def shared(listener: Host, names: Sequence[str]) -> tuple[Host, ...]:
     """Return the hosts that a route with these hostnames serves on a listener. Empty if none match."""
     if not names:
         return (listener,)
-    found = (_host_intersection(listener, host_of(name)) for name in names)
-    return tuple(dict.fromkeys(host for host in found if host is not None))
+    intersections = (_host_intersection(listener, host_of(name)) for name in names)
+    return tuple(dict.fromkeys(host for host in intersections if host is not None))
 
 
-def _host_intersection(one: Host, other: Host) -> Host | None:
-    if one == other or _covers(one, other):
+def _host_intersection(host: Host, other: Host) -> Host | None:
+    if host == other or _covers(host, other):
         return other
-    return one if _covers(other, one) else None
+    return host if _covers(other, host) else None
 
 
 def _covers(wide: Host, narrow: Host) -> bool:

@@ -27,7 +27,7 @@ def _rule(route: Object, rule: Object, snapshot: Snapshot) -> Rule:
     wanted = rule.get("filters") or ()
     mirrors, copied = mirrors_of(route, wanted, snapshot)
     try:
-        filters = filters_of(one for one in wanted if one["type"] not in SEPARATE_FILTERS)
+        filters = filters_of(route_filter for route_filter in wanted if route_filter["type"] not in SEPARATE_FILTERS)
         backends = backends_of(
             route,
             rule.get("backendRefs") or (),
@@ -36,7 +36,7 @@ def _rule(route: Object, rule: Object, snapshot: Snapshot) -> Rule:
         )
     except Unsupported as error:
         return Rule(matches, (Share(BROKEN),), error=str(error))
-    if any(isinstance(one, Redirect) for one in filters):
+    if any(isinstance(route_filter, Redirect) for route_filter in filters):
         backends = Backends((), RESOLVED)
     options = Options(response_timeout=_timeout(rule), server_protocol=backends.server_protocol, cors=cors_of(wanted))
     resolved = backends.resolved if not backends.resolved.is_true else copied
@@ -56,11 +56,11 @@ def _match(match: Object) -> Match:
 
 def values_of(matches: Iterable[Object], *, fold: bool) -> tuple[ValueMatch, ...]:
     """Translate header or query matches. If a name is repeated, the first match is used."""
-    found: dict[str, ValueMatch] = {}
+    by_name: dict[str, ValueMatch] = {}
     for match in matches:
         name = match["name"].lower() if fold else match["name"]
-        found.setdefault(name, ValueMatch(name, match["value"], match.get("type") == "RegularExpression"))
-    return tuple(found.values())
+        by_name.setdefault(name, ValueMatch(name, match["value"], match.get("type") == "RegularExpression"))
+    return tuple(by_name.values())
 
 
 def _timeout(rule: Object) -> float:

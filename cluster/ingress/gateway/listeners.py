@@ -125,8 +125,8 @@ def _kinds(protocol: Protocol | None, spec: Object) -> tuple[tuple[str, ...], li
     requested = (spec.get("allowedRoutes") or {}).get("kinds") or ()
     if not requested:
         return served, []
-    found = [one["kind"] for one in requested if one.get("group", GROUP) == GROUP and one["kind"] in served]
-    return tuple(found), [one["kind"] for one in requested if one["kind"] not in found]
+    supported = [entry["kind"] for entry in requested if entry.get("group", GROUP) == GROUP and entry["kind"] in served]
+    return tuple(supported), [entry["kind"] for entry in requested if entry["kind"] not in supported]
 
 
 def _conflict(spec: Object, all_specs: Sequence[Object]) -> Condition:
@@ -150,7 +150,7 @@ def _certificates(
     gateway: Object, spec: Object, snapshot: Snapshot
 ) -> tuple[tuple[Certificate, ...], Condition | None]:
     """Return the usable certificates and the first error."""
-    found: list[Certificate] = []
+    certificates: list[Certificate] = []
     error_condition: Condition | None = None
     namespace = gateway["metadata"]["namespace"]
     for reference in (spec.get("tls") or {}).get("certificateRefs") or ():
@@ -162,12 +162,12 @@ def _certificates(
                 why = f"no ReferenceGrant in {key.namespace} lets Gateways of {namespace} use the Secret {key.name}"
                 error_condition = error_condition or Condition("ResolvedRefs", False, "RefNotPermitted", why)
                 continue
-            found.append(_certificate(key, snapshot.secret(key)))
+            certificates.append(_certificate(key, snapshot.secret(key)))
         except BadCertificate as error:
             error_condition = error_condition or Condition("ResolvedRefs", False, "InvalidCertificateRef", str(error))
-    if not found and error_condition is None:
+    if not certificates and error_condition is None:
         error_condition = Condition("ResolvedRefs", False, "InvalidCertificateRef", "tls.certificateRefs is empty")
-    return tuple(found), error_condition
+    return tuple(certificates), error_condition
 
 
 def _certificate(key: Key, secret: Object | None) -> Certificate:

@@ -62,12 +62,12 @@ def class_status(gateway_class: Object, now: str) -> Object:
 def gateway_status(translated: TranslatedGateway, now: str) -> Object:
     gateway, rejected = translated.gateway, refusal(translated.gateway)
     old = gateway.get("status") or {}
-    listeners = [_listener_status(translated, one, rejected is None, now) for one in translated.listeners]
+    listeners = [_listener_status(translated, listener, rejected is None, now) for listener in translated.listeners]
     addresses = translated.binding.addresses if translated.binding else ()
     conditions = [rejected or _accepted_condition(translated), _programmed_condition(translated, rejected)]
     return {
         **{key: value for key, value in old.items() if key != "addresses"},
-        **({"addresses": [{"type": "IPAddress", "value": one} for one in addresses]} if addresses else {}),
+        **({"addresses": [{"type": "IPAddress", "value": address} for address in addresses]} if addresses else {}),
         "conditions": as_status(conditions, gateway, old.get("conditions") or (), now),
         "listeners": listeners,
     }
@@ -94,7 +94,9 @@ def _listener_status(
     translated: TranslatedGateway, listener: GatewayListener, gateway_accepted: bool, now: str
 ) -> Object:
     gateway = translated.gateway
-    before = _first(one for one in (gateway.get("status") or {}).get("listeners") or () if one["name"] == listener.name)
+    before = _first(
+        entry for entry in (gateway.get("status") or {}).get("listeners") or () if entry["name"] == listener.name
+    )
     conditions = [
         listener.accepted,
         _listener_programmed(translated, listener, gateway_accepted),
@@ -126,7 +128,7 @@ def route_status(translated: TranslatedRoute, now: str, rejection: str = "") -> 
     entries = []
     for attachment in translated.attached:
         before = _first(
-            one for one in old if one["controllerName"] == CONTROLLER and one["parentRef"] == attachment.parent
+            entry for entry in old if entry["controllerName"] == CONTROLLER and entry["parentRef"] == attachment.parent
         )
         route_conditions = translated.conditions(attachment)
         if rejection and attachment.accepted.is_true:
@@ -140,8 +142,8 @@ def route_status(translated: TranslatedRoute, now: str, rejection: str = "") -> 
 
 def others(parents: Iterable[Object]) -> list[Object]:
     """Return the status entries of other controllers."""
-    return [one for one in parents if one["controllerName"] != CONTROLLER]
+    return [parent for parent in parents if parent["controllerName"] != CONTROLLER]
 
 
-def _first(found: Iterable[Object]) -> Object:
-    return next(iter(found), {})
+def _first(candidates: Iterable[Object]) -> Object:
+    return next(iter(candidates), {})

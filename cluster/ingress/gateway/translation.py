@@ -85,14 +85,20 @@ class Translation:
 
 def translate(snapshot: Snapshot) -> Translation:
     managed_classes = managed_class_names(snapshot.classes)
-    gateways = {key_of(one): one for one in snapshot.gateways if one["spec"]["gatewayClassName"] in managed_classes}
+    gateways = {
+        key_of(gateway): gateway
+        for gateway in snapshot.gateways
+        if gateway["spec"]["gatewayClassName"] in managed_classes
+    }
     listeners = {key: _listeners(gateway, snapshot) for key, gateway in gateways.items()}
     routes = tuple(_translated_routes(snapshot, listeners))
     counted = Counter(
         listener.table
-        for one in routes
-        if not one.has_no_valid_rules
-        for listener in {location.table: location for each in one.attached for location, _ in each.places}.values()
+        for translated_route in routes
+        if not translated_route.has_no_valid_rules
+        for listener in {
+            location.table: location for attachment in translated_route.attached for location, _ in attachment.places
+        }.values()
     )
     translated = tuple(
         TranslatedGateway(
@@ -106,7 +112,12 @@ def translate(snapshot: Snapshot) -> Translation:
     return Translation(
         Traffic(
             listeners=tuple(_open_listeners(translated)),
-            routes=in_order(route for one in routes if not one.has_no_valid_rules for route in _routes(one)),
+            routes=in_order(
+                route
+                for translated_route in routes
+                if not translated_route.has_no_valid_rules
+                for route in _routes(translated_route)
+            ),
         ),
         translated,
         routes,
@@ -140,7 +151,7 @@ def _translated_routes(
 
 def _cost(translated: TranslatedRoute) -> Cost:
     """Return the cost of a route without expanding it: every match is repeated for each listener and host."""
-    copies = sum(len(hosts) for each in translated.attached for _, hosts in each.places)
+    copies = sum(len(hosts) for attachment in translated.attached for _, hosts in attachment.places)
     routes = expressions = 0
     for rule in translated.rules:
         shared = len(repr((rule.shares, rule.filters, rule.options.cors)))
@@ -155,11 +166,11 @@ def _owner(route: Object) -> Owner:
 
 
 def _open_listeners(gateways: Iterable[TranslatedGateway]) -> Iterable[Listener]:
-    for one in gateways:
-        if one.binding is None or refusal(one.gateway) is not None:
+    for translated in gateways:
+        if translated.binding is None or refusal(translated.gateway) is not None:
             continue
-        for listener in one.listeners:
-            port = one.binding.ports.get(listener.port)
+        for listener in translated.listeners:
+            port = translated.binding.ports.get(listener.port)
             if port and listener.is_served and listener.protocol is not None:
                 yield Listener(
                     name=listener.table,
@@ -179,7 +190,7 @@ def refusal(gateway: Object) -> Condition | None:
         why = "spec.infrastructure.parametersRef is not supported"
         return Condition("Accepted", False, "InvalidParameters", why)
     addresses = gateway["spec"].get("addresses") or ()
-    if len(addresses) > 1 or any(one.get("type", "IPAddress") != "IPAddress" for one in addresses):
+    if len(addresses) > 1 or any(address.get("type", "IPAddress") != "IPAddress" for address in addresses):
         return Condition("Accepted", False, "UnsupportedAddress", "only one address, of type IPAddress, is supported")
     return None
 
@@ -205,6 +216,8 @@ def _with_listener_port(listener: GatewayListener, filters: tuple[Filter, ...]) 
     if listener.port == usual:
         return filters
     return tuple(
-        replace(one, port=listener.port) if isinstance(one, Redirect) and not (one.port or one.scheme) else one
-        for one in filters
+        replace(route_filter, port=listener.port)
+        if isinstance(route_filter, Redirect) and not (route_filter.port or route_filter.scheme)
+        else route_filter
+        for route_filter in filters
     )

@@ -66,11 +66,11 @@ def _clients(name: str, networks: tuple[str, ...]) -> tuple[str, ...]:
     except ValueError as why:
         raise InvalidConfigValue(str(why)) from None
     apart: list[Network] = []
-    for each in parsed:
-        if isinstance(each, IPv6Network) and _IPV4_MAPPED.subnet_of(each):
-            apart += each.address_exclude(_IPV4_MAPPED)
+    for parsed_network in parsed:
+        if isinstance(parsed_network, IPv6Network) and _IPV4_MAPPED.subnet_of(parsed_network):
+            apart += parsed_network.address_exclude(_IPV4_MAPPED)
         else:
-            apart.append(each)
+            apart.append(parsed_network)
     texts = list(map(str, dict.fromkeys(apart)))
     starts = range(0, len(texts), _MAX_ARGUMENTS)
     return tuple(f"acl {name} src {' '.join(texts[start : start + _MAX_ARGUMENTS])}" for start in starts)

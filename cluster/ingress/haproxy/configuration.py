@@ -151,7 +151,7 @@ def configure(traffic: Traffic, haproxy_settings: HaproxySettings) -> Configurat
         tables.setdefault(route.table, {}).setdefault(route.host, []).append(route)
     for table in sorted(tables.keys() - streams):
         sites = tables[table]
-        for host in sorted(sites, key=lambda each: (each.name, each.wildcard.value)):
+        for host in sorted(sites, key=lambda site: (site.name, site.wildcard.value)):
             _site(config, sites[host], list(_less_specific(host, sites)) if table in falling else [])
     # HAProxy uses the first suffix that matches.
     config.maps[WILDCARDS] = dict(sorted(config.maps[WILDCARDS].items(), key=lambda entry: -len(entry[0])))
@@ -174,12 +174,14 @@ def configure(traffic: Traffic, haproxy_settings: HaproxySettings) -> Configurat
         config.head.append(Line(f"userlist {name}"))
         config.head += [Line(f"  {user}", owner) for user in users]
     ports: dict[int, list[Listener]] = {}
-    for each in traffic.listeners:
-        if each.certificates or each.protocol is not Protocol.HTTPS:
-            ports.setdefault(each.port, []).append(each)
+    for configured in traffic.listeners:
+        if configured.certificates or configured.protocol is not Protocol.HTTPS:
+            ports.setdefault(configured.port, []).append(configured)
     for port, listeners in sorted(ports.items()):
         if listeners[0].protocol in PROTOCOLS:
-            routes = (route for each in listeners for site in tables.get(each.table, {}).values() for route in site)
+            routes = (
+                route for listener in listeners for site in tables.get(listener.table, {}).values() for route in site
+            )
             stream = stream_port(haproxy_settings.listening(port), port, listeners, routes)
             config.head += [Line(text, owner) for text, owner in stream.lines]
             config.pools |= {name: Pool(name, *target, POOL_LINES) for name, target in stream.pools.items()}
@@ -314,7 +316,7 @@ def _requested_destination(config: Configuration, route: Route) -> str:
     if route.options.login:
         userlist, users, _ = userlist_of(route.options.login)
         config.users.setdefault(userlist, (route.owner, users))
-    pools_of_copies = [Pool(mirror_pool(one.target), one.target, route.owner) for one in route.mirrors]
+    pools_of_copies = [Pool(mirror_pool(mirror.target), mirror.target, route.owner) for mirror in route.mirrors]
     for pool in (*pools, *pools_of_copies):
         config.pools.setdefault(pool.name, pool)
     if len(pools) == 1:
@@ -439,7 +441,7 @@ def _authorities(config: Configuration, listeners: list[Listener]) -> Iterator[s
 
 def _tables(listeners: list[Listener]) -> Iterator[str]:
     """Yield rules that select the routing table of the listener with the most specific host."""
-    for listener in sorted(listeners, key=lambda each: each.host.precedence):
+    for listener in sorted(listeners, key=lambda candidate: candidate.host.precedence):
         host = listener.host
         if host.wildcard is Labels.NONE:
             condition = f" {{ var(txn.host) -m str -- {quoted(host.name)} }}"

@@ -50,22 +50,26 @@ def _forwarding(filters: Iterable[Filter], options: Options, match: Match) -> It
         yield f"timeout tunnel {milliseconds(options.response_timeout)}"
     if options.connect_timeout:
         yield f"timeout connect {milliseconds(options.connect_timeout)}"
-    for each in filters:
-        if isinstance(each, HeaderFilter):
-            yield from _headers(each)
-        elif isinstance(each, Redirect):
-            yield from _redirect(each, match)
-        elif isinstance(each, Mirror):
-            part = f" if {{ rand({int(each.total)}) lt {int(each.part)} }}" if each.part < each.total else ""
+    for route_filter in filters:
+        if isinstance(route_filter, HeaderFilter):
+            yield from _headers(route_filter)
+        elif isinstance(route_filter, Redirect):
+            yield from _redirect(route_filter, match)
+        elif isinstance(route_filter, Mirror):
+            part = (
+                f" if {{ rand({int(route_filter.total)}) lt {int(route_filter.part)} }}"
+                if route_filter.part < route_filter.total
+                else ""
+            )
             yield "http-request wait-for-body time 5s if { method POST PUT DELETE }"
-            yield f"http-request lua.mirror {mirror_pool(each.target)}{part}"
+            yield f"http-request lua.mirror {mirror_pool(route_filter.target)}{part}"
         else:
-            yield from _rewrite(each, match)
+            yield from _rewrite(route_filter, match)
 
 
 def _balancing(options: Options) -> Iterator[str]:
     if options.cookie:
-        attributes = "".join(f" attr {quoted(each)}" for each in options.cookie_attributes)
+        attributes = "".join(f" attr {quoted(attribute)}" for attribute in options.cookie_attributes)
         yield f"cookie {token(options.cookie)} insert indirect nocache httponly dynamic{attributes}"
         # A fixed key makes every node compute the same cookie value for a Pod.
         yield f"dynamic-cookie-key {digest(options.cookie)}"

@@ -49,11 +49,11 @@ def read_errors(output: str, lines: Sequence[Line]) -> Invalid:
     owners: dict[Owner, str] = {}
     certificates: set[str] = set()
     for alert in alerts:
-        found = _LINE_NUMBER.search(alert)
-        if found is None or not 0 < int(found[1]) <= len(lines):
+        match = _LINE_NUMBER.search(alert)
+        if match is None or not 0 < int(match[1]) <= len(lines):
             continue
-        if owner := lines[int(found[1]) - 1].owner:
-            owners[owner] = shortened(alert[found.end() :].lstrip(" :"))
+        if owner := lines[int(match[1]) - 1].owner:
+            owners[owner] = shortened(alert[match.end() :].lstrip(" :"))
         else:
             certificates.update(_CERTIFICATE.findall(alert))
     return Invalid("\n".join(map(shortened, alerts)) or output, owners, frozenset(certificates))
@@ -62,7 +62,7 @@ def read_errors(output: str, lines: Sequence[Line]) -> Invalid:
 class Generations:
     def __init__(self, folder: Path, binary: str) -> None:
         self._folder, self._binary = folder, binary
-        numbers = [int(each.name) for each in folder.glob("*") if each.name.isdigit()]
+        numbers = [int(path.name) for path in folder.glob("*") if path.name.isdigit()]
         self._last = max(numbers, default=0)
 
     @property
@@ -151,9 +151,9 @@ class Generation:
 
     def _write(self, name: str, text: str) -> None:
         """Write a file atomically. No fsync is needed, because an invalid configuration is regenerated at startup."""
-        if self._written.get(name) != (found := hash(text)):
+        if self._written.get(name) != (digest := hash(text)):
             new = self.folder / f"{name}.new"
             new.touch(mode=0o600)
             new.write_text(text, encoding="utf-8")
             new.rename(self.folder / name)
-            self._written[name] = found
+            self._written[name] = digest

@@ -57,9 +57,11 @@ def client_auth(given: Given, secret: Secret) -> ClientAuth | None:
     if data.get("ca.crl"):
         raise ValueError(f"Secret {name!r} has a ca.crl, and revocation lists are not supported")
     try:
-        found = x509.load_pem_x509_certificates(data["ca.crt"])
+        authorities = x509.load_pem_x509_certificates(data["ca.crt"])
     except (ValueError, x509.InvalidVersion):
         raise ValueError(f"the ca.crt of Secret {name!r} is not a list of PEM certificates") from None
-    if len(found) > MAX_AUTHORITIES:
-        raise ValueError(f"Secret {name!r} has {len(found)} CA certificates; the limit is {MAX_AUTHORITIES}")
-    return ClientAuth("".join(each.public_bytes(Encoding.PEM).decode() for each in found), mode == "optional")
+    if len(authorities) > MAX_AUTHORITIES:
+        raise ValueError(f"Secret {name!r} has {len(authorities)} CA certificates; the limit is {MAX_AUTHORITIES}")
+    return ClientAuth(
+        "".join(authority.public_bytes(Encoding.PEM).decode() for authority in authorities), mode == "optional"
+    )

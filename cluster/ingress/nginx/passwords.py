@@ -22,12 +22,12 @@ _CHEAP = re.compile(rf"\$1\${_TAIL}|[./A-Za-z0-9]{{13}}")
 
 def milliseconds_to_check(hashed: str) -> int:
     """Estimate the time to check a password. Raises ValueError, whose message never contains the hash."""
-    if found := _BCRYPT.fullmatch(hashed):
-        if int(found[1]) > MAX_BCRYPT_COST:
-            raise ValueError(f"has the bcrypt cost {int(found[1])}; the limit is {MAX_BCRYPT_COST}")
-        return max(1, (1 << int(found[1])) // 16)
-    if found := _SHA_CRYPT.fullmatch(hashed):
-        rounds = int(found[1] or 5000)
+    if match := _BCRYPT.fullmatch(hashed):
+        if int(match[1]) > MAX_BCRYPT_COST:
+            raise ValueError(f"has the bcrypt cost {int(match[1])}; the limit is {MAX_BCRYPT_COST}")
+        return max(1, (1 << int(match[1])) // 16)
+    if match := _SHA_CRYPT.fullmatch(hashed):
+        rounds = int(match[1] or 5000)
         if rounds > MAX_ROUNDS:
             raise ValueError(f"has {rounds} rounds; the limit is {MAX_ROUNDS}")
         return 1 + rounds // 2000
@@ -46,7 +46,7 @@ def users_in(data: Mapping[str, bytes], *, is_map: bool) -> tuple[tuple[str, str
     else:
         lines = (line.strip() for line in data.get("auth", b"").decode(errors="replace").split("\n"))
         fields = (line.split(":", 2) for line in lines if ":" in line and not line.startswith("#"))
-        users = [(each[0], each[1]) for each in fields]
+        users = [(parts[0], parts[1]) for parts in fields]
     if len(users) > MAX_USERS:
         raise ValueError(f"the Secret lists {len(users)} users; the limit is {MAX_USERS}")
     for name, hashed in users:

@@ -27,24 +27,24 @@ def number(text: str, maximum: int = MAX_NUMBER) -> int:
 
 def size(text: str) -> int:
     """Parse a size such as `8m` into bytes."""
-    if not (found := _SIZE.fullmatch(text.strip())):
+    if not (match := _SIZE.fullmatch(text.strip())):
         raise ValueError(f"expected a size such as 8m, got {text!r}")
-    return min(int(found[1]) * _SIZES[found[2].lower()], 1 << 62)
+    return min(int(match[1]) * _SIZES[match[2].lower()], 1 << 62)
 
 
 def seconds(text: str) -> float:
-    found = float(text.strip().removesuffix("s"))
-    if not found >= 0:
+    parsed = float(text.strip().removesuffix("s"))
+    if not parsed >= 0:
         raise ValueError(f"expected a non-negative duration, got {text!r}")
-    return found
+    return parsed
 
 
 def items(text: str, maximum: int) -> tuple[str, ...]:
     """Parse a comma-separated list."""
-    found = tuple(filter(None, map(str.strip, text.split(","))))
-    if len(found) > maximum:
-        raise ValueError(f"lists {len(found)} items; the limit is {maximum}")
-    return found
+    parts = tuple(filter(None, map(str.strip, text.split(","))))
+    if len(parts) > maximum:
+        raise ValueError(f"lists {len(parts)} items; the limit is {maximum}")
+    return parts
 
 
 def network(text: str) -> Network:
@@ -55,7 +55,7 @@ def network(text: str) -> Network:
 
 
 def networks(text: str) -> tuple[str, ...]:
-    found = tuple(str(network(part)) for part in items(text, MAX_NETWORKS))
-    if not found:
+    parsed = tuple(str(network(part)) for part in items(text, MAX_NETWORKS))
+    if not parsed:
         raise ValueError("no CIDR is listed")
-    return found
+    return parsed

@@ -26,12 +26,12 @@ def parts_of(template: str) -> list[str | Variable]:
         raise ValueError(f"has more than {MAX_VARIABLES} variables")
     parts: list[str | Variable] = []
     end = 0
-    for found in _VARIABLE.finditer(template):
-        name = found[1] or found[2]
+    for match in _VARIABLE.finditer(template):
+        name = match[1] or match[2]
         if name not in NAMES and (not name.startswith(FAMILIES) or name in FAMILIES):
             raise ValueError(f"the variable ${name} is not supported")
-        parts += [template[end : found.start()], Variable(name)]
-        end = found.end()
+        parts += [template[end : match.start()], Variable(name)]
+        end = match.end()
     return [part for part in (*parts, template[end:]) if part]
 
 

@@ -38,20 +38,20 @@ class LoadBalancerAddresses:
 
     def by_address(self) -> Mapping[str, Sequence[Key]]:
         """Return the Services of each address. Several Services may share one."""
-        found: dict[str, list[Key]] = {}
+        services_by_address: dict[str, list[Key]] = {}
         for key, addresses in self._of.items():
             for address in addresses:
-                found.setdefault(address, []).append(key)
-        return found
+                services_by_address.setdefault(address, []).append(key)
+        return services_by_address
 
     def candidates(self, keys: Iterable[Key], eligible: frozenset[str]) -> frozenset[str]:
         """Nodes that may have the address of these Services."""
-        found: frozenset[str] = frozenset()
+        nodes: frozenset[str] = frozenset()
         for key in keys:
             service = self._services.get(key)
             if service is not None:
-                found |= candidates(service, self._slices_of(key), eligible)
-        return found
+                nodes |= candidates(service, self._slices_of(key), eligible)
+        return nodes
 
     def _on_change(self, service: Object) -> None:
         addresses = balanced_addresses(service)

@@ -27,7 +27,7 @@ def balanced_addresses(service: Object) -> tuple[str, ...]:
     status = service.get("status") or {}
     assigned = any(c.get("type") == BALANCED and c.get("status") == "True" for c in status.get("conditions") or ())
     ingress = (status.get("loadBalancer") or {}).get("ingress") or ()
-    return tuple(str(each["ip"]) for each in ingress if each.get("ip")) if assigned else ()
+    return tuple(str(entry["ip"]) for entry in ingress if entry.get("ip")) if assigned else ()
 
 
 def lease_of(address: str) -> str:
@@ -56,8 +56,8 @@ def candidates(service: Object, slices: Iterable[Object], eligible: frozenset[st
         return eligible
     serving = frozenset(
         endpoint.get("nodeName") or ""
-        for each in slices
-        for endpoint in each.get("endpoints") or ()
+        for endpoint_slice in slices
+        for endpoint in endpoint_slice.get("endpoints") or ()
         if (endpoint.get("conditions") or {}).get("ready") is not False
     )
     return serving & eligible or serving

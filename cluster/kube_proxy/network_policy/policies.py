@@ -109,7 +109,10 @@ class Allowance:
             ranges: dict[str, list[str]] = {}
             for protocol, first, last in self.ports:
                 ranges.setdefault(protocol, []).append(f"{first}-{last}" if last > first else str(first))
-            return [" ".join([*matches, f"{one} dport {{ {', '.join(ranges[one])} }}"]) for one in ranges]
+            return [
+                " ".join([*matches, f"{range_protocol} dport {{ {', '.join(ranges[range_protocol])} }}"])
+                for range_protocol in ranges
+            ]
         return [" ".join(matches)]
 
     def admits(self, peer: str, destination: str, protocol: str, port: int, has: Has) -> bool:
@@ -153,7 +156,7 @@ def with_tunnel_addresses(policy: Policy, tunnels: Mapping[str, str]) -> Policy:
     `tunnels` maps the first to the second, which is the source of the node's own traffic to Pods on other nodes.
     """
     ingress = policy.allowances.get(Direction.INGRESS) or ()
-    blocks = {one.peer for one in ingress if isinstance(one.peer, tuple)}
+    blocks = {allowance.peer for allowance in ingress if isinstance(allowance.peer, tuple)}
     if not blocks or not tunnels:
         return policy
     pairs = [(ip_address(node), ip_address(tunnel)) for node, tunnel in tunnels.items()]
@@ -164,7 +167,10 @@ def with_tunnel_addresses(policy: Policy, tunnels: Mapping[str, str]) -> Policy:
         for block in blocks
     }
     extended = frozenset(
-        Allowance(one.peer + added[one.peer], one.ports) if isinstance(one.peer, tuple) else one for one in ingress
+        Allowance(allowance.peer + added[allowance.peer], allowance.ports)
+        if isinstance(allowance.peer, tuple)
+        else allowance
+        for allowance in ingress
     )
     return Policy(policy.pods, {**policy.allowances, Direction.INGRESS: extended})
 

@@ -156,11 +156,11 @@ class PolicyRules:
         self._stale.clear()
         self._new.clear()
         wanted = {
-            each.name: each
+            address_set.name: address_set
             for directions in self._local.values()
             for allowances in directions.values()
             for opening in allowances
-            for each in opening.sets()
+            for address_set in opening.sets()
         }
         for name in self._sets.keys() - wanted.keys():
             _, members = self._sets.pop(name)
@@ -171,7 +171,7 @@ class PolicyRules:
             self._sets[name] = (wanted[name], {})
             for key, pod in self._pods.items():
                 self._fill_one(name, key, pod)
-        self.table.put(Key("", "sets"), Rules(sets={name: each.body for name, each in wanted.items()}))
+        self.table.put(Key("", "sets"), Rules(sets={name: address_set.body for name, address_set in wanted.items()}))
 
     def _isolate(self, key: Key) -> None:
         """Bring the chains and verdicts of one Pod of this node up to date."""

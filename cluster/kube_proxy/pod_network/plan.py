@@ -104,12 +104,12 @@ def tunnel_addresses(nodes: Iterable[Object], family: Family) -> dict[str, str]:
 
 def peers_of(nodes: Iterable[Object], own_name: str, family: Family = IPV4, reached_by: Family = IPV4) -> list[Peer]:
     """Return the other nodes that have both an address and a pod CIDR of `family`."""
-    found = [
+    peers = [
         Peer(node_address(node, reached_by), pod_cidr(node, family))
         for node in nodes
         if node["metadata"]["name"] != own_name
     ]
-    return sorted(peer for peer in found if peer.address and peer.pod_cidr)
+    return sorted(peer for peer in peers if peer.address and peer.pod_cidr)
 
 
 def desired(mode: Mode, peers: Iterable[Peer], cluster_cidr: str) -> Observed:

@@ -26,7 +26,7 @@ _EMPTY = re.compile(r"[ \t][^\n]*(?:\n|\Z)|(?:\n|\Z)")
 
 def parse(text: str) -> dict[str, str]:
     """Parse an env file. The first value of a name wins. Raises ValueError with the invalid line's number."""
-    found: dict[str, str] = {}
+    variables: dict[str, str] = {}
     at = 0
     while at < len(text):
         if blank := _BLANK.match(text, at):
@@ -38,9 +38,9 @@ def parse(text: str) -> dict[str, str]:
         value = _VALUE.match(text, name.end()) or _EMPTY.match(text, name.end())
         if value is None:
             raise ValueError(f"line {text.count(chr(10), 0, at) + 1}: the value must be enclosed in single quotes")
-        found.setdefault(name[1], value[1] if value.re is _VALUE else "")
+        variables.setdefault(name[1], value[1] if value.re is _VALUE else "")
         at = max(value.end(), at + 1)
-    return found
+    return variables
 
 
 def file_references(container: Object) -> Iterator[Object]:
@@ -51,18 +51,20 @@ def file_references(container: Object) -> Iterator[Object]:
 
 def read_files(container: Object, volumes: Mapping[str, Path]) -> dict[tuple[str, str], dict[str, str]]:
     """Read the container's env files, keyed by (volume, path). Blocking. Raises MissingReference."""
-    found: dict[tuple[str, str], dict[str, str]] = {}
+    files: dict[tuple[str, str], dict[str, str]] = {}
     budget = SizeBudget("the container's env files", MAX_TOTAL_BYTES)
-    for volume, path in dict.fromkeys((one["volumeName"], one["path"]) for one in file_references(container)):
+    for volume, path in dict.fromkeys(
+        (reference["volumeName"], reference["path"]) for reference in file_references(container)
+    ):
         if volume not in volumes:
             raise MissingReference(f'cannot find the volume "{volume}" referenced by FileKeyRef')
         try:
             text = _read(volumes[volume], path)
             budget.spend(len(text))
-            found[volume, path] = parse(text)
+            files[volume, path] = parse(text)
         except (OSError, OutsideVolume, ValueError) as error:
             raise MissingReference(f"couldn't parse env file {path}: {error}") from error
-    return found
+    return files
 
 
 def _read(volume: Path, path: str) -> str:

@@ -117,10 +117,10 @@ def resource_value(pod: Object, reference: Mapping[str, str], container: Object,
     """Resolve a downward API resourceFieldRef, divided by its divisor and rounded up."""
     named = reference.get("containerName")
     if named:
-        found = find_container(pod, named)
-        if found is None:
+        source = find_container(pod, named)
+        if source is None:
             raise MissingReference(f"container {named} not found")
-        container = found.spec
+        container = source.spec
     kind, _, resource = reference["resource"].partition(".")
     value = (limits_of if kind == "limits" else requests_of)(container).get(resource, 0)
     if not value and kind == "limits" and not resource.startswith("hugepages-"):
@@ -142,12 +142,12 @@ def _from_source(source: Object, config_maps: Lookup, secrets: Lookup, budget: S
         reference = source.get(field)
         if not reference:
             continue
-        found = lookup(reference["name"])
-        if found is None:
+        source_object = lookup(reference["name"])
+        if source_object is None:
             if reference.get("optional"):
                 return {}
             raise MissingReference(f'{what} "{reference["name"]}" not found')
-        data = found.get("data") or {}
+        data = source_object.get("data") or {}
         if field == "secretRef":
             data = {k: base64.b64decode(v).decode(errors="surrogateescape") for k, v in data.items()}
         budget.spend(sum(len(prefix) + len(key) + len(value) for key, value in data.items()))
@@ -171,18 +171,18 @@ def _value_from(
         return resource_value(pod, reference, container, facts)
     namespace = pod["metadata"]["namespace"]
     if reference := source.get("configMapKeyRef"):
-        found = config_maps(reference["name"])
-        if found is None and not reference.get("optional"):
+        source_object = config_maps(reference["name"])
+        if source_object is None and not reference.get("optional"):
             raise MissingReference(f'configmap "{reference["name"]}" not found')
-        value = ((found or {}).get("data") or {}).get(reference["key"])
+        value = ((source_object or {}).get("data") or {}).get(reference["key"])
         if value is None and not reference.get("optional"):
             raise MissingReference(f"couldn't find key {reference['key']} in ConfigMap {namespace}/{reference['name']}")
         return None if value is None else str(value)
     if reference := source.get("secretKeyRef"):
-        found = secrets(reference["name"])
-        if found is None and not reference.get("optional"):
+        source_object = secrets(reference["name"])
+        if source_object is None and not reference.get("optional"):
             raise MissingReference(f'secret "{reference["name"]}" not found')
-        raw = decode_secret(found, reference["key"]) if found else None
+        raw = decode_secret(source_object, reference["key"]) if source_object else None
         if raw is None and not reference.get("optional"):
             raise MissingReference(f"couldn't find key {reference['key']} in Secret {namespace}/{reference['name']}")
         return None if raw is None else raw.decode(errors="surrogateescape")

@@ -84,7 +84,7 @@ def tail_offset(file: BinaryIO, lines: int, end: int) -> int:
     """Return the offset of the last `lines` lines before `end`. Blocking."""
     if lines <= 0:
         return end
-    position, found = end, 0
+    position, newlines = end, 0
     while position > 0:
         size = min(BLOCK, position)
         position -= size
@@ -94,8 +94,8 @@ def tail_offset(file: BinaryIO, lines: int, end: int) -> int:
         while (index := block.rfind(b"\n", 0, index)) >= 0:
             if position + index == end - 1:
                 continue
-            found += 1
-            if found >= lines:
+            newlines += 1
+            if newlines >= lines:
                 return position + index + 1
     return 0
 

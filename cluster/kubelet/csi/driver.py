@@ -70,7 +70,7 @@ class CsiDriver:
         """Return whether the driver has a capability. Raises CsiError."""
         if self._capabilities is None:
             reported = await self._query("NodeGetCapabilities", b"", api.CapabilitiesResponse)
-            self._capabilities = frozenset(one.rpc.type for one in reported.capabilities)
+            self._capabilities = frozenset(capability.rpc.type for capability in reported.capabilities)
         return ability in self._capabilities
 
     async def stage(self, request: api.StageRequest) -> None:

@@ -66,14 +66,14 @@ class CsiNodeObjects:
         async with self._lock:
             while True:
                 try:
-                    found = await self._client.get(CSI_NODES, self._name)
+                    csi_node = await self._client.get(CSI_NODES, self._name)
                 except NotFound:
-                    found = await self._create()
-                before = (found.get("spec") or {}).get("drivers") or []
+                    csi_node = await self._create()
+                before = (csi_node.get("spec") or {}).get("drivers") or []
                 if (after := change(list(before))) == before:
                     return
                 try:
-                    await self._client.update(CSI_NODES, {**found, "spec": {"drivers": after}})
+                    await self._client.update(CSI_NODES, {**csi_node, "spec": {"drivers": after}})
                 except Conflict:
                     continue
                 return
@@ -120,5 +120,5 @@ def _with_volume_limit(entry: Object, max_volumes: int) -> Object:
     return {**kept, "allocatable": {"count": min(max_volumes, _MAX_LIMIT)}} if max_volumes > 0 else kept
 
 
-def _is_same(one: Object, other: Object) -> bool:
-    return {**one, "allocatable": None} == {**other, "allocatable": None}
+def _is_same(first: Object, other: Object) -> bool:
+    return {**first, "allocatable": None} == {**other, "allocatable": None}

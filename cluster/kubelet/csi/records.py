@@ -101,8 +101,8 @@ class Records:
     def read(self, folder: Path, uid: str = "") -> Record | None:
         """Read a record, or return None if it is missing or corrupt. Raises OSError."""
         try:
-            found = orjson.loads((folder / FILE).read_bytes())
-            driver, handle = found["driverName"], found["volumeHandle"]
+            stored = orjson.loads((folder / FILE).read_bytes())
+            driver, handle = stored["driverName"], stored["volumeHandle"]
         except FileNotFoundError:
             return None
         except (ValueError, KeyError, TypeError) as error:
@@ -111,13 +111,13 @@ class Records:
         return Record(
             driver,
             handle,
-            found.get("specVolID") or folder.name,
+            stored.get("specVolID") or folder.name,
             uid,
-            found.get("volumeLifecycleMode") == "Ephemeral",
-            found.get("volumeMode") == "Block",
-            found.get("asked") != "false",
-            found.get("attached") == "true",
-            found.get("fsGroup") or "",
+            stored.get("volumeLifecycleMode") == "Ephemeral",
+            stored.get("volumeMode") == "Block",
+            stored.get("asked") != "false",
+            stored.get("attached") == "true",
+            stored.get("fsGroup") or "",
         )
 
     def of_pod(self, uid: str) -> Iterator[Record]:

@@ -40,8 +40,8 @@ class VolumeLimits:
             self._pollers[name] = seconds, task
 
     def _forget(self, driver: Object) -> None:
-        if found := self._pollers.pop(driver["metadata"]["name"], None):
-            found[1].cancel()
+        if poller := self._pollers.pop(driver["metadata"]["name"], None):
+            poller[1].cancel()
 
     async def _poll(self, name: str, seconds: float) -> None:
         while True:

@@ -211,7 +211,7 @@ class CsiVolumes:
             lambda: (list(self._records.staged()), {record.volume for record in self._records.of_pods()})
         )
         failure: VolumeError | None = None
-        for staged in [one for one in staged_here if one.volume not in used]:
+        for staged in [record for record in staged_here if record.volume not in used]:
             async with self._lock_for(staged.volume):
                 try:
                     await self._unstage(staged)
@@ -347,17 +347,19 @@ class CsiVolumes:
         """Return the decoded data of the Secret that a volume's `field` names. Raises VolumeError or ApiError."""
         if named is None:
             return {}
-        found = await self._objects.get(Reference(resources.SECRETS, *named))
-        if found is None:
+        secret = await self._objects.get(Reference(resources.SECRETS, *named))
+        if secret is None:
             namespace, name = named
             why = f"failed to find the secret {name} in the namespace {namespace} with error"
             raise VolumeError(f'fetching {field} {namespace}/{name} failed: {why}: secrets "{name}" not found')
-        return {key: base64.b64decode(value).decode() for key, value in (found.get("data") or {}).items()}
+        return {key: base64.b64decode(value).decode() for key, value in (secret.get("data") or {}).items()}
 
     async def _tokens(self, pod: Object, rules: Object) -> dict[str, str]:
         """Request the service account tokens that the driver needs. Raises ApiError."""
         requested = rules.get("tokenRequests") or ()
-        return token_facts({one.get("audience") or "": await self._objects.token_status(pod, one) for one in requested})
+        return token_facts(
+            {request.get("audience") or "": await self._objects.token_status(pod, request) for request in requested}
+        )
 
 
 def _check_lifecycle_mode(source: CsiSource, driver_object: Object | None) -> None:

@@ -55,16 +55,16 @@ def load_providers(config: str, programs: str) -> tuple[CredentialProvider, ...]
     """
     if not config:
         return ()
-    found: list[CredentialProvider] = []
+    providers: list[CredentialProvider] = []
     for document in _documents(Path(config)):
         for given in document.get("providers") or ():
             provider = _provider(given, Path(programs))
-            if any(provider.name == other.name for other in found):
+            if any(provider.name == other.name for other in providers):
                 raise SettingsError(f'duplicate provider name "{provider.name}" found in configuration file(s)')
-            found.append(provider)
-    if not found:
+            providers.append(provider)
+    if not providers:
         raise SettingsError(f"{config}: providers: Required value: at least 1 item in plugins is required")
-    return tuple(found)
+    return tuple(providers)
 
 
 def _documents(path: Path) -> Iterator[Object]:

@@ -42,10 +42,10 @@ def matching_credentials(image: str, logins: Iterable[tuple[str, Login]]) -> lis
     """Return the credentials whose server matches the image, the most specific first."""
     wanted = qualified_name(image)
     entries = [(_location(server), login) for server, login in logins]
-    found = [(at, login) for at, login in entries if matches_image(at, wanted)]
-    if not found and registry_of(image) in (DOCKER_HUB, _HUB_KEY):
-        found = [(at, login) for at, login in entries if at == _HUB_KEY]
-    return [login for _, login in sorted(found, key=lambda one: one[0], reverse=True)]
+    matching = [(at, login) for at, login in entries if matches_image(at, wanted)]
+    if not matching and registry_of(image) in (DOCKER_HUB, _HUB_KEY):
+        matching = [(at, login) for at, login in entries if at == _HUB_KEY]
+    return [login for _, login in sorted(matching, key=lambda entry: entry[0], reverse=True)]
 
 
 def _location(server: str) -> str:
@@ -93,12 +93,12 @@ def _servers(secret: Object, name: object) -> Mapping[str, Any]:
     data = secret.get("data") or {}
     try:
         if ".dockerconfigjson" in data:
-            found = json.loads(base64.b64decode(data[".dockerconfigjson"])).get("auths") or {}
+            servers = json.loads(base64.b64decode(data[".dockerconfigjson"])).get("auths") or {}
         elif ".dockercfg" in data:
-            found = json.loads(base64.b64decode(data[".dockercfg"])) or {}
+            servers = json.loads(base64.b64decode(data[".dockercfg"])) or {}
         else:
             return {}
-        return dict(found)
+        return dict(servers)
     except (ValueError, TypeError, AttributeError) as error:
         raise PullSecretError(f"pull secret {name} is not a docker configuration") from error
 

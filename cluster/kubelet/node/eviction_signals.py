@@ -87,7 +87,7 @@ def thresholds_of(
     hard: Mapping[str, str], soft: Mapping[str, str], grace: Mapping[str, float], reclaim: Mapping[str, str]
 ) -> tuple[Threshold, ...]:
     """Parse the thresholds. Raises ValueError for an unknown signal, invalid amount or missing grace period."""
-    found = []
+    thresholds = []
     for amounts, is_soft in ((hard, False), (soft, True)):
         for name, amount in amounts.items():
             signal = _signal(name)
@@ -96,13 +96,13 @@ def thresholds_of(
             if is_soft and name not in grace:
                 raise ValueError(f"grace period must be specified for the soft eviction threshold {name}")
             _check(name, amount)
-            found.append(Threshold(signal, amount, grace[name] if is_soft else 0.0, reclaim.get(name, "")))
+            thresholds.append(Threshold(signal, amount, grace[name] if is_soft else 0.0, reclaim.get(name, "")))
     for name in (*grace, *reclaim):
         _signal(name)
     for name, amount in reclaim.items():
         _check(name, amount)
     # containerfs is the same disk as nodefs or imagefs, so their thresholds apply.
-    return tuple(t for t in found if t.signal in RESOURCES)
+    return tuple(t for t in thresholds if t.signal in RESOURCES)
 
 
 def _signal(name: str) -> Signal:
@@ -124,11 +124,15 @@ def _check(name: str, amount: str) -> None:
 def crossed(
     thresholds: Iterable[Threshold], seen: Mapping[Signal, Observation], *, with_reclaim: bool = False
 ) -> list[Threshold]:
-    def wanted(one: Threshold) -> int:
-        capacity = seen[one.signal].capacity
-        return amount_of(one.amount, capacity) + (amount_of(one.reclaim, capacity) if with_reclaim else 0)
+    def wanted(threshold: Threshold) -> int:
+        capacity = seen[threshold.signal].capacity
+        return amount_of(threshold.amount, capacity) + (amount_of(threshold.reclaim, capacity) if with_reclaim else 0)
 
-    return [one for one in thresholds if one.signal in seen and seen[one.signal].available < wanted(one)]
+    return [
+        threshold
+        for threshold in thresholds
+        if threshold.signal in seen and seen[threshold.signal].available < wanted(threshold)
+    ]
 
 
 @dataclass(slots=True)
@@ -152,7 +156,7 @@ class Pressures:
             self._seen_at[CONDITIONS[RESOURCES[threshold.signal]]] = now
         self.conditions = tuple(c for c, at in self._seen_at.items() if at == now or now - at < self.transition_seconds)
         self._due = [t for t in met if now - self._since[t] >= t.grace]
-        found = [
+        shortages = [
             Shortage(
                 RESOURCES[t.signal],
                 seen[t.signal].available,
@@ -162,7 +166,7 @@ class Pressures:
             )
             for t in self._due
         ]
-        return sorted(found, key=lambda shortage: shortage.resource != MEMORY)
+        return sorted(shortages, key=lambda shortage: shortage.resource != MEMORY)
 
 
 def reclaims_images(signal: Signal, *, separate_image_fs: bool) -> bool:

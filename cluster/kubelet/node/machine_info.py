@@ -63,18 +63,18 @@ def read_pressure(root_dir: str) -> Pressure:
 
 def read_disk(directory: str) -> Disk:
     """Return the usage of the file system that contains the directory, or would contain it."""
-    found = os.statvfs(existing(directory))
-    return Disk(found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize, found.f_favail, found.f_files)
+    stats = os.statvfs(existing(directory))
+    return Disk(stats.f_bavail * stats.f_frsize, stats.f_blocks * stats.f_frsize, stats.f_favail, stats.f_files)
 
 
 def own_addresses(api_server: str) -> tuple[str, ...]:
     """Return the source address of the route to the apiserver. No packet is sent."""
     target = urlsplit(api_server).hostname or "192.0.2.1"
     try:
-        found = socket.getaddrinfo(target, 6443, type=socket.SOCK_DGRAM)
+        address_infos = socket.getaddrinfo(target, 6443, type=socket.SOCK_DGRAM)
     except OSError:
         return ()
-    for family, kind, protocol, _, address in found:
+    for family, kind, protocol, _, address in address_infos:
         with socket.socket(family, kind, protocol) as probe:
             try:
                 probe.connect(address)
@@ -85,14 +85,14 @@ def own_addresses(api_server: str) -> tuple[str, ...]:
 
 
 def _hugepages() -> dict[str, int]:
-    found = {}
+    pages_by_size = {}
     for directory in Path("/sys/kernel/mm/hugepages").glob("hugepages-*kB"):
         kilobytes = int(directory.name[len("hugepages-") : -2])
         pages = int(_line(str(directory / "nr_hugepages")) or 0)
-        found[f"{kilobytes // 1024}Mi" if kilobytes < 1024**2 else f"{kilobytes // 1024**2}Gi"] = (
+        pages_by_size[f"{kilobytes // 1024}Mi" if kilobytes < 1024**2 else f"{kilobytes // 1024**2}Gi"] = (
             pages * kilobytes * 1024
         )
-    return found
+    return pages_by_size
 
 
 def _os_image() -> str:

@@ -205,7 +205,7 @@ def conditions(
         ("PIDPressure", True): "kubelet has insufficient PID available",
         ("PIDPressure", False): "kubelet has sufficient PID available",
     }
-    found = [
+    reported = [
         condition(
             kind, kind in pressures, bad if kind in pressures else good, texts[kind, kind in pressures], now, before
         )
@@ -213,10 +213,10 @@ def conditions(
     ]
     errors = [*runtime_errors(runtime, runtime_error), *(["node is shutting down"] if shutting_down else [])]
     if errors:
-        found.append(condition("Ready", False, "KubeletNotReady", "; ".join(errors), now, before))
+        reported.append(condition("Ready", False, "KubeletNotReady", "; ".join(errors), now, before))
     else:
-        found.append(condition("Ready", True, "KubeletReady", "kubelet is posting ready status", now, before))
-    return found
+        reported.append(condition("Ready", True, "KubeletReady", "kubelet is posting ready status", now, before))
+    return reported
 
 
 def status_events(name: str, old: Object, new: Object) -> Iterator[tuple[str, str, str]]:

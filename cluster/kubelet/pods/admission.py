@@ -45,12 +45,12 @@ class PodAdmission:
         async with self._lock:
             if rejected := self._pressure(pod) or capability_refusal(pod, self._abilities()):
                 return rejected
-            found = self._rejection_reasons(pod, self._node())
-            if found and not is_static(pod):
+            reasons = self._rejection_reasons(pod, self._node())
+            if reasons and not is_static(pod):
                 # Rejection is final, so recheck with a fresh Node: the scheduler may have seen a newer label or
                 # resource.
-                found = self._rejection_reasons(pod, await self._ask_node())
-            return found[0] if found else await self._allocate(pod)
+                reasons = self._rejection_reasons(pod, await self._ask_node())
+            return reasons[0] if reasons else await self._allocate(pod)
 
     async def _allocate(self, pod: Object) -> Refusal | None:
         """Allocate the pod's exclusive CPUs and devices now, before another pod can take them."""
@@ -66,5 +66,5 @@ class PodAdmission:
     def _rejection_reasons(self, pod: Object, node: Object) -> list[Refusal]:
         # A running pod keeps its devices even if their plugin has not registered again yet.
         held = {f"OutOf{resource}" for resource in self._devices.holds(pod)}
-        found = [r for r in refusals(pod, list(self._others(pod)), node) if r.reason not in held]
-        return [r for r in found if not is_shortage(r)] if is_critical(pod) else found
+        reasons = [r for r in refusals(pod, list(self._others(pod)), node) if r.reason not in held]
+        return [r for r in reasons if not is_shortage(r)] if is_critical(pod) else reasons

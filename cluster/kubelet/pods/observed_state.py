@@ -59,8 +59,8 @@ class PodView:
 
     async def _note_exit(self, pod: Object, run: Container) -> None:
         self._exited[run.id] = run
-        if found := find_container(pod, run.name):
-            series.count_exit(found.kind, run)
+        if container := find_container(pod, run.name):
+            series.count_exit(container.kind, run)
         text = await asyncio.to_thread(read_termination_message, run)
         if text:
             self.messages[run.id] = text

@@ -39,15 +39,15 @@ def refusals(pod: Object, others: Sequence[Object], node: Object) -> list[Refusa
 
     `others` are the pods already admitted. `node` provides the labels, taints and allocatable resources.
     """
-    found = shortages(pod, others, amounts((node.get("status") or {}).get("allocatable")))
+    reasons = shortages(pod, others, amounts((node.get("status") or {}).get("allocatable")))
     labels = node["metadata"].get("labels") or {}
     if not matches_node(pod, labels, str(node["metadata"].get("name", ""))):
-        found.append(_predicate("NodeAffinity", "node(s) didn't match Pod's node affinity/selector"))
+        reasons.append(_predicate("NodeAffinity", "node(s) didn't match Pod's node affinity/selector"))
     if _has_port_conflict(pod, others):
-        found.append(_predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports"))
+        reasons.append(_predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports"))
     if not is_static(pod) and not _tolerates_execution(pod, node):
-        found.append(_predicate("TaintToleration", "node(s) had untolerated taint(s)"))
-    return found
+        reasons.append(_predicate("TaintToleration", "node(s) had untolerated taint(s)"))
+    return reasons
 
 
 def _predicate(name: str, text: str) -> Refusal:
@@ -87,17 +87,17 @@ def shortages(pod: Object, others: Iterable[Object], allocatable: Mapping[str, i
     An extended resource that the node does not list is a cluster-level resource and is not checked.
     """
     others = list(others)
-    found = []
+    reasons = []
     capacity = allocatable.get("pods", 0)
     if len(others) + 1 > capacity:
-        found.append(_out_of("pods", 1, len(others), capacity))
+        reasons.append(_out_of("pods", 1, len(others), capacity))
     used: Amounts = total_requests(others)
     for name, wanted in sorted(pod_requests(pod).items(), key=lambda item: (_ORDER.get(item[0], 3), item[0])):
         if not wanted or (name not in allocatable and is_extended(name)):
             continue
         if wanted + used.get(name, 0) > allocatable.get(name, 0):
-            found.append(_out_of(name, wanted, used.get(name, 0), allocatable.get(name, 0)))
-    return found
+            reasons.append(_out_of(name, wanted, used.get(name, 0), allocatable.get(name, 0)))
+    return reasons
 
 
 _ORDER = {"cpu": 0, "memory": 1, "ephemeral-storage": 2}

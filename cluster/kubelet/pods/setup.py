@@ -127,10 +127,10 @@ class PodSetup:
         if not name:
             return ""
         objects = self._node.objects
-        found = await objects.get(Reference(RUNTIME_CLASSES, "", name)) if objects is not None else None
-        if found is None:
+        runtime_class = await objects.get(Reference(RUNTIME_CLASSES, "", name)) if objects is not None else None
+        if runtime_class is None:
             raise UnknownRuntimeClass(f'runtimeclass.node.k8s.io "{name}" not found')
-        return str(found["handler"])
+        return str(runtime_class["handler"])
 
     def _sandbox_spec(self, pod: Object, attempt: int, isolation: Isolation) -> SandboxSpec:
         settings = self._node.settings

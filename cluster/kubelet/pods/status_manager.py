@@ -185,10 +185,10 @@ def _same_owned_fields(actual: Object | None, desired: Object) -> bool:
     actual = actual or {}
     if actual.get("phase") != desired.get("phase"):
         return False
-    wanted, found = (
+    wanted, current = (
         {c["type"]: c.get("status") for c in status.get("conditions") or ()} for status in (desired, actual)
     )
-    return all(found.get(kind) == status for kind, status in wanted.items() if kind in OWNED_CONDITIONS)
+    return all(current.get(kind) == status for kind, status in wanted.items() if kind in OWNED_CONDITIONS)
 
 
 def _fields_match(actual: Object | None, desired: Object) -> bool:

@@ -43,10 +43,10 @@ def take(topology: Topology, available: CpuSet, count: int) -> CpuSet:
 
 
 def _free_cpus_by_unit(topology: Topology, free: CpuSet, part_of: Callable[[Cpu], int]) -> dict[int, set[int]]:
-    found: dict[int, set[int]] = defaultdict(set)
+    by_unit: dict[int, set[int]] = defaultdict(set)
     for cpu in free:
-        found[part_of(topology[cpu])].add(cpu)
-    return found
+        by_unit[part_of(topology[cpu])].add(cpu)
+    return by_unit
 
 
 def _units_most_used_first(
@@ -60,8 +60,8 @@ def _units_most_used_first(
     sizes = [Counter(of(topology[cpu]) for cpu in free) for of in (outer, inner, part_of)]
 
     def rank(cpu: int) -> tuple[int, ...]:
-        one = topology[cpu]
-        places = (outer(one), inner(one), part_of(one))
+        cpu_info = topology[cpu]
+        places = (outer(cpu_info), inner(cpu_info), part_of(cpu_info))
         return tuple(
             number for size, location in zip(sizes, places, strict=True) for number in (size[location], location)
         )

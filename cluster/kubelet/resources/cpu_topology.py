@@ -22,11 +22,11 @@ Topology = Mapping[int, Cpu]
 
 def parse_cpus(text: str) -> CpuSet:
     """Parse a CPU list such as `0-2,7`. Raises ValueError."""
-    found: set[int] = set()
+    cpus: set[int] = set()
     for part in filter(None, text.strip().split(",")):
         first, _, last = part.partition("-")
-        found.update(range(int(first), int(last or first) + 1))
-    return frozenset(found)
+        cpus.update(range(int(first), int(last or first) + 1))
+    return frozenset(cpus)
 
 
 def cpu_list(cpus: Iterable[int]) -> str:
@@ -55,19 +55,19 @@ def read_topology(system: Path = Path("/sys/devices/system")) -> dict[int, Cpu]:
         for node in system.glob("node/node[0-9]*")
         for cpu in parse_cpus((node / "cpulist").read_text())
     }
-    found = {}
+    topology = {}
     for cpu in parse_cpus((system / "cpu/online").read_text()):
         location = system / f"cpu/cpu{cpu}/topology"
         core = min(parse_cpus((location / "thread_siblings_list").read_text()))
         socket = max(int((location / "physical_package_id").read_text()), 0)
-        found[cpu] = Cpu(cpu, core, socket, near.get(cpu, 0))
-    return found
+        topology[cpu] = Cpu(cpu, core, socket, near.get(cpu, 0))
+    return topology
 
 
 def read_numa_memory(system: Path = Path("/sys/devices/system")) -> dict[int, int]:
     """Bytes of each NUMA node. Blocking. Raises OSError, ValueError."""
-    found = {}
+    memory_by_node = {}
     for node in system.glob("node/node[0-9]*"):
         [total] = [line for line in (node / "meminfo").read_text().splitlines() if "MemTotal:" in line]
-        found[int(node.name.removeprefix("node"))] = int(total.split()[-2]) * 1024
-    return found
+        memory_by_node[int(node.name.removeprefix("node"))] = int(total.split()[-2]) * 1024
+    return memory_by_node

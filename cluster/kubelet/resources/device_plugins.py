@@ -74,8 +74,8 @@ class DevicePlugin:
     async def call(self, method: str, request: Any, response: Any) -> Any:
         """Call a method of the plugin. Raises DevicesUnavailable."""
         try:
-            found = await self._channel.unary(f"{_PLUGIN}{method}", request.SerializeToString(), CALL_SECONDS)
-            return response.FromString(found)
+            reply = await self._channel.unary(f"{_PLUGIN}{method}", request.SerializeToString(), CALL_SECONDS)
+            return response.FromString(reply)
         except GrpcError as error:
             raise DevicesUnavailable(rpc_error(error.code, error.details)) from error
         except DecodeError as error:
@@ -185,15 +185,15 @@ class DevicePlugins:
     def hints(self, pod: Object, item: PodContainer) -> list[Hints]:
         """Return the topology hints for each device resource that the container requests."""
         self._release_inactive(pod)
-        found: list[Hints] = []
+        all_hints: list[Hints] = []
         for resource, count in self._allocations.wanted(item):
             if plugin := self._plugins.get(resource):
                 free = plugin.healthy - self._allocations.in_use(resource)
                 has = self._allocations.of(uid_of(pod), item.name)
                 own = frozenset[str]().union(*(held.devices for held in has if held.resource == resource))
                 reusable = own or self._allocations.left_by_init(pod, resource)
-                found.append(device_hints(count, plugin.places, free, reusable))
-        return found
+                all_hints.append(device_hints(count, plugin.places, free, reusable))
+        return all_hints
 
     async def allocate(self, pod: Object, item: PodContainer, nodes: Nodes | None) -> None:
         """Allocate the container's missing devices, on the NUMA `nodes` if possible. Raises DevicesUnavailable."""

@@ -155,17 +155,17 @@ class DynamicResources:
 
     async def prepare(self, pod: Object) -> None:
         """Prepare all claims of the pod. Raises DevicesMissing, ApiError or OSError."""
-        found: list[tuple[Object, set[str]]] = []
+        to_prepare: list[tuple[Object, set[str]]] = []
         for requested in claim_names(pod):
             obj = await self._read(pod["metadata"]["namespace"], requested.name)
             drivers = drivers_of(pod, obj, requested)
             for name in drivers:
                 self._driver(name)
-            found.append((obj or {}, drivers))
-        if not found:
+            to_prepare.append((obj or {}, drivers))
+        if not to_prepare:
             return
         async with self._lock:
-            claims = [self._track(obj, drivers, uid_of(pod)) for obj, drivers in found]
+            claims = [self._track(obj, drivers, uid_of(pod)) for obj, drivers in to_prepare]
             await asyncio.to_thread(self._save)  # first, so that a partial preparation can be undone
             waiting = [claim for claim in claims if not claim.is_prepared]
             devices: dict[str, list[PreparedDevice]] = {claim.uid: [] for claim in waiting}

@@ -156,11 +156,11 @@ class ExclusiveResources:
         if self._policy == NONE:
             return None
         hints = [*(manager.hints(pod, item) for manager in self._managers), *self._devices(pod, item)]
-        if all(found is None for found in hints):
+        if all(resource_hints is None for resource_hints in hints):
             return None
         every = frozenset(self._memory.capacity) if self._memory is not None else NOWHERE
         every |= numa_nodes(self._cpus.topology) if self._cpus is not None else NOWHERE
-        every = every.union(*(hint.nodes or () for found in hints for hint in found or ()))
+        every = every.union(*(hint.nodes or () for resource_hints in hints for hint in resource_hints or ()))
         nodes, allowed = merge(self._policy, hints, every)
         if not allowed:
             raise ResourcesRefused("TopologyAffinityError", "Resources cannot be allocated with Topology locality")

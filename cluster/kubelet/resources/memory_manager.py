@@ -77,8 +77,8 @@ class MemoryManager:
         if not size or item.name in self._assignments.get(uid, {}):
             return
         is_init = item.kind is ContainerKind.INIT
-        around = [one for one in sets_of(frozenset(self.capacity)) if (nodes or frozenset()) <= one]
-        chosen = next((one for one in around if self._has(one, size, uid, is_init=is_init)), None)
+        around = [node_set for node_set in sets_of(frozenset(self.capacity)) if (nodes or frozenset()) <= node_set]
+        chosen = next((node_set for node_set in around if self._has(node_set, size, uid, is_init=is_init)), None)
         if chosen is None:
             why = "[memorymanager] failed to find NUMA nodes that have the memory"
             raise ResourcesRefused("UnexpectedAdmissionError", f"Allocate failed due to {why}, which is unexpected")

@@ -54,18 +54,23 @@ def merge(policy: str, hints: Sequence[Sequence[Hint] | None], nodes: Nodes) -> 
     """
     if policy == NONE:
         return None, True
-    candidates = [[ANY] if found is None else list(found) or [Hint(None, False)] for found in hints]
+    candidates = [
+        [ANY] if resource_hints is None else list(resource_hints) or [Hint(None, False)] for resource_hints in hints
+    ]
     if policy == SINGLE:
         candidates = [
-            [h for h in found if h.preferred and (h.nodes is None or len(h.nodes) == 1)] for found in candidates
+            [h for h in resource_hints if h.preferred and (h.nodes is None or len(h.nodes) == 1)]
+            for resource_hints in candidates
         ]
-    smallest = [min((len(h.nodes) for h in found if h.nodes is not None), default=0) for found in candidates]
+    smallest = [
+        min((len(h.nodes) for h in resource_hints if h.nodes is not None), default=0) for resource_hints in candidates
+    ]
     best: Hint | None = None
     for chosen in itertools.product(*candidates):
         sets = [hint.nodes for hint in chosen if hint.nodes is not None]
         together = nodes.intersection(*sets)
         if together:
-            alike = all(one == sets[0] for one in sets)
+            alike = all(node_set == sets[0] for node_set in sets)
             candidate = Hint(together, alike and all(hint.preferred for hint in chosen))
             best = candidate if best is None else _better(best, candidate, max(smallest, default=0))
     if best is None:

@@ -27,7 +27,10 @@ def pod_capacity(capacity: Object, *reservations: Mapping[str, str]) -> dict[str
     The eviction threshold is not subtracted, so that the kubelet evicts Pods before the kernel kills one.
     """
     total, reserved = amounts(capacity), [amounts(reservation) for reservation in reservations]
-    return {name: max(0, total[name] - sum(one.get(name, 0) for one in reserved)) for name in ("cpu", "memory")}
+    return {
+        name: max(0, total[name] - sum(reservation.get(name, 0) for reservation in reserved))
+        for name in ("cpu", "memory")
+    }
 
 
 def qos_settings(available: Mapping[str, int], pods: Iterable[Object], version: int) -> dict[str, CgroupSettings]:

@@ -53,7 +53,7 @@ def limits_of(container: Object) -> Amounts:
     return amounts((container.get("resources") or {}).get("limits"))
 
 
-def _aggregate(pod: Object, each: Callable[[Object], Amounts]) -> Amounts:
+def _aggregate(pod: Object, amounts_of_container: Callable[[Object], Amounts]) -> Amounts:
     """
     Return the sum over all containers, or the peak of the init phase if that is higher.
 
@@ -61,11 +61,11 @@ def _aggregate(pod: Object, each: Callable[[Object], Amounts]) -> Amounts:
     """
     total: Amounts = {}
     for container in app_containers(pod):
-        _add(total, each(container.spec))
+        _add(total, amounts_of_container(container.spec))
     sidecars: Amounts = {}
     peak: Amounts = {}
     for container in init_containers(pod):
-        own = each(container.spec)
+        own = amounts_of_container(container.spec)
         if container.kind is ContainerKind.SIDECAR:
             _add(sidecars, own)
             _raise_to(peak, sidecars)

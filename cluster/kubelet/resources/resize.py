@@ -71,10 +71,10 @@ class PodResize:
                 raise ResizeFailed("; ".join(errors))
         await asyncio.to_thread(node.cgroups.widen, pod)
         for run in sorted(runs, key=lambda run: run.id not in shrinking):
-            found = find_container(pod, run.name)
-            if found is None:
+            container = find_container(pod, run.name)
+            if container is None:
                 continue
-            wanted = container_resources(pod, found.spec, node.memory_bytes, cgroup_version=node.cgroups.version)
+            wanted = container_resources(pod, container.spec, node.memory_bytes, cgroup_version=node.cgroups.version)
             await node.runtime.update_resources(run.id, wanted)
             await asyncio.to_thread(resources.mark_actuated, run.name)
         await asyncio.to_thread(node.cgroups.ensure, pod)
@@ -83,5 +83,5 @@ class PodResize:
 def _memory_limit(pod: Object, name: str, granted: Granted) -> int:
     """Return the container's memory limit in bytes, or 0 if it has none."""
     then = with_resources(pod, {**resources_of(pod), **granted})
-    found = find_container(then, name)
-    return enforced_resources(then, found.spec)[1].get("memory", 0) if found is not None else 0
+    container = find_container(then, name)
+    return enforced_resources(then, container.spec)[1].get("memory", 0) if container is not None else 0

@@ -26,15 +26,15 @@ class ClaimName:
 
 def claim_names(pod: Object) -> Iterator[ClaimName]:
     """Yield the pod's claims, except those that were deliberately not created. Raises DevicesMissing."""
-    made = {s["name"]: s for s in (pod.get("status") or {}).get("resourceClaimStatuses") or ()}
+    statuses = {s["name"]: s for s in (pod.get("status") or {}).get("resourceClaimStatuses") or ()}
     for wanted in pod["spec"].get("resourceClaims") or ():
         if wanted.get("resourceClaimName"):
             yield ClaimName(wanted["name"], wanted["resourceClaimName"], made_for_pod=False)
-        elif wanted["name"] not in made:
+        elif wanted["name"] not in statuses:
             metadata = pod["metadata"]
             message = f'pod "{metadata["namespace"]}/{metadata["name"]}": ResourceClaim not created yet'
             raise DevicesMissing(message)
-        elif name := made[wanted["name"]].get("resourceClaimName"):
+        elif name := statuses[wanted["name"]].get("resourceClaimName"):
             yield ClaimName(wanted["name"], name, made_for_pod=True)
 
 
@@ -98,7 +98,7 @@ def used_devices(
     container: Object, pod: Object, claims: Sequence[PreparedClaim]
 ) -> Iterator[tuple[PreparedClaim, list[PreparedDevice]]]:
     """Yield each claim that a container uses, with the container's devices of it. Raises DevicesMissing."""
-    names = {found.wanted: found.name for found in claim_names(pod)}
+    names = {claim.wanted: claim.name for claim in claim_names(pod)}
     by_name = {claim.name: claim for claim in claims}
     for use in (container.get("resources") or {}).get("claims") or ():
         name = names.get(use["name"])
@@ -106,10 +106,15 @@ def used_devices(
             continue
         if name not in by_name:
             raise DevicesMissing(f"ResourceClaim {name} is not prepared")
-        yield by_name[name], [one for one in by_name[name].devices if _satisfies(one, use.get("request") or "")]
+        yield (
+            by_name[name],
+            [device for device in by_name[name].devices if _satisfies(device, use.get("request") or "")],
+        )
 
 
 def _satisfies(device: PreparedDevice, request: str) -> bool:
     # A prioritized request is reported with the chosen subrequest, such as `gpu/large`.
-    reported = {part for one in device.requests for part in (one, one.partition("/")[0])}
+    reported = {
+        part for device_request in device.requests for part in (device_request, device_request.partition("/")[0])
+    }
     return not request or not reported or request in reported

@@ -75,12 +75,12 @@ class RuntimeWatch:
 
     async def relist(self) -> None:
         """List the runtime and report the pods that changed. Raises ContainerRuntimeError."""
-        found: dict[str, set[tuple[str, str]]] = {}
+        states: dict[str, set[tuple[str, str]]] = {}
         for sandbox in await self._runtime.list_sandboxes():
-            found.setdefault(sandbox.uid, set()).add((sandbox.id, str(sandbox.ready)))
+            states.setdefault(sandbox.uid, set()).add((sandbox.id, str(sandbox.ready)))
         for container in await self._runtime.list_containers():
-            found.setdefault(container.pod_uid, set()).add((container.id, container.state))
-        now = {uid: frozenset(state) for uid, state in found.items()}
+            states.setdefault(container.pod_uid, set()).add((container.id, container.state))
+        now = {uid: frozenset(state) for uid, state in states.items()}
         before, self._known = self._known, now
         for uid in before.keys() | now.keys():
             if before.get(uid) != now.get(uid):

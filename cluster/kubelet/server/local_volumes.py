@@ -65,8 +65,8 @@ async def _copy(
         path = await directories.copy(name, _bytes(request), source, as_image=as_image, live=live)
     except FileNotFoundError as rejection:
         raise web.HTTPNotFound(text=f"{rejection}\n") from rejection
-    made = {"path": None} if path is None else await _describe(path, as_image=as_image)
-    return _json({**made, "from": source})
+    described = {"path": None} if path is None else await _describe(path, as_image=as_image)
+    return _json({**described, "from": source})
 
 
 async def _describe(path: Path, *, as_image: bool) -> dict[str, object]:

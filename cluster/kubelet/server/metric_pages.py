@@ -71,7 +71,8 @@ class MetricPages:
         checks = {"ping": True, "container-runtime": not self._kubelet.registration.runtime_error}
         name = "kubernetes_healthcheck"
         samples = [
-            prometheus_text.sample(name, {"name": one, "type": "healthz"}, int(ok)) for one, ok in checks.items()
+            prometheus_text.sample(name, {"name": check_name, "type": "healthz"}, int(ok))
+            for check_name, ok in checks.items()
         ]
         return prometheus_text.page(prometheus_text.family(name, "gauge", samples, "The result of a health check."))
 
@@ -86,11 +87,11 @@ class MetricPages:
             series.DESIRED_PODS.set(len(own), label)
             series.ACTIVE_PODS.set(sum(not worker.has_ended for worker in own), label)
         series.EPHEMERAL_CONTAINERS.set(sum(len(ephemeral_containers(worker.pod)) for worker in workers))
-        wanted = [(worker, one) for worker in workers for one in used_volumes(worker.pod)]
-        made = self._kubelet.node.volumes.of_pod
+        wanted = [(worker, volume) for worker in workers for volume in used_volumes(worker.pod)]
+        mounted_of = self._kubelet.node.volumes.of_pod
         series.count_volumes(
-            [plugin_of(one) for _, one in wanted],
-            [plugin_of(one) for worker, one in wanted if one["name"] in made(uid_of(worker.pod))],
+            [plugin_of(volume) for _, volume in wanted],
+            [plugin_of(volume) for worker, volume in wanted if volume["name"] in mounted_of(uid_of(worker.pod))],
         )
         volumes = await self._volumes.of_pods(worker.pod for worker in workers)
         logs = await asyncio.to_thread(_log_metrics, self._kubelet.settings.log_dir, self._running())

@@ -38,7 +38,7 @@ async def answer(
     if not may_query:
         raise web.HTTPBadRequest(text="queries are disabled: set enableSystemLogQuery in the kubelet's configuration\n")
     queries = query.texts("query")
-    if any("/" in one for one in queries):
+    if any("/" in text for text in queries):
         if len(queries) > 1 or any(option in query for option in _OPTIONS):
             raise web.HTTPNotAcceptable(text="query: a file must be requested alone and without options\n")
         return await asyncio.to_thread(_file, folder, queries[0].lstrip("/"))
@@ -113,6 +113,9 @@ def _file(folder: Path, name: str) -> web.StreamResponse:
         return web.FileResponse(path, headers={"Content-Type": "text/plain", "X-Content-Type-Options": "nosniff"})
     if not path.is_dir():
         raise web.HTTPForbidden(text=f"{name!r} is neither a file nor a directory\n")
-    names = sorted(f"{one.name}/" if one.is_dir() else one.name for one in path.iterdir())
-    links = (f'<a href="{urllib.parse.quote(one, errors="surrogateescape")}">{html.escape(one)}</a>\n' for one in names)
+    names = sorted(f"{entry.name}/" if entry.is_dir() else entry.name for entry in path.iterdir())
+    links = (
+        f'<a href="{urllib.parse.quote(entry_name, errors="surrogateescape")}">{html.escape(entry_name)}</a>\n'
+        for entry_name in names
+    )
     return web.Response(body=f"<pre>\n{''.join(links)}</pre>\n".encode(errors="replace"), content_type="text/html")

@@ -76,9 +76,13 @@ class PodResourcesServer:
         return bytes(response.SerializeToString())
 
     def _of_pod(self, pod: Object) -> Any:
-        lasting = (one for one in all_containers(pod) if one.kind in (ContainerKind.SIDECAR, ContainerKind.APP))
+        lasting = (
+            container
+            for container in all_containers(pod)
+            if container.kind in (ContainerKind.SIDECAR, ContainerKind.APP)
+        )
         namespace, name = key_of(pod)
-        containers = [self._of_container(pod, one.spec) for one in lasting]
+        containers = [self._of_container(pod, container.spec) for container in lasting]
         return api.PodResources(name=name, namespace=namespace, containers=containers)
 
     def _of_container(self, pod: Object, container: Object) -> Any:
@@ -109,10 +113,10 @@ class PodResourcesServer:
         )
 
 
-def _devices(found: Iterable[tuple[str, str, Nodes]]) -> list[Any]:
+def _devices(assigned: Iterable[tuple[str, str, Nodes]]) -> list[Any]:
     return [
         api.Devices(resource_name=resource, device_ids=[device], topology=_topology(nodes))
-        for resource, device, nodes in found
+        for resource, device, nodes in assigned
     ]
 
 

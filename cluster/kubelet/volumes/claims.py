@@ -63,11 +63,13 @@ async def bound_volume(objects: ApiObjects | None, pod: Object, volume: Object) 
         claim = await _claim(objects, namespace, name)
         if volume.get("ephemeral") is not None:
             _check_owner(pod, claim)
-        found = await _volume(objects, claim)
+        persistent_volume = await _volume(objects, claim)
     except ClaimError as error:
         raise ClaimError(f"error processing PVC {namespace}/{name}: {error}") from error
     bound = BoundVolume(
-        as_csi(_with_mount_options(found)), claim, bool((volume.get("persistentVolumeClaim") or {}).get("readOnly"))
+        as_csi(_with_mount_options(persistent_volume)),
+        claim,
+        bool((volume.get("persistentVolumeClaim") or {}).get("readOnly")),
     )
     _check_mode(pod, volume["name"], bound)
     return bound

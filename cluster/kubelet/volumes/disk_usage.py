@@ -32,14 +32,14 @@ def use_below(directory: Path, *, may_have_mounts: bool = True) -> DiskUse:
         mounted = {Path(point).relative_to(top).parts for point in (mounts_below(top) if may_have_mounts else ())}
         for parent, name, is_directory in walk(top, skip=mounted):
             try:
-                found = os.stat(name, dir_fd=parent, follow_symlinks=False)
+                info = os.stat(name, dir_fd=parent, follow_symlinks=False)
             except FileNotFoundError:  # pods may delete files during the scan
                 continue
-            if found.st_dev != device or found.st_ino in linked:
+            if info.st_dev != device or info.st_ino in linked:
                 continue
-            if not is_directory and found.st_nlink > 1:
-                linked.add(found.st_ino)
-            total += found.st_blocks * 512
+            if not is_directory and info.st_nlink > 1:
+                linked.add(info.st_ino)
+            total += info.st_blocks * 512
             files += 1
     except OSError as error:
         log.debug("stopped measuring the disk usage of %s: %s", directory, error)

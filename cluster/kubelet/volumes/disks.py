@@ -24,23 +24,23 @@ _FORMAT = {
 
 def mount_disk(device: Path, target: Path, kind: str, options: Sequence[str] = ()) -> None:
     """Mount a disk at `target`, first formatting it as `kind` if it is empty. Raises VolumeError."""
-    found, wanted = kind_of(device), kind or DEFAULT_KIND
-    if not found:
+    existing_kind, wanted = kind_of(device), kind or DEFAULT_KIND
+    if not existing_kind:
         if "ro" in options:
             raise VolumeError(f"{device} has no file system and cannot be formatted because it is read-only")
         if wanted not in _FORMAT:
             raise VolumeError(f"{device} has no file system, and {wanted} is not one of {', '.join(_FORMAT)}")
         _run([*_FORMAT[wanted], str(device)])
-        found = wanted
-    elif kind and found != kind:
-        raise VolumeError(f"{device} has a file system of type {found}, not {kind}: refusing to reformat it")
-    if found in _EXT and "ro" not in options and not is_mounted_disk(device):
+        existing_kind = wanted
+    elif kind and existing_kind != kind:
+        raise VolumeError(f"{device} has a file system of type {existing_kind}, not {kind}: refusing to reformat it")
+    if existing_kind in _EXT and "ro" not in options and not is_mounted_disk(device):
         is_small = _ext_size(device) < _size(device)
-        _run([f"fsck.{found}", "-p", *(["-f"] if is_small else []), str(device)], max_status=_ERRORS_LEFT - 1)
+        _run([f"fsck.{existing_kind}", "-p", *(["-f"] if is_small else []), str(device)], max_status=_ERRORS_LEFT - 1)
         if is_small:
-            grow(device, found)
+            grow(device, existing_kind)
     chosen = ["-o", ",".join(options)] if options else []
-    _run(["mount", "-t", found, *chosen, str(device), str(target)])
+    _run(["mount", "-t", existing_kind, *chosen, str(device), str(target)])
 
 
 def kind_of(device: Path) -> str:

@@ -115,8 +115,8 @@ def _backing_file(opened: int) -> tuple[int, int] | None:
         if error.errno == errno.ENXIO:
             return None
         raise
-    found = _INFO.unpack(buffer)
-    return found[0], found[1]
+    info = _INFO.unpack(buffer)
+    return info[0], info[1]
 
 
 @contextlib.contextmanager

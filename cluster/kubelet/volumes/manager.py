@@ -101,7 +101,7 @@ class Volumes:
         Raises VolumeError with all errors, NodeFull if the pod must be rejected, or ApiError if a token or claim cannot
         be read.
         """
-        made: dict[str, Volume] = {}
+        prepared: dict[str, Volume] = {}
         errors: list[VolumeError] = []
         unclaimed: dict[str, str] = {}
         budget = files_budget()
@@ -110,7 +110,7 @@ class Volumes:
                 continue  # mounted when a container needs it: see image_volumes.py
             try:
                 with series.storage_operation(plugin_of(volume), "volume_mount"):
-                    made[volume["name"]] = await self._set_up_volume(pod, volume, facts, snapshot, budget)
+                    prepared[volume["name"]] = await self._set_up_volume(pod, volume, facts, snapshot, budget)
             except NodeFull:
                 raise
             except ClaimError as error:
@@ -125,17 +125,17 @@ class Volumes:
             errors.append(VolumeError(f"Unable to attach or mount volumes: {text}: {reasons}"))
         if errors:
             raise VolumeErrors(errors)
-        self._volumes[uid_of(pod)] = made
-        return made
+        self._volumes[uid_of(pod)] = prepared
+        return prepared
 
     async def refresh(self, pod: Object, facts: PodFacts, snapshot: Mapping[Reference, Object | None]) -> None:
         """Update the volume contents of a running pod. If a source was deleted, the old files remain."""
         if uid_of(pod) not in self._volumes:
             await self.set_up(pod, facts, snapshot)
             return
-        made, budget = self._volumes[uid_of(pod)], files_budget()
+        prepared, budget = self._volumes[uid_of(pod)], files_budget()
         for volume in used_volumes(pod):
-            known = made.get(volume["name"])
+            known = prepared.get(volume["name"])
             if has_projected_files(volume) or (known is not None and known.has_driver):
                 try:
                     await self._set_up_volume(pod, volume, facts, snapshot, budget, again=True)
@@ -173,10 +173,10 @@ class Volumes:
                 await self._check_access(pod, bound)
             try:
                 if self._csi is not None and bound.volume["spec"].get("csi"):
-                    found = await self._csi.claimed(pod, bound, again=again)
+                    prepared = await self._csi.claimed(pod, bound, again=again)
                 else:
-                    found = await self._persistent.set_up(pod, bound)
-                return dataclasses.replace(found, claim=bound.claim["metadata"]["name"], group=bound.group)
+                    prepared = await self._persistent.set_up(pod, bound)
+                return dataclasses.replace(prepared, claim=bound.claim["metadata"]["name"], group=bound.group)
             except (MountError, NodeFull):
                 raise
             except (VolumeError, OSError) as error:

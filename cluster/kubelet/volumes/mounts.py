@@ -100,7 +100,7 @@ def parse_mounts(table: bytes) -> Iterator[MountEntry]:
     for line in filter(None, table.split(b"\n")):
         fields = os.fsdecode(line).split(" ")
         kind, _, options = fields[fields.index("-", 6) + 1 :][:3]
-        point = _ESCAPE.sub(lambda found: chr(int(found[1], 8)), fields[4])
+        point = _ESCAPE.sub(lambda match: chr(int(match[1], 8)), fields[4])
         yield MountEntry(fields[2], point, kind, tuple(options.split(",")))
 
 
@@ -112,8 +112,8 @@ def read_mounts() -> Iterator[MountEntry]:
 def mounts_below(root: Path, kind: str = "") -> list[str]:
     """Return the mount points at or below `root`, newest first. `kind` filters by file system type prefix."""
     top, prefix = str(root), f"{root}/"
-    below = (one for one in read_mounts() if one.point == top or one.point.startswith(prefix))
-    return [one.point for one in below if one.kind.startswith(kind)][::-1]
+    below = (mount for mount in read_mounts() if mount.point == top or mount.point.startswith(prefix))
+    return [mount.point for mount in below if mount.kind.startswith(kind)][::-1]
 
 
 def is_mount_point(path: Path) -> bool:
@@ -138,4 +138,4 @@ def is_mounted_disk(device: Path) -> bool:
     """Return whether a block device is mounted on this host."""
     number = device.stat().st_rdev
     wanted = f"{os.major(number)}:{os.minor(number)}"
-    return any(one.device == wanted for one in read_mounts())
+    return any(mount.device == wanted for mount in read_mounts())

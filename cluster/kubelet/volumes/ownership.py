@@ -20,9 +20,9 @@ _READ_ONLY = ~0o220
 
 def has_fs_group(root: Path, group: int, *, read_only: bool = False) -> bool:
     """Return whether the volume's root has the group and permissions of a completed run. Raises OSError."""
-    found = root.stat()
-    wanted = _wanted(found.st_mode, read_only)
-    return stat.S_ISDIR(found.st_mode) and found.st_gid == group and found.st_mode & wanted == wanted
+    info = root.stat()
+    wanted = _wanted(info.st_mode, read_only)
+    return stat.S_ISDIR(info.st_mode) and info.st_gid == group and info.st_mode & wanted == wanted
 
 
 def apply_fs_group(
@@ -56,9 +56,9 @@ def _apply_to_entry(name: str, folder: int | None, group: int, read_only: bool) 
     except FileNotFoundError:
         return
     try:
-        found = os.fstat(opened)
-        if not stat.S_ISLNK(found.st_mode):
-            _set(opened, found, group, read_only)
+        info = os.fstat(opened)
+        if not stat.S_ISLNK(info.st_mode):
+            _set(opened, info, group, read_only)
             return
     finally:
         os.close(opened)
@@ -66,10 +66,10 @@ def _apply_to_entry(name: str, folder: int | None, group: int, read_only: bool) 
         os.chown(name, -1, group, dir_fd=folder, follow_symlinks=False)
 
 
-def _set(opened: int, found: os.stat_result, group: int, read_only: bool) -> None:
+def _set(opened: int, info: os.stat_result, group: int, read_only: bool) -> None:
     path = f"/proc/self/fd/{opened}"
-    if found.st_gid != group:
+    if info.st_gid != group:
         os.chown(path, -1, group)  # clears set-ID bits, so set the mode afterwards
-    mode = stat.S_IMODE(found.st_mode) | _wanted(found.st_mode, read_only)
-    if found.st_gid != group or mode != stat.S_IMODE(found.st_mode):
+    mode = stat.S_IMODE(info.st_mode) | _wanted(info.st_mode, read_only)
+    if info.st_gid != group or mode != stat.S_IMODE(info.st_mode):
         os.chmod(path, mode)

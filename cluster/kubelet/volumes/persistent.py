@@ -120,16 +120,16 @@ _NO_SOURCES = ("capacity", "claimRef", "nodeAffinity")
 
 def local_volume_path(path: str) -> Path:
     """The directory or disk that a `local` volume names. Blocking. Raises VolumeError."""
-    found = Path(path)
-    if ".." in found.parts:
+    parsed = Path(path)
+    if ".." in parsed.parts:
         raise VolumeError(f"invalid path: {path} must not contain '..'")
     try:
-        mode = found.stat().st_mode
+        mode = parsed.stat().st_mode
     except FileNotFoundError:
         raise VolumeError(f'path "{path}" does not exist') from None
     if not (stat.S_ISDIR(mode) or stat.S_ISBLK(mode) or stat.S_ISREG(mode)):
         raise VolumeError(f"{path} is neither a directory nor a disk")
-    return found
+    return parsed
 
 
 def _bind_mount(source: Path, target: Path, options: list[Any]) -> None:

@@ -127,19 +127,19 @@ def _mode(source: Object) -> int:
 
 
 def _config_map(source: Object, name: str, mode: int, sources: FileSources) -> dict[str, FileContent]:
-    found = sources.config_maps(name)
-    if found is None and not source.get("optional"):
+    config_map = sources.config_maps(name)
+    if config_map is None and not source.get("optional"):
         raise MissingReference(f'configmap "{name}" not found')
-    found = found or {}
-    text, binary = found.get("data") or {}, found.get("binaryData") or {}
+    config_map = config_map or {}
+    text, binary = config_map.get("data") or {}, config_map.get("binaryData") or {}
     return _items(source, text, binary, mode, sources, "configmap references non-existent config key")
 
 
 def _secret(source: Object, name: str, mode: int, sources: FileSources) -> dict[str, FileContent]:
-    found = sources.secrets(name)
-    if found is None and not source.get("optional"):
+    secret = sources.secrets(name)
+    if secret is None and not source.get("optional"):
         raise MissingReference(f'secret "{name}" not found')
-    return _items(source, {}, (found or {}).get("data") or {}, mode, sources, "references non-existent secret key")
+    return _items(source, {}, (secret or {}).get("data") or {}, mode, sources, "references non-existent secret key")
 
 
 def _items(

@@ -78,11 +78,11 @@ def _step(here: int, part: str, mode: int) -> int:
     except FileNotFoundError:
         os.mkdir(part, 0o750, dir_fd=here)
     # Set the mode through a descriptor, because the name may already refer to another file.
-    made = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC, dir_fd=here)
+    descriptor = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC, dir_fd=here)
     try:
-        os.fchmod(made, mode)
+        os.fchmod(descriptor, mode)
     finally:
-        os.close(made)
+        os.close(descriptor)
     return os.open(part, FLAGS, dir_fd=here)
 
 
@@ -107,7 +107,7 @@ def _bind(descriptor: int, target: Path) -> None:
 
 def _is_same(target: Path, wanted: os.stat_result) -> bool:
     try:
-        found = target.stat()
+        actual = target.stat()
     except OSError:
         return False
-    return (found.st_dev, found.st_ino) == (wanted.st_dev, wanted.st_ino)
+    return (actual.st_dev, actual.st_ino) == (wanted.st_dev, wanted.st_ino)

@@ -172,11 +172,11 @@ def _proxy_url(cluster: Mapping[str, Any], source: str) -> str:
 
 def _impersonation(user: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
     """Source: k8s.io/client-go, transport/round_trippers.go."""
-    found = [("Impersonate-User", user.get("as")), ("Impersonate-Uid", user.get("as-uid"))]
-    found += [("Impersonate-Group", group) for group in user.get("as-groups") or ()]
+    headers = [("Impersonate-User", user.get("as")), ("Impersonate-Uid", user.get("as-uid"))]
+    headers += [("Impersonate-Group", group) for group in user.get("as-groups") or ()]
     for key, values in (user.get("as-user-extra") or {}).items():
-        found += [(f"Impersonate-Extra-{quote(str(key), safe='')}", value) for value in values or ()]
-    return tuple((name, str(value)) for name, value in found if value)
+        headers += [(f"Impersonate-Extra-{quote(str(key), safe='')}", value) for value in values or ()]
+    return tuple((name, str(value)) for name, value in headers if value)
 
 
 def load_kubeconfig(path: str | os.PathLike[str], context: str = "") -> ClientConfig:
@@ -190,7 +190,7 @@ def load_default_kubeconfig(environment: Mapping[str, str], context: str = "") -
 
     Missing files are skipped. Raises KubeconfigError.
     """
-    listed = [Path(one) for one in dict.fromkeys(environment.get("KUBECONFIG", "").split(os.pathsep)) if one]
+    listed = [Path(entry) for entry in dict.fromkeys(environment.get("KUBECONFIG", "").split(os.pathsep)) if entry]
     paths = listed or [Path(environment.get("HOME") or "~").expanduser() / ".kube" / "config"]
     documents = [_read_file(path) for path in paths if path.exists()]
     if not documents:

@@ -70,7 +70,7 @@ class Credentials:
 
     def _unreadable(self, error: OSError) -> str:
         config = self._config
-        files = ", ".join(str(one) for one in (config.ca_file, config.cert_file, config.key_file) if one)
+        files = ", ".join(str(path) for path in (config.ca_file, config.cert_file, config.key_file) if path)
         return (
             f"cannot use the client's certificates ({files or 'in the kubeconfig'}): {error}. Check that the files "
             "exist, are readable by this user and have no passphrase, and that the key matches the certificate."
@@ -78,13 +78,13 @@ class Credentials:
 
     def headers(self) -> CIMultiDict[str]:
         """Return the Authorization and impersonation headers. Raises CredentialsError."""
-        found = CIMultiDict(self._config.impersonate)
+        headers = CIMultiDict(self._config.impersonate)
         if self._config.username:
             pair = f"{self._config.username}:{self._config.password}".encode()
-            found["Authorization"] = f"Basic {base64.b64encode(pair).decode()}"
+            headers["Authorization"] = f"Basic {base64.b64encode(pair).decode()}"
         elif token := self._token():
-            found["Authorization"] = f"Bearer {token}"
-        return found
+            headers["Authorization"] = f"Bearer {token}"
+        return headers
 
     def _token(self) -> str:
         if self._token_source is not None:

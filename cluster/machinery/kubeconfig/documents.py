@@ -39,12 +39,12 @@ class Document:
 
 def read_document(text: bytes, source: str, base: Path) -> Document:
     """Parse one kubeconfig file. Raises KubeconfigError."""
-    found = _parse_yaml(text, source)
-    if found is None:
+    content = _parse_yaml(text, source)
+    if content is None:
         raise KubeconfigError(f"{source}: the file is empty. Regenerate the kubeconfig.")
-    if not isinstance(found, dict):
-        raise KubeconfigError(f"{source}: not a kubeconfig: the document is a {type(found).__name__}, not a mapping.")
-    return Document(found, source, base)
+    if not isinstance(content, dict):
+        raise KubeconfigError(f"{source}: not a kubeconfig: the document is a {type(content).__name__}, not a mapping.")
+    return Document(content, source, base)
 
 
 def _parse_yaml(data: bytes, source: str) -> Any:
@@ -76,15 +76,15 @@ def _parse_yaml(data: bytes, source: str) -> Any:
 
 def current_context(documents: Sequence[Document]) -> str:
     """Return the first current-context that is set, or an empty string."""
-    return next((str(name) for one in documents if (name := one.content.get("current-context"))), "")
+    return next((str(name) for document in documents if (name := document.content.get("current-context"))), "")
 
 
 def entries(document: Document, section: str) -> list[Mapping[str, Any]]:
     """Return the entries of `clusters`, `users` or `contexts`. Raises KubeconfigError."""
-    found = document.content.get(section) or []
-    if not isinstance(found, list) or not all(isinstance(one, dict) for one in found):
+    listed = document.content.get(section) or []
+    if not isinstance(listed, list) or not all(isinstance(entry, dict) for entry in listed):
         raise KubeconfigError(f"{document.source}: {section} is not a list of named entries. Correct the file.")
-    return found
+    return listed
 
 
 def named(documents: Sequence[Document], section: str, name: str, inner: str) -> tuple[Mapping[str, Any], Document]:
@@ -102,7 +102,7 @@ def named(documents: Sequence[Document], section: str, name: str, inner: str) ->
 
 def extension(section: Mapping[str, Any], name: str) -> Any:
     """Return the named extension of a cluster or user entry, or None."""
-    for one in section.get("extensions") or ():
-        if isinstance(one, dict) and one.get("name") == name:
-            return one.get("extension") or {}
+    for entry in section.get("extensions") or ():
+        if isinstance(entry, dict) and entry.get("name") == name:
+            return entry.get("extension") or {}
     return None

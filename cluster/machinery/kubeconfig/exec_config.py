@@ -59,14 +59,14 @@ def read_exec(user: Mapping[str, Any], name: str, cluster: Mapping[str, Any], do
     if mode not in (NEVER, IF_AVAILABLE, ALWAYS):
         raise invalid(f"interactiveMode is {mode or 'missing'}", f"Use {NEVER}, {IF_AVAILABLE} or {ALWAYS}.")
     env = given.get("env") or []
-    if not isinstance(env, list) or not all(isinstance(one, dict) and one.get("name") for one in env):
+    if not isinstance(env, list) or not all(isinstance(entry, dict) and entry.get("name") for entry in env):
         raise invalid("env is not a list of names and values", "Use `{name: …, value: …}` for each entry.")
     command = str(given["command"])
     return ExecConfig(
         api_version=version,
         command=str(document.base / command) if "/" in command else command,
-        args=tuple(str(one) for one in given.get("args") or ()),
-        env=tuple((str(one["name"]), str(one.get("value") or "")) for one in env),
+        args=tuple(str(arg) for arg in given.get("args") or ()),
+        env=tuple((str(entry["name"]), str(entry.get("value") or "")) for entry in env),
         interactive_mode=mode,
         install_hint=_escape_control_characters(str(given.get("installHint") or "")),
         provide_cluster_info=bool(given.get("provideClusterInfo")),

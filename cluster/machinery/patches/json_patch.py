@@ -171,10 +171,10 @@ def _replace(doc: Any, path: list[str], value: Any) -> None:
 
 def _test(doc: Any, path: list[str], expected: Any) -> None:
     try:
-        found = _get(doc, path)
+        actual = _get(doc, path)
     except _Inapplicable:
         if expected is None:
             return  # as upstream, a test for null passes on a missing value
         raise
-    if not json_equal(found, expected):
+    if not json_equal(actual, expected):
         raise _Inapplicable

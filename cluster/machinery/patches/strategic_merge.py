@@ -223,8 +223,10 @@ def _ordered(merged: list[Any], patch_order: Sequence[Any], server_order: Sequen
     """
     in_patch, on_server = _positions(patch_order, key), _positions(server_order, key)
     items = [(_identity(item, key), item) for item in merged]
-    named = deque(sorted((one for one in items if one[0] in in_patch), key=lambda one: in_patch[one[0]]))
-    others = deque(sorted((one for one in items if one[0] not in in_patch), key=lambda one: on_server.get(one[0], -1)))
+    named = deque(sorted((item for item in items if item[0] in in_patch), key=lambda item: in_patch[item[0]]))
+    others = deque(
+        sorted((item for item in items if item[0] not in in_patch), key=lambda item: on_server.get(item[0], -1))
+    )
     result = []
     while named and others:
         left, right = on_server.get(others[0][0], -1), on_server.get(named[0][0], -1)

@@ -47,8 +47,8 @@ def parse_sorted(fields: Any) -> FieldSet:
     """Like `parse`, but the result is sorted. Most objects of a kind have the same few sets, which are checked once."""
     key = content_key(fields)
     if _sorted_sets.get(key):
-        found: FieldSet = fields
-        return found
+        parsed: FieldSet = fields
+        return parsed
     if orjson.dumps(parse(fields), option=orjson.OPT_SORT_KEYS) == key:
         _sorted_sets.put(key, True)
     return encode(fields)
@@ -88,20 +88,20 @@ def difference(left: FieldSet, right: FieldSet) -> FieldSet:
     """Members of `left` that are not members of `right`."""
     if not right:
         return left
-    found: FieldSet = {}
+    result: FieldSet = {}
     for key, node in left.items():
         if key == MEMBER:
             continue
         other = right.get(key)
         if other is None:
-            found[key] = node
+            result[key] = node
             continue
         if other == node:
             continue
         rest = _rebuilt(difference(node, other) if node else {}, member=is_member(node) and not is_member(other))
         if rest is not None:
-            found[key] = rest
-    return found
+            result[key] = rest
+    return result
 
 
 def _rebuilt(below: FieldSet, *, member: bool) -> Node:
@@ -116,28 +116,28 @@ def without_prefixes(fields: FieldSet, prefixes: FieldSet) -> FieldSet:
     """Return the set without the members of `prefixes` and their descendants."""
     if not prefixes:
         return fields
-    found: FieldSet = {}
+    result: FieldSet = {}
     for key, node in fields.items():
         other = prefixes.get(key) if key != MEMBER else None
         if other is None:
-            found[key] = node
+            result[key] = node
         elif not is_member(other):
             rest = _rebuilt(without_prefixes(node, other) if node else {}, member=is_member(node))
             if rest is not None:
-                found[key] = rest
-    return found
+                result[key] = rest
+    return result
 
 
 def intersection(left: FieldSet, right: FieldSet) -> FieldSet:
-    found: FieldSet = {}
+    result: FieldSet = {}
     for key, node in left.items():
         other = right.get(key)
         if key == MEMBER or other is None:
             continue
         rest = _rebuilt(intersection(node, other), member=is_member(node) and is_member(other))
         if rest is not None:
-            found[key] = rest
-    return found
+            result[key] = rest
+    return result
 
 
 def paths(fields: FieldSet, prefix: str = "") -> Iterator[str]:
@@ -172,19 +172,19 @@ def item_key(shape: Shape, item: Any) -> str:
         return "v:" + json_key(item).decode()
     if not isinstance(item, dict):
         raise UnkeyedItemError("associative list with keys may not have non-map elements")
-    found = {}
+    key_values = {}
     for name in shape.keys:
         value = item.get(name)
         if value is None:
             value = shape.defaults.get(name)
         if value is not None:
-            found[name] = value
-    if not found:
+            key_values[name] = value
+    if not key_values:
         raise UnkeyedItemError(
             "associative list with keys has an element that omits all key fields "
             f"[{' '.join(quoted(name) for name in shape.keys)}] (and doesn't have default values for any key fields)"
         )
-    return "k:" + orjson.dumps(plain_numbers(found)).decode()
+    return "k:" + orjson.dumps(plain_numbers(key_values)).decode()
 
 
 class UnkeyedItemError(ValueError):
@@ -201,15 +201,15 @@ def _with(present: Any, item: Any) -> Repeated:
 
 def items_by_key(shape: Shape, items: list[Any]) -> dict[str, Any]:
     """Return a keyed list's items by key, with duplicates grouped in a Repeated. Raises UnkeyedItemError."""
-    found: dict[str, Any] = {}
+    by_key: dict[str, Any] = {}
     only = shape.keys[0] if len(shape.keys) == 1 else ""
     prefix = f'k:{{"{only}":"'
     for item in items:
         value = item.get(only) if only and type(item) is dict else None
         # The fast path gives the same result as item_key at a fifth of the cost.
         key = f'{prefix}{value}"}}' if type(value) is str and _is_plain(value) else item_key(shape, item)
-        found[key] = _with(found[key], item) if key in found else item
-    return found
+        by_key[key] = _with(by_key[key], item) if key in by_key else item
+    return by_key
 
 
 def _is_plain(text: str) -> bool:
@@ -259,21 +259,21 @@ def _size_with_fields(key: bytes | None) -> int:
 
 
 def _field_set(shape: Shape, value: Any) -> FieldSet:
-    found: FieldSet = {}
+    result: FieldSet = {}
     prefix = "f:" if isinstance(value, dict) else ""
     for name, child in (value if prefix else items_by_key(shape, value)).items():
         key = f"{prefix}{name}"
         if (type(child) is not dict and type(child) is not list) or not is_granular(
             below := shape.child(name) if prefix else shape.element, child
         ):
-            found[key] = _LEAF
+            result[key] = _LEAF
             continue
         node = field_set(below, child)
         if not (prefix and shape.kind == "object" and name in shape.fields):
-            found[key] = {MEMBER: {}, **node} if node else _LEAF
+            result[key] = {MEMBER: {}, **node} if node else _LEAF
         elif node or isinstance(child, dict):
-            found[key] = node
-    return found
+            result[key] = node
+    return result
 
 
 class Comparison(NamedTuple):
@@ -361,7 +361,7 @@ def created(shape: Shape, new: Object, left_out: FieldSet, prefixes: FieldSet) -
         prefixes: Top-level fields that this write cannot set.
     """
     zero = shape.zero
-    found: FieldSet = {}
+    result: FieldSet = {}
     for name in sorted(new):
         key, value = f"f:{name}", new[name]
         stripped = left_out.get(key, _MISSING)
@@ -382,8 +382,8 @@ def created(shape: Shape, new: Object, left_out: FieldSet, prefixes: FieldSet) -
             }
             node = parts or None
         if node is not None:
-            found[key] = node
-    return found
+            result[key] = node
+    return result
 
 
 def _created_pod_spec(shape: Shape, zero: Object, spec: Any) -> Node:
@@ -397,8 +397,8 @@ def _created_part(shape: Shape, zero: Any, value: Any) -> Node:
         return _sorted_full_field_set(shape, value)
     if zero == value and type(zero) is type(value):
         return None
-    existing = [each for each in (zero, value) if each is not None]
-    if not any(existing) or not all(is_granular(shape, each) for each in existing):
+    existing = [candidate for candidate in (zero, value) if candidate is not None]
+    if not any(existing) or not all(is_granular(shape, candidate) for candidate in existing):
         return {}
     if type(value) is dict:
         before = zero or {}
@@ -431,14 +431,14 @@ def _sorted_full_field_set(shape: Shape, value: Any) -> FieldSet:
 
 def with_named_fields(shape: Shape, fields: FieldSet) -> FieldSet:
     """Return the set with every declared field on the path to a member added as a member."""
-    found: FieldSet = {}
+    result: FieldSet = {}
     for key, node in fields.items():
         if key == MEMBER or not node:
-            found[key] = node
+            result[key] = node
             continue
         named = with_named_fields(descend(shape, key), node)
-        found[key] = _as_member(named) if is_struct_field(shape, key) else named
-    return found
+        result[key] = _as_member(named) if is_struct_field(shape, key) else named
+    return result
 
 
 def remove(shape: Shape, value: Any, fields: FieldSet) -> Any:

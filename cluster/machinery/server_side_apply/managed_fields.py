@@ -138,13 +138,13 @@ class Entry:
 
 def decode_entries(raw: Any) -> list[Entry]:
     """Decode `metadata.managedFields`. Raises ValueError for an invalid entry."""
-    found = []
+    decoded = []
     for entry in raw or ():
         operation = entry.get("operation")
         if operation not in (APPLY, UPDATE):
             raise ValueError("operation must be `Apply` or `Update`")
         fields = field_sets.parse_sorted(entry.get("fieldsV1") or {})
-        found.append(
+        decoded.append(
             Entry(
                 entry.get("manager") or "",
                 operation,
@@ -155,7 +155,7 @@ def decode_entries(raw: Any) -> list[Entry]:
                 is_sorted=True,
             )
         )
-    return found
+    return decoded
 
 
 def encode_entries(entries: Iterable[Entry]) -> list[Object]:
@@ -454,20 +454,20 @@ def _came_from_kubectl(resource: Managed, live: Object, conflicts: Sequence[Entr
 
 def conflict_error(conflicts: Sequence[Entry]) -> Conflict:
     """Return a 409 error with one cause per conflicting field. Each entry's `fields` are its conflicts."""
-    found = [(entry.shown, path) for entry in conflicts for path in field_sets.paths(entry.fields)]
-    count, found = len(found), found[:CAUSE_LIMIT]
+    conflicting = [(entry.shown, path) for entry in conflicts for path in field_sets.paths(entry.fields)]
+    count, conflicting = len(conflicting), conflicting[:CAUSE_LIMIT]
     causes = [
         {"reason": "FieldManagerConflict", "message": f"conflict with {manager}", "field": path}
-        for manager, path in found
+        for manager, path in conflicting
     ]
-    if len(found) == 1:
-        text = f"Apply failed with 1 conflict: conflict with {found[0][0]}: {found[0][1]}"
+    if len(conflicting) == 1:
+        text = f"Apply failed with 1 conflict: conflict with {conflicting[0][0]}: {conflicting[0][1]}"
     else:
         lines = []
-        for manager in sorted({manager for manager, _ in found}):
+        for manager in sorted({manager for manager, _ in conflicting}):
             lines.append(f"conflicts with {manager}:")
-            lines += [f"- {path}" for owner, path in found if owner == manager]
-        if count > len(found):
-            lines.append(f"and {count - len(found)} more")
+            lines += [f"- {path}" for owner, path in conflicting if owner == manager]
+        if count > len(conflicting):
+            lines.append(f"and {count - len(conflicting)} more")
         text = f"Apply failed with {count} conflicts: " + "\n".join(lines)
     return Conflict(text, details={"causes": causes})

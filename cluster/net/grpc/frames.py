@@ -93,23 +93,23 @@ def number(payload: bytes) -> int:
     """Parse the payload of WINDOW_UPDATE or RST_STREAM. Raises ProtocolError unless it is four bytes."""
     if len(payload) != 4:
         raise ProtocolError(FRAME_SIZE_ERROR, f"a frame that holds a number has {len(payload)} bytes instead of 4")
-    found: int = _read_number(payload)[0]
-    return found
+    value: int = _read_number(payload)[0]
+    return value
 
 
 def read_settings(payload: bytes) -> list[tuple[int, int]]:
     """Parse SETTINGS into (identifier, value) pairs. Raises ProtocolError for invalid values."""
     if len(payload) % 6:
         raise ProtocolError(FRAME_SIZE_ERROR, f"a SETTINGS frame has {len(payload)} bytes, not a multiple of 6")
-    found: list[tuple[int, int]] = list(_read_setting(payload))
-    for name, value in found:
+    pairs: list[tuple[int, int]] = list(_read_setting(payload))
+    for name, value in pairs:
         if name == INITIAL_WINDOW_SIZE and value > MAX_WINDOW:
             raise ProtocolError(FLOW_CONTROL_ERROR, f"the initial window {value} is above {MAX_WINDOW}")
         if name == MAX_FRAME_SIZE and not DEFAULT_FRAME_SIZE <= value < 2**24:
             raise ProtocolError(PROTOCOL_ERROR, f"the frame size {value} is not between 16384 and 16777215")
         if name == ENABLE_PUSH and value:
             raise ProtocolError(PROTOCOL_ERROR, "a server announced that it accepts pushes")
-    return found
+    return pairs
 
 
 def content(kind: int, flags: int, payload: bytes) -> bytes:

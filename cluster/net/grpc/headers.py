@@ -74,11 +74,11 @@ def _from_huffman(data: bytes) -> bytes:
             length += 1
             if length < 5:
                 continue
-            found = _HUFFMAN.get((length, code))
-            if found is not None:
-                if found == _END_OF_STRING:
+            symbol = _HUFFMAN.get((length, code))
+            if symbol is not None:
+                if symbol == _END_OF_STRING:
                     raise _compression_error("it contains the end-of-string code")
-                text.append(found)
+                text.append(symbol)
                 length = code = 0
             elif length > 30:
                 raise _compression_error("it contains an unknown code")
@@ -165,14 +165,14 @@ class HeaderDecoder:
 
     def decode(self, block: bytes) -> Headers:
         """Decode a block. The result is shared and must not be modified. Raises ProtocolError."""
-        found = self._known.get(block)
-        if found is None:
-            found = decode(block)
+        headers = self._known.get(block)
+        if headers is None:
+            headers = decode(block)
             if len(block) <= _KNOWN_SIZE:
                 if len(self._known) >= _KNOWN_BLOCKS:
                     self._known.clear()
-                self._known[block] = found
-        return found
+                self._known[block] = headers
+        return headers
 
 
 def _length(value: int) -> bytes:

@@ -50,13 +50,13 @@ class Alternative:
 
 def alternatives_of(claim: Object, device_class: Callable[[str], Object | None]) -> list[list[Alternative]]:
     """Return the alternatives of each request, in order of preference. Raises CannotAllocate."""
-    found = []
+    alternatives = []
     for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
         options = [(f"{request['name']}/{option['name']}", option) for option in request.get("firstAvailable") or ()]
         if request.get("exactly"):
             options = [(request["name"], request["exactly"])]
-        found.append([_alternative(name, spec, device_class) for name, spec in options])
-    return found
+        alternatives.append([_alternative(name, spec, device_class) for name, spec in options])
+    return alternatives
 
 
 def _alternative(name: str, spec: Object, device_class: Callable[[str], Object | None]) -> Alternative:
@@ -217,38 +217,38 @@ def allocations(search: Search, node_name: str) -> list[Object]:
 
 
 def _allocation(search: Search, number: int, claim: Object, node_name: str) -> Object:
-    taken = [one for one in search.taken if one.claim == number]
+    taken = [pick for pick in search.taken if pick.claim == number]
     results = []
-    for one in taken:
-        result: Object = {"request": one.alternative.name, **one.device.id._asdict()}
+    for current in taken:
+        result: Object = {"request": current.alternative.name, **current.device.id._asdict()}
         result["device"] = result.pop("name")
-        if one.alternative.is_admin:
+        if current.alternative.is_admin:
             result["adminAccess"] = True
-        if one.alternative.spec.get("tolerations"):
-            result["tolerations"] = one.alternative.spec["tolerations"]
+        if current.alternative.spec.get("tolerations"):
+            result["tolerations"] = current.alternative.spec["tolerations"]
         results.append(result)
     devices: Object = {"results": results}
-    if configurations := _configurations(claim, {one.alternative.name: one.alternative for one in taken}):
+    if configurations := _configurations(claim, {pick.alternative.name: pick.alternative for pick in taken}):
         devices["config"] = configurations
-    selector = _node_selector([one.device.place for one in taken], node_name)
+    selector = _node_selector([pick.device.place for pick in taken], node_name)
     return {"devices": devices, **({"nodeSelector": selector} if selector else {})}
 
 
 def _configurations(claim: Object, chosen: Mapping[str, Alternative]) -> list[Object]:
     """Return the driver configuration: that of each class, then that of the claim."""
-    found: list[Object] = []
+    configurations: list[Object] = []
     classes = {
         alternative.device_class["metadata"]["name"]: alternative.device_class for alternative in chosen.values()
     }
     for name, device_class in classes.items():
         requests = [w.name for w in chosen.values() if w.device_class["metadata"]["name"] == name]
         given_by_class = (device_class.get("spec") or {}).get("config") or ()
-        found += [{"source": "FromClass", "requests": requests, **given} for given in given_by_class]
+        configurations += [{"source": "FromClass", "requests": requests, **given} for given in given_by_class]
     for given in claim["spec"]["devices"].get("config") or ():
         names = given.get("requests") or ()
         if any(alternative.is_named_by(names) for alternative in chosen.values()):
-            found.append({"source": "FromClaim", **given})
-    return found
+            configurations.append({"source": "FromClaim", **given})
+    return configurations
 
 
 def _node_selector(places: Sequence[Object], node_name: str) -> Object | None:

@@ -37,9 +37,11 @@ class Reservation:
 
 def claim_names(pod: Object) -> Iterator[str]:
     """Yield the names of the Pod's ResourceClaims, which all exist once the Pod is queued."""
-    made = {s["name"]: s.get("resourceClaimName") for s in (pod.get("status") or {}).get("resourceClaimStatuses") or ()}
+    statuses = {
+        s["name"]: s.get("resourceClaimName") for s in (pod.get("status") or {}).get("resourceClaimStatuses") or ()
+    }
     for requested in pod["spec"].get("resourceClaims") or ():
-        if name := requested.get("resourceClaimName") or made.get(requested["name"]):
+        if name := requested.get("resourceClaimName") or statuses.get(requested["name"]):
             yield name
 
 
@@ -104,24 +106,26 @@ class DynamicResources:
             takes: whether a Node passes the other filters.
             most: stop after finding this many Nodes.
         """
-        plan, found = self._plan(pod), set[str]()
+        plan, node_names = self._plan(pod), set[str]()
         near = self._current_inventory().candidates() if plan.waiting else None
         for name in nodes if near is None else near:
             node = nodes.get(name)
             if node is not None and takes(name) and self._solve(plan, node) is not None:
-                found.add(name)
-                if len(found) >= most:
+                node_names.add(name)
+                if len(node_names) >= most:
                     break
-        return found
+        return node_names
 
     def reserve(self, pod: PodInfo, node: NodeInfo) -> list[Reservation]:
         """Reserve the Pod's devices on the selected Node. Raises CannotAllocate."""
         plan = self._plan(pod)
-        found = self._solve(plan, node)
-        if found is None:
+        allocations = self._solve(plan, node)
+        if allocations is None:
             raise CannotAllocate("cannot allocate all claims")
-        by_uid = {claim["metadata"]["uid"]: one for claim, one in zip(plan.waiting, found, strict=True)}
-        self._assumed |= {uid: (pod.uid, one) for uid, one in by_uid.items()}
+        by_uid = {
+            claim["metadata"]["uid"]: allocation for claim, allocation in zip(plan.waiting, allocations, strict=True)
+        }
+        self._assumed |= {uid: (pod.uid, allocation) for uid, allocation in by_uid.items()}
         return [Reservation(claim, by_uid.get(claim["metadata"]["uid"])) for claim in self._claims_of(pod)]
 
     def forget(self, pod: PodInfo) -> None:
@@ -129,8 +133,8 @@ class DynamicResources:
         self._assumed = {uid: kept for uid, kept in self._assumed.items() if kept[0] != pod.uid}
 
     def _claims_of(self, pod: PodInfo) -> list[Object]:
-        found = {name: self._claim(Key(pod.key.namespace, name)) for name in claim_names(pod.pod)}
-        return [claim for claim in found.values() if claim is not None]
+        claims = {name: self._claim(Key(pod.key.namespace, name)) for name in claim_names(pod.pod)}
+        return [claim for claim in claims.values() if claim is not None]
 
     def _plan(self, pod: PodInfo) -> _Plan:
         waiting, wanted, terms = [], [], []
@@ -151,7 +155,9 @@ class DynamicResources:
                 return None
         if not plan.waiting:
             return []
-        assumed = {device for _, one in self._assumed.values() for device in allocated_devices(_with(one))}
+        assumed = {
+            device for _, allocation in self._assumed.values() for device in allocated_devices(_with(allocation))
+        }
         in_use = self._in_use.keys() | assumed
         location = (node.name, node.labels)
         return solve(plan.waiting, plan.wanted, self._current_inventory(), in_use, self._matches_selector, location)

@@ -96,19 +96,19 @@ class Inventory:
 
     def near(self, node_name: str, labels: Mapping[str, str]) -> list[tuple[Pool, Sequence[Device]]]:
         """Return the pools that the Node can reach, each with its reachable devices."""
-        found: list[tuple[Pool, Sequence[Device]]] = [(pool, pool.devices) for pool in self._local.get(node_name, ())]
+        nearby: list[tuple[Pool, Sequence[Device]]] = [(pool, pool.devices) for pool in self._local.get(node_name, ())]
         for pool in self._non_local:
             devices = [device for device in pool.devices if is_for(device.place, node_name, labels)]
             if devices:
-                found.append((pool, devices))
-        return found
+                nearby.append((pool, devices))
+        return nearby
 
 
 def _pools(slices: Iterable[Object]) -> list[Pool]:
     by_name: dict[tuple[str, str], list[Object]] = defaultdict(list)
-    for one in slices:
-        by_name[one["spec"]["driver"], one["spec"]["pool"]["name"]].append(one["spec"])
-    found = []
+    for resource_slice in slices:
+        by_name[resource_slice["spec"]["driver"], resource_slice["spec"]["pool"]["name"]].append(resource_slice["spec"])
+    pools = []
     for (driver, name), specs in sorted(by_name.items()):
         newest = max(int(spec["pool"].get("generation") or 0) for spec in specs)
         current = [spec for spec in specs if int(spec["pool"].get("generation") or 0) == newest]
@@ -125,5 +125,5 @@ def _pools(slices: Iterable[Object]) -> list[Pool]:
         pool.is_complete = len(current) == int(current[0]["pool"]["resourceSliceCount"]) and len(names) == len(
             pool.devices
         )
-        found.append(pool)
-    return found
+        pools.append(pool)
+    return pools

@@ -158,19 +158,19 @@ class Neighbours:
         A large domain is identified by its name, and a small one by its Pod counts, so that thousands of hosts form few
         groups.
         """
-        found: list[object] = []
+        place: list[object] = []
         for key, by_name, all_counts, held in self._by_key:
             value = node.labels.get(key)
             if value is None:
-                found.append(None)
+                place.append(None)
             elif by_name or self._state.is_large(key, value):
-                found.append(value)
+                place.append(value)
             else:
                 terms = self._state.terms
                 numbers = [counts.by_value.get(value, 0) for counts in all_counts]
                 numbers += [terms[term][value] for term in held]
-                found.append(tuple(numbers))
-        return tuple(found)
+                place.append(tuple(numbers))
+        return tuple(place)
 
     def refusal(self, node: NodeInfo, change: Change = ()) -> Rejection | None:
         """Return why the Node would reject the Pod after `change`, or None if it fits."""
@@ -253,15 +253,15 @@ class Neighbours:
             else:
                 size = len({node.labels.get(key) for (node, _), counts in zip(places, counted, strict=True) if counts})
             weights.append(math.log(size + 2))
-        found: list[int | None] = []
+        scores: list[int | None] = []
         for (node, _), counts_here in zip(places, counted, strict=True):
             if not counts_here:
-                found.append(None)
+                scores.append(None)
                 continue
             total = 0.0
             for (spread, _, counts), weight in zip(self._soft, weights, strict=True):
                 value = node.labels.get(spread.topology_key)
                 if value is not None:
                     total += counts.by_value.get(value, 0) * weight + (spread.max_skew - 1)
-            found.append(math.floor(total + 0.5))
-        return found
+            scores.append(math.floor(total + 0.5))
+        return scores

@@ -24,7 +24,7 @@ Arguments = dict[str, Any]
 
 def read_arguments(reading: ConfigReader, configs: Any, path: str, api_version: str) -> Arguments:
     """Return `pluginConfig` as Profile fields. Errors are added to `reading`."""
-    found: Arguments = {}
+    arguments: Arguments = {}
     seen = set()
     for at, config in reading.objects(configs, path):
         reading.known(config, at, ("name", "args"))
@@ -39,8 +39,8 @@ def read_arguments(reading: ConfigReader, configs: Any, path: str, api_version: 
         if args.get("kind", f"{name}Args") != f"{name}Args" or args.get("apiVersion", api_version) != api_version:
             reading.errors.append(invalid(location, args.get("kind"), f"must be {api_version}, kind {name}Args"))
             continue
-        found |= _READERS[name](reading, args, location)
-    return found
+        arguments |= _READERS[name](reading, args, location)
+    return arguments
 
 
 def _preemption(reading: ConfigReader, args: Fields, path: str) -> Arguments:
@@ -130,7 +130,7 @@ def _shape(reading: ConfigReader, value: Any, path: str) -> tuple[tuple[int, int
 
 
 def _resources(reading: ConfigReader, value: Any, path: str, *, most: int) -> tuple[tuple[str, int], ...]:
-    found: dict[str, int] = {}
+    weights: dict[str, int] = {}
     for at, resource in reading.objects(value, path):
         reading.known(resource, at, ("name", "weight"))
         name = reading.text(resource.get("name"), f"{at}.name")
@@ -138,10 +138,10 @@ def _resources(reading: ConfigReader, value: Any, path: str, *, most: int) -> tu
         if not 0 < weight <= most:
             text = "must be 1" if most == 1 else f"resource weight of {name} not in valid range (0, 100]"
             reading.errors.append(invalid(f"{at}.weight", weight, text))
-        if name in found:
+        if name in weights:
             reading.errors.append(duplicate(f"{at}.name", name))
-        found[name] = weight
-    return tuple(found.items())
+        weights[name] = weight
+    return tuple(weights.items())
 
 
 def _parse_balanced_args(reading: ConfigReader, args: Fields, path: str) -> Arguments:

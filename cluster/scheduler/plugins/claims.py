@@ -90,17 +90,17 @@ def belongs(claim: Object, pod: Object) -> bool:
 
 def _device_claims(pod: Object) -> Iterable[tuple[str | None, bool]]:
     """Yield each ResourceClaim name (None if not yet created) and whether it was generated for this Pod."""
-    made = {
+    generated = {
         status["name"]: status.get("resourceClaimName")
         for status in (pod.get("status") or {}).get("resourceClaimStatuses") or ()
     }
     for given in pod["spec"].get("resourceClaims") or ():
         if given.get("resourceClaimName"):
             yield given["resourceClaimName"], False
-        elif given["name"] not in made:
+        elif given["name"] not in generated:
             yield None, True
-        elif made[given["name"]]:  # else no claim was needed
-            yield made[given["name"]], True
+        elif generated[given["name"]]:  # else no claim was needed
+            yield generated[given["name"]], True
 
 
 def _requested_classes(claim: Object) -> Iterable[tuple[str, str]]:

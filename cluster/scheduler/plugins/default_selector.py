@@ -56,10 +56,10 @@ class DefaultSelectors:
         for selector in self._services.get(pod.key.namespace, {}).values():
             if selector and selector.items() <= pod.labels.items():
                 equal |= selector
-        found = Selector.from_labels(equal)
+        combined = Selector.from_labels(equal)
         owner = next((o for o in pod.pod["metadata"].get("ownerReferences") or () if o.get("controller")), None)
         if owner is not None and OWNERS.get(owner["kind"]) == owner.get("apiVersion"):
             foreign = self._owners.get((owner["kind"], Key(pod.key.namespace, owner["name"])))
             if foreign is not None and not foreign.nothing:
-                found = Selector((*found.requirements, *foreign.requirements))
-        return None if found.empty else found
+                combined = Selector((*combined.requirements, *foreign.requirements))
+        return None if combined.empty else combined

@@ -85,7 +85,7 @@ class Binding:
         """Return each delayed claim with its volume on this Node (None to provision one), or a rejection reason."""
         if any(late.selected_node not in (None, node.name) for late in self._delayed_claim):
             return _NO_VOLUME
-        found: list[tuple[Object, Object | None]] = []
+        chosen: list[tuple[Object, Object | None]] = []
         taken: set[str] = set()
         for late in self._delayed_claim:
             volume = None
@@ -97,8 +97,8 @@ class Binding:
                 taken.add(volume["metadata"]["name"])
             elif error := self._provisioning_error(late, node.labels):
                 return error
-            found.append((late.claim, volume))
-        return found
+            chosen.append((late.claim, volume))
+        return chosen
 
     def _provisioning_error(self, late: DelayedClaim, labels: Mapping[str, str]) -> str:
         if not late.provisioner:

@@ -67,14 +67,14 @@ class FreeVolumes:
     def candidates(self, claim: Object) -> list[Object]:
         """Return the volumes reserved for the claim and the unclaimed volumes of its class."""
         name, key = class_of_claim(claim), key_of(claim)
-        found = [volume for volume in self._held.get(key, {}).values() if class_of_volume(volume) == name]
+        volumes = [volume for volume in self._held.get(key, {}).values() if class_of_volume(volume) == name]
         for volume in self._free.get(name, {}).values():
             taken = self._taken.get(volume["metadata"]["name"])
             if taken is None:
-                found.append(volume)
+                volumes.append(volume)
             elif taken.claim["metadata"]["uid"] == claim["metadata"]["uid"]:
-                found.append({**volume, "spec": {**volume["spec"], "claimRef": reference(claim)}})
-        return found
+                volumes.append({**volume, "spec": {**volume["spec"], "claimRef": reference(claim)}})
+        return volumes
 
     def selected_node(self, claim: Object) -> str | None:
         """Return the Node selected for provisioning the claim's volume, if any."""
@@ -87,13 +87,13 @@ class FreeVolumes:
 
     def promise(self, claim: Object, node_name: str, volume: Object | None, pod_uid: str) -> AssumedBinding:
         uid = claim["metadata"]["uid"]
-        found = self._promises.get(uid)
-        if found is None:
-            found = self._promises[uid] = AssumedBinding(claim, node_name, volume)
+        assumed = self._promises.get(uid)
+        if assumed is None:
+            assumed = self._promises[uid] = AssumedBinding(claim, node_name, volume)
             if volume is not None:
-                self._taken[volume["metadata"]["name"]] = found
-        found.pods.add(pod_uid)
-        return found
+                self._taken[volume["metadata"]["name"]] = assumed
+        assumed.pods.add(pod_uid)
+        return assumed
 
     def forget(self, promise: AssumedBinding, pod_uid: str) -> None:
         """Drop a Pod from an assumed binding once the Pod is bound or has failed."""

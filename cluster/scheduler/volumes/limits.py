@@ -37,9 +37,9 @@ class Attached:
         """Return the handles of the Pod's CSI volumes, including those not yet provisioned."""
         namespace = pod["metadata"]["namespace"]
         claims = (self.claim(Key(namespace, name)) for name, _ in claim_names(pod))
-        found = {handle for claim in claims if claim is not None and (handle := self._handle(claim))}
+        volume_handles = {handle for claim in claims if claim is not None and (handle := self._handle(claim))}
         disks = (inline_volume_as_csi(volume, namespace) for volume in pod["spec"].get("volumes") or ())
-        return found | {handle for disk in disks if disk is not None and (handle := handle_of(disk))}
+        return volume_handles | {handle for disk in disks if disk is not None and (handle := handle_of(disk))}
 
     def _handle(self, claim: Object) -> Handle | None:
         volume = self.volume(Key("", claim["spec"].get("volumeName") or ""))

@@ -40,14 +40,14 @@ def claim_keys(pod: Object) -> set[Key]:
 def claims_of(pod: Object, claim: Lookup, storage_class: Lookup) -> PodClaims:
     bound, late, immediate = [], [], False
     for name, ephemeral in claim_names(pod):
-        found = claim(Key(pod["metadata"]["namespace"], name))
-        error = _claim_error(pod, found, name, ephemeral=ephemeral)
-        if found is None or error:
+        pod_claim = claim(Key(pod["metadata"]["namespace"], name))
+        error = _claim_error(pod, pod_claim, name, ephemeral=ephemeral)
+        if pod_claim is None or error:
             return PodClaims(fault=error)
-        if is_fully_bound(found):
-            bound.append(found)
-        elif not found["spec"].get("volumeName") and binds_late(storage_class(Key("", class_of_claim(found)))):
-            late.append(found)
+        if is_fully_bound(pod_claim):
+            bound.append(pod_claim)
+        elif not pod_claim["spec"].get("volumeName") and binds_late(storage_class(Key("", class_of_claim(pod_claim)))):
+            late.append(pod_claim)
         else:
             immediate = True
     if immediate:

@@ -62,8 +62,8 @@ class Volumes:
         return PodVolumes(tuple(plugin.refusal for plugin in enabled if plugin.matters))
 
     def _volumes_of(self, claims: Iterable[Object]) -> Iterable[Object]:
-        found = (self.supply.volume(Key("", claim["spec"]["volumeName"])) for claim in claims)
-        return (volume for volume in found if volume is not None)
+        volumes = (self.supply.volume(Key("", claim["spec"]["volumeName"])) for claim in claims)
+        return (volume for volume in volumes if volume is not None)
 
     def reserve(self, pod: PodInfo, node: NodeInfo) -> list[AssumedBinding]:
         """Assume the Pod's volume bindings on the selected Node. They are written when the Pod is bound."""

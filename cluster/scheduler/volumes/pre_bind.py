@@ -64,8 +64,8 @@ class VolumeBinder:
         """
         event = asyncio.Event()
         about: list[Key | str] = [pod.uid, *(key_of(promise.claim) for promise in promises)]
-        for one in about:
-            self._waiting[one].add(event)
+        for key in about:
+            self._waiting[key].add(event)
         try:
             async with asyncio.timeout(seconds):
                 for promise in promises:
@@ -78,10 +78,10 @@ class VolumeBinder:
         except TimeoutError as error:
             raise NotBound("binding volumes: context deadline exceeded") from error
         finally:
-            for one in about:
-                self._waiting[one].discard(event)
-                if not self._waiting[one]:
-                    del self._waiting[one]
+            for key in about:
+                self._waiting[key].discard(event)
+                if not self._waiting[key]:
+                    del self._waiting[key]
 
     async def _write(self, promise: AssumedBinding, slot: AbstractAsyncContextManager[object]) -> None:
         """Write an assumed binding, unless another Pod that shares it already did."""

@@ -43,7 +43,7 @@ class Restrictions:
         if self._disks and any(disks_clash(self._pod, other.pod) for other in node.with_disks.values()):
             return _DISK_TAKEN
         users = (self._state.claim_users.get(claim) or () for claim in self._own)
-        return _IN_USE if any(uid not in gone for found in users for uid in found) else None
+        return _IN_USE if any(uid not in gone for user in users for uid in user) else None
 
 
 def _is_disk(volume: Object) -> bool:

@@ -22,8 +22,8 @@ _CURRENT = {
 
 def _zones(value: str) -> frozenset[str]:
     """Split a label value on `__`. A malformed value gives an empty set and is ignored."""
-    found = [zone.strip() for zone in value.split("__")]
-    return frozenset(found) if all(found) else frozenset()
+    zones = [zone.strip() for zone in value.split("__")]
+    return frozenset(zones) if all(zones) else frozenset()
 
 
 class Zones:

@@ -44,16 +44,16 @@ def _is_ours(path: Path) -> bool:
 
 
 def _program(text: str) -> Path:
-    found = shutil.which(text)
-    if found is None:
+    program = shutil.which(text)
+    if program is None:
         raise argparse.ArgumentTypeError(f"{text} is not an executable file")
-    return Path(os.path.abspath(found))
+    return Path(os.path.abspath(program))
 
 
 def _installed_kubectl() -> Path | None:
     for folder in (str(Path(sys.executable).parent), *os.get_exec_path()):
-        if (found := shutil.which("kubectl", path=folder)) and not _is_ours(Path(found)):
-            return Path(os.path.abspath(found))
+        if (kubectl := shutil.which("kubectl", path=folder)) and not _is_ours(Path(kubectl)):
+            return Path(os.path.abspath(kubectl))
     return None
 
 

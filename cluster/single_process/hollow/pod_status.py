@@ -80,19 +80,22 @@ def simulate(
     try:
         script = script_of(pod, job_seconds)
     except ValueError as error:
-        stuck = {one.name: Waiting("CreateContainerConfigError", str(error)) for one in all_containers(pod)}
+        stuck = {container.name: Waiting("CreateContainerConfigError", str(error)) for container in all_containers(pod)}
         inputs = dataclasses.replace(inputs, waiting=stuck, ended=is_being_deleted(pod))
         return build_status(pod, Observation((sandbox,)), inputs), math.inf
     deadline = started + (pod["spec"].get("activeDeadlineSeconds") or math.inf)
-    histories = {one.name: _history(pod, one, script, started, min(now, deadline)) for one in all_containers(pod)}
-    finished = all(histories[one["name"]].is_over for one in pod["spec"]["containers"])
+    histories = {
+        container.name: _history(pod, container, script, started, min(now, deadline))
+        for container in all_containers(pod)
+    }
+    finished = all(histories[container["name"]].is_over for container in pod["spec"]["containers"])
     ended = finished or now >= deadline or is_being_deleted(pod)
     runs = [_stopped(run, now) if ended else run for history in histories.values() for run in history.runs]
     running = frozenset(run.id for run in runs if run.state is ContainerState.RUNNING)
     inputs = dataclasses.replace(
         inputs,
         probes=ProbeResults(started=running, ready=running),
-        waiting={name: one.waiting for name, one in histories.items() if one.waiting and not ended},
+        waiting={name: history.waiting for name, history in histories.items() if history.waiting and not ended},
         ended=ended,
         verdict=_DEADLINE if now >= deadline and not finished else None,
     )

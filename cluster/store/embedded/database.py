@@ -302,14 +302,14 @@ class Database:
         )
 
     def _delete(self, request: Any) -> int:
-        found = self._range(
+        response = self._range(
             pb.RangeRequest(key=request.key, range_end=request.range_end, keys_only=True), self._transaction_revision
         )
-        if self._position + len(found.kvs) > _MAX_CHANGES:
-            raise StoreError(f"one transaction changes at most {_MAX_CHANGES} keys, this one {len(found.kvs)}")
-        for kv in found.kvs:
+        if self._position + len(response.kvs) > _MAX_CHANGES:
+            raise StoreError(f"one transaction changes at most {_MAX_CHANGES} keys, this one {len(response.kvs)}")
+        for kv in response.kvs:
             self._write(kv.key, b"", create_revision=0, version=0, lease=0)
-        return len(found.kvs)
+        return len(response.kvs)
 
     def _write(self, key: bytes, value: bytes, *, create_revision: int, version: int, lease: int) -> None:
         row = (key, create_revision, (self.revision + 1) << _SHIFT | self._position, version, lease, value)

@@ -97,9 +97,9 @@ def _prepare(connection: sqlite3.Connection, path: Path, synchronous: str) -> No
         raise StoreFileError(
             f"{path} has format {version}, this version of Hanse reads {FORMAT}; use the version that wrote it"
         )
-    found = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
-    if found != "ok":
-        raise StoreFileError(f"{path} is damaged: {found}; restore it from a copy, or move it aside to start empty")
+    verdict = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
+    if verdict != "ok":
+        raise StoreFileError(f"{path} is damaged: {verdict}; restore it from a copy, or move it aside to start empty")
 
 
 def _create_schema(connection: sqlite3.Connection) -> None:

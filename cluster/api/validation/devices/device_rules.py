@@ -46,10 +46,10 @@ def distinct(
         return errors
     seen: set[Any] = set()
     for index, entry in enumerate(entries):
-        found = key(entry)
-        if found in seen:
-            errors.append(field_errors.duplicate(f"{path}[{index}]", found))
-        seen.add(found)
+        identity = key(entry)
+        if identity in seen:
+            errors.append(field_errors.duplicate(f"{path}[{index}]", identity))
+        seen.add(identity)
     return errors
 
 

@@ -141,10 +141,10 @@ def _check_network(path: str, data: Object) -> Errors:
 def _check_interface_address(path: str, value: str) -> Errors:
     """An address with the length of its network's prefix: `192.0.2.7/24`."""
     address, slash, length = value.partition("/")
-    found = parsed_ip(address)
-    if not slash or found is None or not length.isdecimal() or int(length) > found.max_prefixlen:
+    parsed = parsed_ip(address)
+    if not slash or parsed is None or not length.isdecimal() or int(length) > parsed.max_prefixlen:
         detail = "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)"
         return [field_errors.invalid(path, value, detail)]
-    if f"{found}/{int(length)}" == value:
+    if f"{parsed}/{int(length)}" == value:
         return []
-    return [field_errors.invalid(path, value, f'must be in canonical form ("{found}/{int(length)}")')]
+    return [field_errors.invalid(path, value, f'must be in canonical form ("{parsed}/{int(length)}")')]

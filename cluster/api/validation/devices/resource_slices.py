@@ -69,7 +69,9 @@ def _name(entry: Object) -> str:
 
 def _is_detailed(device: Object) -> bool:
     """Return whether the device uses features that lower the limit of devices per slice."""
-    lists = any(one.get(key) is not None for one in mapping(device, "attributes").values() for key in _LISTS)
+    lists = any(
+        attribute.get(key) is not None for attribute in mapping(device, "attributes").values() for key in _LISTS
+    )
     return bool(device.get("taints") or device.get("consumesCounters")) or lists
 
 
@@ -125,7 +127,9 @@ def _check_counters(path: str, key: str, holder: Object) -> Errors:
         return [*errors, field_errors.required(f"{path}.counters")]
     if len(counters) > _COUNTERS:
         return [*errors, field_errors.too_many(f"{path}.counters", len(counters), _COUNTERS)]
-    return errors + [error for one in sorted(counters) for error in named(f"{path}.counters", one, names.dns_label)]
+    return errors + [
+        error for counter in sorted(counters) for error in named(f"{path}.counters", counter, names.dns_label)
+    ]
 
 
 def _check_device(path: str, device: Object, *, known: dict[str, Object], own_nodes: bool) -> Errors:
@@ -148,8 +152,8 @@ def _check_device(path: str, device: Object, *, known: dict[str, Object], own_no
         f"{path}.consumesCounters",
         consumed,
         _CONSUMED,
-        lambda at, one: _check_counters(at, "counterSet", one),
-        lambda one: text(one, "counterSet"),
+        lambda at, consumption: _check_counters(at, "counterSet", consumption),
+        lambda consumption: text(consumption, "counterSet"),
     )
     return errors + _check_own_nodes(path, device, wanted=own_nodes) + check_binding(path, device)
 

@@ -121,11 +121,11 @@ def check_selectable(path: str, fields: Sequence[Object], schema: Schema) -> Err
             errors.append(field_errors.required(location))
             continue
         try:
-            found, part = field_at(schema, where, keys=False)
+            normalized, part = field_at(schema, where, keys=False)
         except BadPathError as error:
             errors.append(field_errors.invalid(location, where, f"is an invalid path: {error}"))
             continue
-        if found.partition(".")[0] == "metadata":
+        if normalized.partition(".")[0] == "metadata":
             errors.append(field_errors.invalid(location, where, "must not point to fields in metadata"))
         if part.get("type") not in ("boolean", "integer", "string"):
             detail = (
@@ -133,9 +133,9 @@ def check_selectable(path: str, fields: Sequence[Object], schema: Schema) -> Err
                 "Enum string fields and strings with formats are allowed."
             )
             errors.append(field_errors.invalid(location, where, detail))
-        if found in seen:
+        if normalized in seen:
             errors.append(field_errors.duplicate(location, where))
-        seen.add(found)
+        seen.add(normalized)
     if len(seen) > _SELECTABLE_LIMIT:
         errors.append(field_errors.too_many(path, len(seen), _SELECTABLE_LIMIT))
     return errors
@@ -143,7 +143,7 @@ def check_selectable(path: str, fields: Sequence[Object], schema: Schema) -> Err
 
 def is_established(definition: Object) -> bool:
     conditions = listed(mapping(definition, "status"), "conditions")
-    return any(one.get("type") == "Established" and one.get("status") == "True" for one in conditions)
+    return any(condition.get("type") == "Established" and condition.get("status") == "True" for condition in conditions)
 
 
 def validate_bundle_update(new: Object, old: Object) -> Errors:
@@ -152,7 +152,8 @@ def validate_bundle_update(new: Object, old: Object) -> Errors:
         return []
     path = "spec.conversion.webhookClientConfig"
     before, after = (
-        mapping(mapping(mapping(mapping(one, "spec"), "conversion"), "webhook"), "clientConfig") for one in (old, new)
+        mapping(mapping(mapping(mapping(definition, "spec"), "conversion"), "webhook"), "clientConfig")
+        for definition in (old, new)
     )
     return [] if validate_bundle(path, before) else validate_bundle(path, after)
 

@@ -35,8 +35,8 @@ class _InternalVersions:
     def has_status(self, version: Object | None = None) -> bool:
         """Return whether this version, or any version if None, has the status subresource."""
         own = self.versions if version is None else [version]
-        given = [self.shared.get("subresources"), *(one.get("subresources") for one in own)]
-        return any(isinstance(found, dict) and found.get("status") is not None for found in given)
+        given = [self.shared.get("subresources"), *(entry.get("subresources") for entry in own)]
+        return any(isinstance(subresources, dict) and subresources.get("status") is not None for subresources in given)
 
 
 def _to_internal(versions: Sequence[Object]) -> _InternalVersions:
@@ -46,7 +46,7 @@ def _to_internal(versions: Sequence[Object]) -> _InternalVersions:
         if versions and len({json_key(version.get(key)) for version in versions}) == 1
     }
     return _InternalVersions(
-        shared, [{key: value for key, value in one.items() if key not in shared} for one in versions]
+        shared, [{key: value for key, value in version.items() if key not in shared} for version in versions]
     )
 
 
@@ -75,7 +75,7 @@ def validate_definition_update(new: Object, old: Object) -> Errors:
     errors += immutable("spec.group", after.get("group"), before.get("group"))
     plural = [mapping(spec, "names").get("plural") for spec in (after, before)]
     errors += immutable("spec.names.plural", *plural) + _check_status(new)
-    annotations = [mapping(mapping(one, "metadata"), "annotations").get(APPROVAL) for one in (new, old)]
+    annotations = [mapping(mapping(definition, "metadata"), "annotations").get(APPROVAL) for definition in (new, old)]
     if annotations[0] != annotations[1]:
         errors += _check_approval(new)
     return errors if before.get("preserveUnknownFields") else errors + _check_preserving(new)
@@ -89,19 +89,19 @@ def _check_spec(spec: Object) -> Errors:
     errors = _check_group(text(spec, "group")) + parts.choice(
         "spec.scope", text(spec, "scope"), ("Cluster", "Namespaced")
     )
-    found = _to_internal(listed(spec, "versions"))
-    if (found.shared.get("schema") or {}).get("openAPIV3Schema") is None:
+    internal = _to_internal(listed(spec, "versions"))
+    if (internal.shared.get("schema") or {}).get("openAPIV3Schema") is None:
         errors += [
             field_errors.required(f"spec.versions[{index}].schema.openAPIV3Schema")
-            for index, version in enumerate(found.versions)
+            for index, version in enumerate(internal.versions)
             if mapping(version, "schema").get("openAPIV3Schema") is None
         ]
-    for index, version in enumerate(found.versions):
+    for index, version in enumerate(internal.versions):
         path = f"spec.versions[{index}]"
         errors += _check_version_name(f"{path}.name", text(version, "name"))
         errors += parts.check_deprecation(path, version)
-        errors += _check_contents(path, version, "schema", status=found.has_status(version))
-    errors += _check_versions(found, given=spec.get("versions") is not None)
+        errors += _check_contents(path, version, "schema", status=internal.has_status(version))
+    errors += _check_versions(internal, given=spec.get("versions") is not None)
     wanted = mapping(spec, "names")
     errors += [
         field_errors.required(f"spec.names.{key}")
@@ -109,7 +109,7 @@ def _check_spec(spec: Object) -> Errors:
         if not text(wanted, key)
     ]
     errors += parts.check_names("spec.names", wanted)
-    errors += _check_contents("spec", found.shared, "validation", status=found.has_status())
+    errors += _check_contents("spec", internal.shared, "validation", status=internal.has_status())
     return errors + parts.check_conversion(mapping(spec, "conversion"))
 
 
@@ -147,13 +147,13 @@ def _check_version_name(path: str, name: str) -> Errors:
     return [field_errors.invalid(path, name, ",".join(errors))] if errors else []
 
 
-def _check_versions(found: _InternalVersions, *, given: bool) -> Errors:
+def _check_versions(internal: _InternalVersions, *, given: bool) -> Errors:
     errors: Errors = []
-    value = shown("[]apiextensions.CustomResourceDefinitionVersion", list(found.versions) if given else None)
-    called = [text(version, "name") for version in found.versions]
+    value = shown("[]apiextensions.CustomResourceDefinitionVersion", list(internal.versions) if given else None)
+    called = [text(version, "name") for version in internal.versions]
     if len(set(called)) != len(called):
         errors.append(field_errors.invalid("spec.versions", value, "must contain unique version names"))
-    if sum(bool(version.get("storage")) for version in found.versions) != 1:
+    if sum(bool(version.get("storage")) for version in internal.versions) != 1:
         detail = "must have exactly one version marked as storage version"
         errors.append(field_errors.invalid("spec.versions", value, detail))
     return errors + (_check_version_name("spec.version", called[0]) if called and called[0] else [])

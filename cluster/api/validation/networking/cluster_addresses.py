@@ -41,7 +41,7 @@ def check_cluster_addresses(spec: Object, known: Sequence[str], *, headless: boo
 
 
 def _check_families(addresses: Sequence[str], families: Sequence[str], *, headless: bool) -> Errors:
-    versions = [found.version if (found := parsed_ip(address)) else 4 for address in addresses]
+    versions = [parsed.version if (parsed := parsed_ip(address)) else 4 for address in addresses]
     errors: Errors = []
     if len(addresses) > 1 and len(set(versions)) < 2:
         detail = "may specify no more than one IP for each IP family"
@@ -71,21 +71,21 @@ def check_changed_addresses(new: Object, old: Object) -> Errors:
 
 
 def _check_changed(
-    key: str, one: str, before: list[str], after: list[str], addresses: list[str], spec: Object
+    key: str, kind_name: str, before: list[str], after: list[str], addresses: list[str], spec: Object
 ) -> Errors:
     path = f"spec.{key}"
     if len(before) == len(after):
         return [
-            field_errors.invalid(f"{path}[{index if one == 'clusterIP' else 0}]", after, _FIXED)
+            field_errors.invalid(f"{path}[{index if kind_name == 'clusterIP' else 0}]", after, _FIXED)
             for index, value in enumerate(before)
             if value != after[index]
         ]
     errors: Errors = []
     if len(before) > len(after) and not addresses:
-        errors.append(field_errors.invalid(f"{path}[0]", after or None, f"primary {one} can not be unset"))
+        errors.append(field_errors.invalid(f"{path}[0]", after or None, f"primary {kind_name} can not be unset"))
     if before and after and after[0] != before[0]:
         errors.append(field_errors.invalid(f"{path}[0]", addresses, _FIXED))
     if len(before) > len(after) == 1 and spec.get("ipFamilyPolicy") != "SingleStack":
-        detail = f"must be set to 'SingleStack' when releasing the secondary {one}"
+        detail = f"must be set to 'SingleStack' when releasing the secondary {kind_name}"
         errors.append(field_errors.invalid("spec.ipFamilyPolicy", spec.get("ipFamilyPolicy"), detail))
     return errors

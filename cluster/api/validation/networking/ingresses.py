@@ -179,13 +179,13 @@ def _check_parameters(path: str, parameters: Object) -> Errors:
 
 
 def validate_ingress_class_update(new: Object, old: Object) -> Errors:
-    after, before = (text(mapping(one, "spec"), "controller") for one in (new, old))
+    after, before = (text(mapping(ingress_class, "spec"), "controller") for ingress_class in (new, old))
     errors = [] if after == before else [field_errors.invalid("spec.controller", after, IMMUTABLE)]
     return errors + validate_ingress_class(new)
 
 
 def validate_ingress_status(new: Object, old: Object) -> Errors:
-    entries, known = (listed(mapping(mapping(one, "status"), "loadBalancer"), "ingress") for one in (new, old))
+    entries, known = (listed(mapping(mapping(ingress, "status"), "loadBalancer"), "ingress") for ingress in (new, old))
     addresses = {text(entry, "ip") for entry in known}
     errors: Errors = []
     for index, entry in enumerate(entries):

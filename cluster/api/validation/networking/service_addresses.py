@@ -30,7 +30,7 @@ def validate_service_cidr(service_cidr: Object) -> Errors:
         value = shown("networking.ServiceCIDRSpec", spec)
         return [field_errors.invalid(path, value, "may only hold up to 2 values")]
     errors = each(path, networks, canonical_cidr)
-    families = [found.version for network in networks if (found := parsed_cidr(network))]
+    families = [parsed.version for network in networks if (parsed := parsed_cidr(network))]
     if len(families) == 2 and families[0] == families[1]:
         detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64"
         errors.append(field_errors.invalid(path, networks, detail))
@@ -38,10 +38,10 @@ def validate_service_cidr(service_cidr: Object) -> Errors:
 
 
 def canonical_cidr(path: str, value: str) -> Errors:
-    errors, found = cidr(path, value), parsed_cidr(value)
-    if errors or found is None or str(found.network) == value:
+    errors, parsed = cidr(path, value), parsed_cidr(value)
+    if errors or parsed is None or str(parsed.network) == value:
         return errors
-    return [field_errors.invalid(path, value, f'must be in canonical form ("{found.network}")')]
+    return [field_errors.invalid(path, value, f'must be in canonical form ("{parsed.network}")')]
 
 
 def validate_service_cidr_update(new: Object, old: Object) -> Errors:
@@ -70,7 +70,7 @@ def validate_ip_address(address: Object) -> Errors:
 
 
 def validate_ip_address_update(new: Object, old: Object) -> Errors:
-    after, before = (mapping(one, "spec").get("parentRef") for one in (new, old))
+    after, before = (mapping(ip_address, "spec").get("parentRef") for ip_address in (new, old))
     errors = validate_ip_address(new)
     if after != before:
         errors.append(field_errors.invalid("spec.parentRef", shown("*networking.ParentReference", after), IMMUTABLE))

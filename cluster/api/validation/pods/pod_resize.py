@@ -82,11 +82,11 @@ def _check_pod_resources(new: Object | None, old: Object | None) -> Errors:
 
 
 def _unscalable(resources: Object) -> Object:
-    found = {
+    fixed = {
         key: {name: amount for name, amount in mapping(resources, key).items() if name not in _SCALABLE}
         for key in ("requests", "limits")
     }
-    return {**{key: value for key, value in found.items() if value}, "claims": listed(resources, "claims")}
+    return {**{key: value for key, value in fixed.items() if value}, "claims": listed(resources, "claims")}
 
 
 def _check_rest(new: Object, old: Object) -> Errors:
@@ -123,6 +123,6 @@ def _claims(container: Object) -> list[Object]:
 
 def _without_resizable_fields(container: Object) -> Object:
     """Return a container without the fields that a resize may change."""
-    found = copy_object(container)
-    found["resources"] = _unscalable(mapping(container, "resources"))
-    return found
+    stripped = copy_object(container)
+    stripped["resources"] = _unscalable(mapping(container, "resources"))
+    return stripped

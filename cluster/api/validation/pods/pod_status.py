@@ -73,7 +73,7 @@ def _may_restart(name: str, ended: Object, spec: Object) -> bool:
     rules = [rule for container in containers for rule in listed(container, "restartPolicyRules")]
     if any(text(rule, "action") == "RestartAllContainers" for rule in rules):
         return True
-    container: Object = next((each for each in containers if text(each, "name") == name), {})
+    container: Object = next((candidate for candidate in containers if text(candidate, "name") == name), {})
     code = ended.get("exitCode") or 0
     for rule in listed(container, "restartPolicyRules"):
         codes = mapping(rule, "exitCodes")

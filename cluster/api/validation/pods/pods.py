@@ -212,13 +212,13 @@ def validate_ephemeral_update(new: Object, old: Object) -> Errors:
     errors = check_updated_pod(new, old)
     for container in before:
         name = text(container, "name")
-        found = by_name.get(name)
-        if found == container:
+        updated = by_name.get(name)
+        if updated == container:
             continue
         detail = f"existing ephemeral containers {field_errors.quoted(name)} may not be "
-        if found is None:
+        if updated is None:
             detail += "removed\n"
         else:
-            detail += f"changed\n{difference('core.EphemeralContainer', container, found)}"
+            detail += f"changed\n{difference('core.EphemeralContainer', container, updated)}"
         errors.append(field_errors.forbidden("spec.ephemeralContainers", detail))
     return errors

@@ -178,8 +178,10 @@ def validate_claim_status(new: Object, old: Object) -> Errors:
 
 
 def _check_basic(path: str, amount: str) -> Errors:
-    found = quantity("", amount)[0]
-    return [field_errors.invalid(path, int(found), "must be a valid resource quantity")] if found < 0 else []
+    amount_value = quantity("", amount)[0]
+    return (
+        [field_errors.invalid(path, int(amount_value), "must be a valid resource quantity")] if amount_value < 0 else []
+    )
 
 
 def _check_claim_resource(path: str, name: str) -> Errors:

@@ -58,18 +58,18 @@ def _check_topologies(path: str, topologies: list[Object]) -> Errors:
     # Upstream compares with as many empty terms as there are terms.
     seen: list[dict[str, set[str]]] = [{} for _ in topologies]
     for index, term in enumerate(topologies):
-        where, found = f"{path}[{index}].matchLabelExpressions", dict[str, set[str]]()
+        where, values_by_key = f"{path}[{index}].matchLabelExpressions", dict[str, set[str]]()
         for number, expression in enumerate(listed(term, "matchLabelExpressions")):
             key, values, location = text(expression, "key"), listed(expression, "values"), f"{where}[{number}]"
             if not values:
                 errors.append(field_errors.required(f"{location}.values"))
             errors += duplicates_of_all(f"{location}.values", values)
             errors += named(f"{location}.key", key, names.qualified_name)
-            if key in found:
+            if key in values_by_key:
                 errors.append(field_errors.duplicate(f"{location}.key", key))
-            found[key] = set(values)
-        errors += [field_errors.duplicate(where, "") for one in seen if one == found]
-        seen.append(found)
+            values_by_key[key] = set(values)
+        errors += [field_errors.duplicate(where, "") for earlier in seen if earlier == values_by_key]
+        seen.append(values_by_key)
     return errors
 
 
@@ -129,8 +129,8 @@ def validate_volume_attachment(attachment: Object) -> Errors:
 
 def _check_attachment_status(status: Object) -> Errors:
     errors: Errors = []
-    found = mapping(status, "attachmentMetadata")
-    if sum(len(key) + len(value or "") for key, value in found.items()) > _METADATA_BYTES:
+    attachment_metadata = mapping(status, "attachmentMetadata")
+    if sum(len(key) + len(value or "") for key, value in attachment_metadata.items()) > _METADATA_BYTES:
         errors.append(field_errors.too_long("status.attachmentMetadata", _METADATA_BYTES))
     for key in ("attachError", "detachError"):
         error = mapping(status, key)

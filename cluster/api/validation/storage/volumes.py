@@ -36,7 +36,9 @@ def validate_volumes(volumes: Sequence[Object], path: str, pod_name: str = "") -
     """Return the valid volumes by name, and the errors. `pod_name` prefixes the claims of ephemeral volumes."""
     errors: Errors = []
     by_name: dict[str, Object] = {}
-    made = {f"{pod_name}-{text(volume, 'name')}" for volume in volumes if pod_name and volume.get("ephemeral")}
+    ephemeral_claims = {
+        f"{pod_name}-{text(volume, 'name')}" for volume in volumes if pod_name and volume.get("ephemeral")
+    }
     for index, volume in enumerate(volumes):
         where, name = f"{path}[{index}]", text(volume, "name")
         faults = check_source(where, volume, pod_name=pod_name)
@@ -51,7 +53,7 @@ def validate_volumes(volumes: Sequence[Object], path: str, pod_name: str = "") -
         else:
             by_name[name] = volume
         claimed = text(mapping(volume, "persistentVolumeClaim"), "claimName")
-        if claimed and claimed in made:
+        if claimed and claimed in ephemeral_claims:
             detail = "must not reference a PVC that gets created for an ephemeral volume"
             errors.append(field_errors.invalid(f"{where}.persistentVolumeClaim.claimName", claimed, detail))
     return by_name, errors
@@ -67,18 +69,18 @@ def check_source(path: str, volume: Object, *, pod_name: str = "") -> Errors:
         given.sort(key=list(VOLUME_SOURCES).index)
         errors = [field_errors.forbidden(f"{path}.{_TOO_MANY_AS.get(key, key)}", MORE_THAN_ONE) for key in given[1:]]
     key, source = given[0], volume[given[0]]
-    found = VOLUME_SOURCES[key](f"{path}.{_VALIDATED_AS.get(key, key)}", source)
+    source_errors = VOLUME_SOURCES[key](f"{path}.{_VALIDATED_AS.get(key, key)}", source)
     name = text(volume, "name")
     initiated = key == "iscsi" and source.get("initiatorName") is not None
     if initiated and len(f"{name}:{text(source, 'targetPortal')}") > _NAME_AND_PORTAL_LIMIT:
-        found.append(field_errors.invalid(f"{path}.name", name, _NAME_AND_PORTAL_ERROR))
+        source_errors.append(field_errors.invalid(f"{path}.name", name, _NAME_AND_PORTAL_ERROR))
     if key == "ephemeral" and pod_name and name:
         claim = f"{pod_name}-{name}"
-        found += [
+        source_errors += [
             field_errors.invalid(f"{path}.name", name, f"PVC name {field_errors.quoted(claim)}: {error}")
             for error in names.dns_subdomain(claim)
         ]
-    return found + errors
+    return source_errors + errors
 
 
 def _empty_dir(path: str, source: Object) -> Errors:

@@ -180,12 +180,12 @@ def _may_change_template(old: Object) -> bool:
 
 def _with_directives(template: Object, wanted: Object) -> Object:
     """Return `template` with the mutable scheduling directives copied from `wanted`."""
-    made = copy_object(template)
-    spec, wanted_spec = made.setdefault("spec", {}), mapping(wanted, "spec")
+    updated = copy_object(template)
+    spec, wanted_spec = updated.setdefault("spec", {}), mapping(wanted, "spec")
     for key in ("nodeSelector", "tolerations", "schedulingGates"):
         _copy_field(spec, wanted_spec, key)
-    _copy_field(made.setdefault("metadata", {}), mapping(wanted, "metadata"), "labels")
-    _copy_field(made["metadata"], mapping(wanted, "metadata"), "annotations")
+    _copy_field(updated.setdefault("metadata", {}), mapping(wanted, "metadata"), "labels")
+    _copy_field(updated["metadata"], mapping(wanted, "metadata"), "annotations")
     affinity = dict(mapping(spec, "affinity"))
     _copy_field(affinity, mapping(wanted_spec, "affinity"), "nodeAffinity")
     _copy_field(spec, {"affinity": affinity} if affinity or "affinity" in wanted_spec else {}, "affinity")
@@ -195,7 +195,7 @@ def _with_directives(template: Object, wanted: Object) -> Object:
             for container, requested in zip(before, after, strict=True):
                 if container.get("name") == requested.get("name"):
                     _copy_field(container, requested, "resources")
-    return made
+    return updated
 
 
 def _copy_field(target: Object, source: Object, key: str) -> None:

@@ -21,7 +21,9 @@ def validate_failure_policy(path: str, policy: Object, spec: Object) -> Errors:
     errors: Errors = []
     if len(rules) > _MAX_RULES:
         errors.append(field_errors.too_many(f"{path}.rules", len(rules), _MAX_RULES))
-    containers = {text(each, "name") for key in ("containers", "initContainers") for each in listed(template, key)}
+    containers = {
+        text(container, "name") for key in ("containers", "initContainers") for container in listed(template, key)
+    }
     for index, rule in enumerate(rules):
         where, action = f"{path}.rules[{index}]", text(rule, "action")
         codes, conditions = rule.get("onExitCodes"), listed(rule, "onPodConditions")
@@ -119,7 +121,7 @@ def _check_success_rule(path: str, rule: Object, completions: int) -> Errors:
 
 def parse_indexes(given: str, completions: int) -> list[tuple[int, int]]:
     """Parse `1,3-5` into intervals. Raises ValueError with upstream's message."""
-    found: list[tuple[int, int]] = []
+    intervals: list[tuple[int, int]] = []
     for part in given.split(",") if given else ():
         ends = part.split("-")
         if len(ends) > 2:
@@ -130,10 +132,10 @@ def parse_indexes(given: str, completions: int) -> list[tuple[int, int]]:
         first, last = _index(ends[0], completions), _index(ends[-1], completions)
         if len(ends) == 2 and first >= last:
             raise ValueError(f"non-increasing order, previous: {first}, current: {last}")
-        if found and found[-1][1] >= first:
-            raise ValueError(f"non-increasing order, previous: {found[-1][1]}, current: {first}")
-        found.append((first, last))
-    return found
+        if intervals and intervals[-1][1] >= first:
+            raise ValueError(f"non-increasing order, previous: {intervals[-1][1]}, current: {first}")
+        intervals.append((first, last))
+    return intervals
 
 
 def _index(given: str, completions: int) -> int:

@@ -97,7 +97,7 @@ def validate_deployment_update(new: Object, old: Object) -> Errors:
 
 
 def _check_selector_unchanged(new: Object, old: Object) -> Errors:
-    after, before = (selectors.shown(mapping(each, "spec").get("selector")) for each in (new, old))
+    after, before = (selectors.shown(mapping(workload, "spec").get("selector")) for workload in (new, old))
     return immutable("spec.selector", after, before)
 
 
@@ -173,8 +173,8 @@ def _with_claims(spec: Object) -> Object:
     pod = {key: value for key, value in mapping(template, "spec").items() if key not in ("hostname", "subdomain")}
     claims = [text(mapping(claim, "metadata"), "name") for claim in listed(spec, "volumeClaimTemplates")]
     if claims:
-        made = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in dict.fromkeys(claims)]
-        pod["volumes"] = made + [v for v in listed(pod, "volumes") if text(v, "name") not in claims]
+        claim_volumes = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in dict.fromkeys(claims)]
+        pod["volumes"] = claim_volumes + [v for v in listed(pod, "volumes") if text(v, "name") not in claims]
     return {**template, "spec": pod}
 
 

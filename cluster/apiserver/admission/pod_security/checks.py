@@ -50,7 +50,7 @@ APPARMOR_PREFIX = "container.apparmor.security.beta.kubernetes.io/"
 def violations(level: str, metadata: Object, spec: Object) -> list[Violation]:
     """Return the Pod's violations of `baseline` or `restricted`, ordered by check name. `privileged` has none."""
     checks = _CHECKS.get(level, ())
-    return [found for check in checks if (found := check(metadata, spec)) is not None]
+    return [violation for check in checks if (violation := check(metadata, spec)) is not None]
 
 
 def _security(holder: Object) -> Object:

@@ -55,12 +55,12 @@ class PodSecurity(Plugin):
             return
         policy = self._policy(request.namespace)
         request.annotations[LABEL_PREFIX + "enforce-policy"] = ":".join(policy["enforce"])
-        if found := _describe(policy["audit"], pod):
-            request.annotations[LABEL_PREFIX + "audit-violations"] = f"would violate PodSecurity {found}"
-        if found := _describe(policy["enforce"], pod):
-            raise refuse(request, f"violates PodSecurity {found}")
-        if found := _describe(policy["warn"], pod):
-            request.warnings.append(f"would violate PodSecurity {found}")
+        if description := _describe(policy["audit"], pod):
+            request.annotations[LABEL_PREFIX + "audit-violations"] = f"would violate PodSecurity {description}"
+        if description := _describe(policy["enforce"], pod):
+            raise refuse(request, f"violates PodSecurity {description}")
+        if description := _describe(policy["warn"], pod):
+            request.warnings.append(f"would violate PodSecurity {description}")
 
     def _is_exempt(self, request: AdmissionRequest, spec: Object) -> bool:
         settings = self._settings
@@ -83,11 +83,11 @@ class PodSecurity(Plugin):
         if self._is_exempt(request, template["spec"]):
             return
         policy = self._policy(request.namespace)
-        if found := _describe(policy["audit"], template):
-            request.annotations[LABEL_PREFIX + "audit-violations"] = f"would violate PodSecurity {found}"
+        if description := _describe(policy["audit"], template):
+            request.annotations[LABEL_PREFIX + "audit-violations"] = f"would violate PodSecurity {description}"
         # Templates only cause warnings: the Pods created from them are rejected, and the controller reports that.
-        if found := _describe(policy["warn"], template):
-            request.warnings.append(f"would violate PodSecurity {found}")
+        if description := _describe(policy["warn"], template):
+            request.warnings.append(f"would violate PodSecurity {description}")
 
     def _namespace(self, request: AdmissionRequest, namespace: Object) -> None:
         labels = metadata_of(request).get("labels") or {}
@@ -115,9 +115,9 @@ class PodSecurity(Plugin):
         """Warn about existing Pods that violate the namespace's new enforce level."""
         by_violation: dict[str, list[str]] = {}
         for pod in self.reader.list(resources.PODS, namespace):
-            found = violations(policy[0], pod["metadata"], spec_of(pod))
-            if found:
-                by_violation.setdefault(", ".join(v.reason for v in found), []).append(pod["metadata"]["name"])
+            pod_violations = violations(policy[0], pod["metadata"], spec_of(pod))
+            if pod_violations:
+                by_violation.setdefault(", ".join(v.reason for v in pod_violations), []).append(pod["metadata"]["name"])
         if not by_violation:
             return
         request.warnings.append(
@@ -130,8 +130,8 @@ class PodSecurity(Plugin):
             request.warnings.append(f"{first}{others}: {error}")
 
     def _policy(self, namespace: str) -> dict[str, tuple[str, str]]:
-        found = self.reader.get(resources.NAMESPACES, "", namespace)
-        return policy_of(((found or {}).get("metadata") or {}).get("labels") or {}, self._settings.defaults)
+        namespace_object = self.reader.get(resources.NAMESPACES, "", namespace)
+        return policy_of(((namespace_object or {}).get("metadata") or {}).get("labels") or {}, self._settings.defaults)
 
 
 def policy_of(labels: Object, defaults: Mapping[str, Policy]) -> dict[str, Policy]:
@@ -147,8 +147,8 @@ def policy_of(labels: Object, defaults: Mapping[str, Policy]) -> dict[str, Polic
 def _describe(policy: tuple[str, str], pod: Object) -> str:
     """Describe the violations as `"restricted:latest": a (…), b (…)`. Return an empty string if there are none."""
     level, version = policy
-    found = violations(level, pod.get("metadata") or {}, pod.get("spec") or {})
-    return f'"{level}:{version}": {", ".join(map(str, found))}' if found else ""
+    failures = violations(level, pod.get("metadata") or {}, pod.get("spec") or {})
+    return f'"{level}:{version}": {", ".join(map(str, failures))}' if failures else ""
 
 
 def _is_version(text: str) -> bool:

@@ -68,7 +68,9 @@ class BoundPolicies:
             for obj in sorted(self._reader.list(self._resources[1]), key=_name):
                 bindings.setdefault(obj["spec"]["policyName"], []).append(_binding(obj))
             policies = sorted(self._reader.list(self._resources[0]), key=_name)
-            self._bound = [(policy, found) for policy in policies if (found := bindings.get(_name(policy)))]
+            self._bound = [
+                (policy, policy_bindings) for policy in policies if (policy_bindings := bindings.get(_name(policy)))
+            ]
             self._versions = versions
         return self._bound
 
@@ -89,12 +91,12 @@ class BoundPolicies:
                 continue
             for binding in bindings:
                 try:
-                    found = await self._params(request, binding, param_resource)
+                    param_objects = await self._params(request, binding, param_resource)
                 except (ApiError, ConfigurationError) as error:
                     yield Misconfigured(policy, binding, f"failed to configure binding: {error}")
                     continue
-                for one in found:
-                    yield Invocation(policy, binding, one, resource)
+                for param in param_objects:
+                    yield Invocation(policy, binding, param, resource)
 
     async def _params(
         self, request: AdmissionRequest, binding: Binding, resource: Resource | None
@@ -110,12 +112,12 @@ class BoundPolicies:
         """Build the inputs of the expressions. Raises NotFound if the request's namespace does not exist."""
         namespace = None
         if request.namespace and not is_namespace(request):
-            found = self._reader.get(NAMESPACES, "", request.namespace)
-            if found is None:
-                found = await self._reader.get_current(NAMESPACES, "", request.namespace)
-            if found is None:
+            namespace_object = self._reader.get(NAMESPACES, "", request.namespace)
+            if namespace_object is None:
+                namespace_object = await self._reader.get_current(NAMESPACES, "", request.namespace)
+            if namespace_object is None:
                 raise not_found("", "namespaces", request.namespace)
-            namespace = namespace_value(found)
+            namespace = namespace_value(namespace_object)
         seen = await convert_request(request, invocation.resource, self.kinds)
         return Inputs(seen, request_value(request, invocation.resource), invocation.params, namespace)
 

@@ -44,14 +44,16 @@ class Criteria:
         versions: Sequence[Resource] = (request.resource,)
         if self.equivalent:
             versions = (*versions, *kinds.others(request.resource))
-        if any(rule.matches(request, one) for rule in self.excluded for one in versions):
+        if any(rule.matches(request, version) for rule in self.excluded for version in versions):
             return None
-        found = next((one for one in versions if any(rule.matches(request, one) for rule in self.rules)), None)
-        if found is None and not self.rules and all_when_empty:
-            found = request.resource
-        if found is None or not self.selectors.match_object(request):
+        matched = next(
+            (version for version in versions if any(rule.matches(request, version) for rule in self.rules)), None
+        )
+        if matched is None and not self.rules and all_when_empty:
+            matched = request.resource
+        if matched is None or not self.selectors.match_object(request):
             return None
-        return found if await self.selectors.match_namespace(request, reader) else None
+        return matched if await self.selectors.match_namespace(request, reader) else None
 
 
 async def convert_request(request: AdmissionRequest, resource: Resource, kinds: Kinds) -> AdmissionRequest:

@@ -62,19 +62,19 @@ class _PolicyError:
 async def admit(bound: BoundPolicies, authorizer: Authorizer | None, request: AdmissionRequest) -> None:
     """Mutate `request.obj`. Raises Forbidden if a policy with failure policy Fail fails."""
     # Match all policies before mutating, so that one policy cannot affect which others apply.
-    found = [one async for one in bound.invocations(request)]
-    if not found:
+    invocations = [invocation async for invocation in bound.invocations(request)]
+    if not invocations:
         return
     reinvocation = request.reinvocation = request.reinvocation or Reinvocation()
     state: _ReinvocationState = reinvocation.state.setdefault(_STATE_KEY, _ReinvocationState())
     if reinvocation.second and not json_equal(state.output, request.obj):
         state.require_all()
     errors: list[_PolicyError] = []
-    for one in found:
-        if isinstance(one, Misconfigured):
-            errors.append(_PolicyError(one.policy, one.binding, one.message))
+    for outcome in invocations:
+        if isinstance(outcome, Misconfigured):
+            errors.append(_PolicyError(outcome.policy, outcome.binding, outcome.message))
             continue
-        errors += await _invoke(bound, authorizer, request, one, state, reinvocation)
+        errors += await _invoke(bound, authorizer, request, outcome, state, reinvocation)
     state.output = copy_object(request.obj) if request.obj is not None else None
     fatal = [error for error in errors if error.policy.fails]
     if fatal:

@@ -20,10 +20,10 @@ class ConfigurationError(Exception):
 def resource_of(param_kind: Object, kinds: Kinds) -> Resource:
     """Return the resource of a `paramKind`. Raises ConfigurationError if it is not served."""
     api_version, kind = param_kind.get("apiVersion") or "", param_kind.get("kind") or ""
-    found = kinds.by_kind(api_version, kind)
-    if found is None:
+    resource = kinds.by_kind(api_version, kind)
+    if resource is None:
         raise ConfigurationError(f"failed to find resource referenced by paramKind: '{api_version}, Kind={kind}'")
-    return found
+    return resource
 
 
 async def collect(
@@ -54,25 +54,25 @@ async def collect(
             )
     elif given:
         raise ConfigurationError("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
-    found = await _find(resource, reference, where, reader)
-    if not found and reference.get("parameterNotFoundAction") == "Deny":
+    params = await _find(resource, reference, where, reader)
+    if not params and reference.get("parameterNotFoundAction") == "Deny":
         raise ConfigurationError("no params found for policy binding with `Deny` parameterNotFoundAction")
-    return found
+    return params
 
 
 async def _find(resource: Resource, reference: Object, namespace: str, reader: ObjectReader) -> Sequence[Object]:
     if name := reference.get("name"):
-        found = reader.get(resource, namespace, name)
-        if found is None:  # the object may be too new for the cache
-            found = await reader.get_current(resource, namespace, name)
-        return [] if found is None else [_with_type_meta(found, resource)]
+        param = reader.get(resource, namespace, name)
+        if param is None:  # the object may be too new for the cache
+            param = await reader.get_current(resource, namespace, name)
+        return [] if param is None else [_with_type_meta(param, resource)]
     try:
         selector = selector_of(reference.get("selector"))
     except ValueError as error:
         raise ConfigurationError(str(error)) from None
     listed = reader.list(resource, namespace)
-    chosen = [_with_type_meta(one, resource) for one in listed if selector.matches(one["metadata"].get("labels"))]
-    return sorted(chosen, key=lambda one: (one["metadata"].get("namespace", ""), one["metadata"]["name"]))
+    chosen = [_with_type_meta(obj, resource) for obj in listed if selector.matches(obj["metadata"].get("labels"))]
+    return sorted(chosen, key=lambda obj: (obj["metadata"].get("namespace", ""), obj["metadata"]["name"]))
 
 
 def _with_type_meta(obj: Object, resource: Resource) -> Object:

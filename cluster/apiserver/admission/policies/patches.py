@@ -105,15 +105,15 @@ def _json_patched(obj: Object, value: Any) -> Object:
     if not isinstance(value, list):
         raise PatchError("type mismatch: JSONPatchType.expression should evaluate to array")
     operations = []
-    for one in value:
-        if not isinstance(one, Struct) or one.name != "JSONPatch":
+    for element in value:
+        if not isinstance(element, Struct) or element.name != "JSONPatch":
             raise PatchError(
                 "type mismatch: JSONPatchType.expression should evaluate to array of JSONPatch, "
-                f"got element of {type_name(one)}"
+                f"got element of {type_name(element)}"
             )
-        if isinstance(part := one.fields.get("value"), Struct):
+        if isinstance(part := element.fields.get("value"), Struct):
             _check_names(part, part.name)
-        operations.append({key: to_json_value(part) for key, part in one.fields.items() if key != "from" or part})
+        operations.append({key: to_json_value(part) for key, part in element.fields.items() if key != "from" or part})
     done: Object = obj
     for at, operation in enumerate(operations):
         try:

@@ -123,8 +123,8 @@ def compile_policy(policy: Object) -> Policy:
     failure = spec.get("failurePolicy") or "Fail"
     compiler = _Compiler(params, composed=bool(spec.get("variables")))
     variables = []
-    for one in spec.get("variables") or ():
-        variables.append(variable := Variable(str(one["name"]), compiler.plain(one["expression"])))
+    for declaration in spec.get("variables") or ():
+        variables.append(variable := Variable(str(declaration["name"]), compiler.plain(declaration["expression"])))
         compiler = compiler.with_variable(variable)
     return Policy(
         name=policy["metadata"]["name"],
@@ -132,11 +132,12 @@ def compile_policy(policy: Object) -> Policy:
         criteria=Criteria.of(spec.get("matchConstraints") or {}),
         conditions=MatchConditions(spec.get("matchConditions") or (), failure, params=params),
         variables=tuple(variables),
-        validations=tuple(_validation(one, compiler) for one in spec.get("validations") or ()),
+        validations=tuple(_validation(validation, compiler) for validation in spec.get("validations") or ()),
         annotations=tuple(
-            (one["key"], compiler.plain(one["valueExpression"])) for one in spec.get("auditAnnotations") or ()
+            (annotation["key"], compiler.plain(annotation["valueExpression"]))
+            for annotation in spec.get("auditAnnotations") or ()
         ),
-        mutations=tuple(_mutation(one, compiler) for one in spec.get("mutations") or ()),
+        mutations=tuple(_mutation(mutation, compiler) for mutation in spec.get("mutations") or ()),
         reinvoke=spec.get("reinvocationPolicy") == "IfNeeded",
         param_kind=spec.get("paramKind"),
     )

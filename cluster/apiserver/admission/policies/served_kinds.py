@@ -14,8 +14,10 @@ class ServedKinds:
         self._registry = registry
 
     def by_kind(self, api_version: str, kind: str) -> Resource | None:
-        served = (one.resource for one in self._registry.kinds)
-        return next((one for one in served if (one.api_version, one.kind) == (api_version, kind)), None)
+        served = (served_kind.resource for served_kind in self._registry.kinds)
+        return next(
+            (resource for resource in served if (resource.api_version, resource.kind) == (api_version, kind)), None
+        )
 
     def others(self, resource: Resource) -> Sequence[Resource]:
         return self._registry.others(resource)

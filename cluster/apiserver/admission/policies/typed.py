@@ -25,19 +25,22 @@ class Types:
     def __init__(self, policy: Object, kinds: Sequence[Resource], served: Sequence[Resource]) -> None:
         spec = policy["spec"]
         wanted = spec.get("paramKind")
-        params = next((one for one in served if wanted and (one.api_version, one.kind) == _type_meta(wanted)), None)
+        params = next(
+            (resource for resource in served if wanted and (resource.api_version, resource.kind) == _type_meta(wanted)),
+            None,
+        )
         variables = list(spec.get("variables") or ())
         self._environments = [(kind, _environment(kind, params, bool(wanted), variables)) for kind in kinds]
 
     def type_errors(self, expression: str) -> str:
         """Return the expression's type errors for each kind, or an empty string."""
-        found = []
+        errors = []
         for kind, environment in self._environments:
             try:
                 environment.compile(expression)
             except CompileError as error:
-                found.append(f"{kind.group}/{kind.version}, Kind={kind.kind}: {error}\n")
-        return "\n".join(found)
+                errors.append(f"{kind.group}/{kind.version}, Kind={kind.kind}: {error}\n")
+        return "\n".join(errors)
 
 
 def _type_meta(kind: Object) -> tuple[str, str]:

@@ -54,19 +54,19 @@ async def admit(bound: BoundPolicies, authorizer: Authorizer | None, request: Ad
     """Validate the request. Raises Forbidden with the policy's reason and code."""
     denials: list[_Denial] = []
     annotations: dict[tuple[str, str], dict[str, None]] = {}
-    async for found in bound.invocations(request):
-        if isinstance(found, Misconfigured):
-            if found.policy.fails:
-                denials.append(_Denial(found.policy, found.binding, Failure(found.message)))
+    async for invocation in bound.invocations(request):
+        if isinstance(invocation, Misconfigured):
+            if invocation.policy.fails:
+                denials.append(_Denial(invocation.policy, invocation.binding, Failure(invocation.message)))
             continue
-        inputs = await bound.inputs(request, found)
-        policy = found.policy
+        inputs = await bound.inputs(request, invocation)
+        policy = invocation.policy
         outcome = await evaluation.evaluate(
             functools.partial(evaluate_policy, policy, inputs), REQUEST_BUDGET, request, authorizer
         )
         for failure in outcome.failures:
-            denials += _apply_actions(request, policy, found.binding, failure)
-        denials += [_Denial(policy, found.binding, Failure(why)) for why in outcome.annotation_errors]
+            denials += _apply_actions(request, policy, invocation.binding, failure)
+        denials += [_Denial(policy, invocation.binding, Failure(why)) for why in outcome.annotation_errors]
         for key, value in outcome.annotations:
             annotations.setdefault((policy.name, key), {})[value] = None
     for (name, key), values in annotations.items():

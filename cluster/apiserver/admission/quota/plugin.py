@@ -71,18 +71,18 @@ def _limited_resources(given: PluginConfiguration | None) -> tuple[tuple[str, tu
         return ()
     reader = given.open("Configuration", API_VERSIONS)
     reader.known(given.fields, "", ("kind", "apiVersion", "limitedResources"))
-    found = []
-    for at, one in reader.objects(given.fields.get("limitedResources"), "limitedResources"):
+    limited = []
+    for at, entry in reader.objects(given.fields.get("limitedResources"), "limitedResources"):
         # Upstream also supports matchScopes. It is rejected here rather than silently ignored.
-        reader.known(one, at, ("apiGroup", "resource", "matchContains"))
-        plural = reader.text(one.get("resource"), f"{at}.resource")
-        group = reader.text(one.get("apiGroup"), f"{at}.apiGroup")
+        reader.known(entry, at, ("apiGroup", "resource", "matchContains"))
+        plural = reader.text(entry.get("resource"), f"{at}.resource")
+        group = reader.text(entry.get("apiGroup"), f"{at}.apiGroup")
         if not plural:
             reader.errors.append(required(f"{at}.resource"))
-        contains = reader.strings(one.get("matchContains"), f"{at}.matchContains")
-        found.append((f"{plural}.{group}" if group else plural, contains))
+        contains = reader.strings(entry.get("matchContains"), f"{at}.matchContains")
+        limited.append((f"{plural}.{group}" if group else plural, contains))
     reader.finish("resource quota Configuration")
-    return tuple(found)
+    return tuple(limited)
 
 
 def _applies_to(request: AdmissionRequest) -> bool:

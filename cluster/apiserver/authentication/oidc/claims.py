@@ -96,9 +96,9 @@ def _list(expression: str, claims: Claims, what: str) -> tuple[str, ...]:
     """Evaluate an expression to a string or a list of strings, dropping null and empty strings."""
     value = _evaluate(expression, {"claims": claims})
     listed: Sequence[Any] = [value] if isinstance(value, str) else [] if value is None else value
-    if not isinstance(listed, list) or not all(isinstance(one, str) for one in listed):
+    if not isinstance(listed, list) or not all(isinstance(item, str) for item in listed):
         raise ClaimsRejected(f"oidc: the expression for {what} must return a string or a list of strings")
-    return tuple(one for one in listed if one)
+    return tuple(item for item in listed if item)
 
 
 def _evaluate(expression: str, variables: dict[str, Any]) -> Any:

@@ -134,15 +134,15 @@ def load(path: str, disallowed: Sequence[str] = ()) -> AuthenticationSettings:
     Raises:
         OSError, ValueError: The file is unreadable or invalid. The message lists all errors.
     """
-    found, reader = read(path, "AuthenticationConfiguration", API_VERSIONS)
-    reader.known(found, "", ("kind", "apiVersion", "jwt", "anonymous"))
-    listed = reader.objects(found.get("jwt"), "jwt")
+    document, reader = read(path, "AuthenticationConfiguration", API_VERSIONS)
+    reader.known(document, "", ("kind", "apiVersion", "jwt", "anonymous"))
+    listed = reader.objects(document.get("jwt"), "jwt")
     if len(listed) > _MAX_ISSUERS:
         reader.errors.append(too_many("jwt", len(listed), _MAX_ISSUERS))
-    issuers = tuple(_issuer(reader, one, at, disallowed) for at, one in listed)
-    _check_unique(reader, [one.url for one in issuers], "url")
-    _check_unique(reader, [one.discovery_url for one in issuers], "discoveryURL")
-    anonymous = _anonymous(reader, found["anonymous"]) if found.get("anonymous") is not None else None
+    issuers = tuple(_issuer(reader, entry, at, disallowed) for at, entry in listed)
+    _check_unique(reader, [issuer.url for issuer in issuers], "url")
+    _check_unique(reader, [issuer.discovery_url for issuer in issuers], "discoveryURL")
+    anonymous = _anonymous(reader, document["anonymous"]) if document.get("anonymous") is not None else None
     reader.finish("AuthenticationConfiguration")
     return AuthenticationSettings(issuers, anonymous)
 
@@ -321,13 +321,13 @@ def _claim_rules(reader: ConfigReader, given: object, path: str) -> tuple[ClaimR
         elif rule.claim:
             if rule.message:
                 reader.errors.append(invalid(f"{at}.message", rule.message, "may not be specified when claim is set"))
-            if rule.claim in [one.claim for one in rules]:
+            if rule.claim in [claim_rule.claim for claim_rule in rules]:
                 reader.errors.append(duplicate(f"{at}.claim", rule.claim))
         else:
             if rule.value:
                 why = "may not be specified when expression is set"
                 reader.errors.append(invalid(f"{at}.requiredValue", rule.value, why))
-            if rule.expression in [one.expression for one in rules]:
+            if rule.expression in [claim_rule.expression for claim_rule in rules]:
                 reader.errors.append(duplicate(f"{at}.expression", rule.expression))
             _check_expression(reader, rule.expression, f"{at}.expression")
         rules.append(rule)
@@ -342,7 +342,7 @@ def _user_rules(reader: ConfigReader, given: object, path: str) -> tuple[UserRul
         if not expression:
             reader.errors.append(required(f"{at}.expression"))
             continue
-        if expression in [one.expression for one in rules]:
+        if expression in [rule.expression for rule in rules]:
             reader.errors.append(duplicate(f"{at}.expression", expression))
         _check_expression(reader, expression, f"{at}.expression", "user")
         rules.append(UserRule(expression, reader.text(fields.get("message"), f"{at}.message")))
