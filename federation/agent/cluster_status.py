@@ -22,10 +22,10 @@ async def report(federation: ApiClient, member: ApiClient, cluster: str) -> None
         wait = INTERVAL
         try:
             async with asyncio.timeout(TIMEOUT):
-                found = await facts.collect(member)
+                collected = await facts.collect(member)
                 present = (await federation.get(CLUSTERS, cluster)).get("status") or {}
-                if any(present.get(key) != value for key, value in found.items()):
-                    await federation.patch(CLUSTERS, cluster, {"status": found}, subresource="status")
+                if any(present.get(key) != value for key, value in collected.items()):
+                    await federation.patch(CLUSTERS, cluster, {"status": collected}, subresource="status")
         except TimeoutError:
             log.warning("cannot report the cluster status: no response within %g s", TIMEOUT)
             wait = RETRY_SECONDS

@@ -49,10 +49,10 @@ class Credentials:
 
     def config(self, server: str) -> ClientConfig:
         """Return a client configuration that tries `server` first, then the others."""
-        found = ClientConfig(
+        client_config = ClientConfig(
             servers=self.all_servers(server), ca_data=self.authority, cert_data=self.certificate, key_data=self.key
         )
-        return found.behind_proxy(os.environ)
+        return client_config.behind_proxy(os.environ)
 
     def all_servers(self, first: str) -> tuple[str, ...]:
         return tuple(dict.fromkeys((first, *self.servers)))

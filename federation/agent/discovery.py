@@ -63,7 +63,7 @@ def parse_cluster_info(info: bytes) -> ClusterInfo:
         text = orjson.loads(info)["data"]["kubeconfig"].encode()
         # The kubeconfig has no users or contexts, so add a context to read its only cluster.
         config = {**orjson.loads(text), "current-context": "", "contexts": [{"name": "-", "context": {"cluster": ""}}]}
-        found = parse_kubeconfig(orjson.dumps(config), source=INFO_PATH, base=Path("/nonexistent"), context="-")
+        parsed = parse_kubeconfig(orjson.dumps(config), source=INFO_PATH, base=Path("/nonexistent"), context="-")
     except (orjson.JSONDecodeError, KeyError, TypeError, AttributeError, KubeconfigError) as error:
         raise DiscoveryError(f"cannot parse {INFO_PATH}: {error!r}. Run `federate join --pull` again.") from error
-    return ClusterInfo(found.ca_data, found.servers)
+    return ClusterInfo(parsed.ca_data, parsed.servers)

@@ -44,11 +44,11 @@ class AgentReporter:
             tasks.create_task(run_workers("reports", self._queue, self._write, workers=WORKERS), name="reports")
             tasks.create_task(self._clear_confirmation(), name="confirmation of deletions")
 
-    def report(self, home: Key, cluster: str, found: MemberStatus | None) -> None:
+    def report(self, home: Key, cluster: str, member_status: MemberStatus | None) -> None:
         if cluster != self._cluster:
             return
-        self._found[home] = found
-        awaited = found is not None and found.state in (APPLIED, GONE)
+        self._found[home] = member_status
+        awaited = member_status is not None and member_status.state in (APPLIED, GONE)
         self._queue.add_after(home, URGENT_DELAY if awaited else NORMAL_DELAY)
 
     def confirmation_used(self, cluster: str) -> None:
@@ -70,9 +70,11 @@ class AgentReporter:
         if home not in self._found or placement is None:
             self._found.pop(home, None)
             return
-        found = self._found.pop(home)
-        stored = [one for one in (placement.get("status") or {}).get("clusters") or () if one["name"] == self._cluster]
-        wanted = [found.entry(self._cluster, next(iter(stored), None))] if found is not None else []
+        member_status = self._found.pop(home)
+        stored = [
+            entry for entry in (placement.get("status") or {}).get("clusters") or () if entry["name"] == self._cluster
+        ]
+        wanted = [member_status.entry(self._cluster, next(iter(stored), None))] if member_status is not None else []
         if json_equal(wanted, stored):
             return
         try:
@@ -80,7 +82,7 @@ class AgentReporter:
         except NotFound:
             log.debug("Placement %s was deleted", home)
         except ApiError:
-            self._found.setdefault(home, found)  # a report that arrived in the meantime is newer
+            self._found.setdefault(home, member_status)  # a report that arrived in the meantime is newer
             raise
 
     async def _apply(self, home: Key, placement: Object, entries: list[Object]) -> None:

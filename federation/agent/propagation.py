@@ -62,11 +62,14 @@ async def propagate(
 async def _report_conditions(federation: ApiClient, cluster: str, sync: MemberSync, clusters: Informer) -> None:
     """Report the sync's cluster-wide conditions whenever they change, until cancelled."""
     while True:
-        found = [{"type": one.type, "reason": one.reason, "message": one.message} for one in sync.conditions]
+        conditions = [
+            {"type": condition.type, "reason": condition.reason, "message": condition.message}
+            for condition in sync.conditions
+        ]
         status = (clusters.get(Key("", cluster)) or {}).get("status") or {}
-        if found != (status.get("agentConditions") or []):
+        if conditions != (status.get("agentConditions") or []):
             try:
-                change = {"status": {"agentConditions": found}}
+                change = {"status": {"agentConditions": conditions}}
                 await federation.patch(CLUSTERS, cluster, change, subresource="status")
             except ApiError as error:
                 log.warning("cannot report the agent's conditions: %s", error)

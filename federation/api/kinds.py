@@ -24,15 +24,17 @@ _CLUSTER_SCOPED_KINDS = ("PropagationPolicy", "OverridePolicy", "DNSPolicy", "Pl
 @functools.cache
 def definitions() -> tuple[Object, ...]:
     """Return all definitions, established and sorted by name. The result is shared and must not be modified."""
-    found: dict[str, Object] = {}
+    by_name: dict[str, Object] = {}
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # ten times faster, which matters at command startup
     for path in sorted((Path(__file__).parent / "definitions").glob("*.yaml")):
         definition = yaml.load(path.read_text(), Loader=loader)  # noqa: S506
-        found[definition["metadata"]["name"]] = definition
+        by_name[definition["metadata"]["name"]] = definition
     for kind in _CLUSTER_SCOPED_KINDS:
-        twin = cluster_wide(next(one for one in found.values() if one["spec"]["names"]["kind"] == kind))
-        found[twin["metadata"]["name"]] = twin
-    return tuple(established(found[name]) for name in sorted(found))
+        twin = cluster_wide(
+            next(candidate for candidate in by_name.values() if candidate["spec"]["names"]["kind"] == kind)
+        )
+        by_name[twin["metadata"]["name"]] = twin
+    return tuple(established(by_name[name]) for name in sorted(by_name))
 
 
 def cluster_wide(definition: Object) -> Object:

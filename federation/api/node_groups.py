@@ -43,9 +43,9 @@ def node_groups(nodes: Sequence[NodeSummary]) -> Object:
 def _grouped(nodes: Iterable[NodeSummary], ignored: set[str]) -> dict[_Key, list[NodeSummary]]:
     groups: dict[_Key, list[NodeSummary]] = {}
     for node in nodes:
-        labels = sorted(one for one in node.labels.items() if one[0] not in ignored)
-        blocking = (one for one in node.taints if one.get("effect") != "PreferNoSchedule")
-        taints = sorted((one["key"], one.get("value") or "", one["effect"]) for one in blocking)
+        labels = sorted(label for label in node.labels.items() if label[0] not in ignored)
+        blocking = (taint for taint in node.taints if taint.get("effect") != "PreferNoSchedule")
+        taints = sorted((taint["key"], taint.get("value") or "", taint["effect"]) for taint in blocking)
         groups.setdefault((tuple(labels), tuple(taints)), []).append(node)
     return groups
 

@@ -13,7 +13,7 @@ _MAX_NAME = 253
 
 
 def _resource_by_plural(plural: str) -> Resource:
-    spec = next(one["spec"] for one in definitions() if one["spec"]["names"]["plural"] == plural)
+    spec = next(definition["spec"] for definition in definitions() if definition["spec"]["names"]["plural"] == plural)
     return Resource(
         group=spec["group"],
         version=spec["versions"][0]["name"],
@@ -43,9 +43,9 @@ DNS_RECORD_SETS = _resource_by_plural("dnsrecordsets")
 def placement_name(group: str, kind: str, name: str) -> str:
     """Return a name such as `deployment.apps-web` or `configmap-web`, hashed if it would be too long or invalid."""
     prefix = f"{kind.lower()}.{group}" if group else kind.lower()
-    found = f"{prefix}-{name}"
-    if len(found) <= _MAX_NAME and _NAME.fullmatch(found) and not _looks_hashed(name):
-        return found
+    candidate = f"{prefix}-{name}"
+    if len(candidate) <= _MAX_NAME and _NAME.fullmatch(candidate) and not _looks_hashed(name):
+        return candidate
     digest = hashlib.blake2b(name.encode(), digest_size=16).hexdigest()
     return f"{prefix[:200]}-h.{digest}"
 

@@ -52,9 +52,9 @@ class DeletionProtection(Plugin):
             listed = self.reader.list(kind, namespace)
         except KeyError:
             return  # the kind is not served
-        for one in listed:
-            if is_protected(one):
-                yield {**one, "kind": kind.kind}
+        for obj in listed:
+            if is_protected(obj):
+                yield {**obj, "kind": kind.kind}
 
 
 def is_protected(obj: Object) -> bool:
@@ -63,7 +63,7 @@ def is_protected(obj: Object) -> bool:
 
 def _resource_of_crd(definition: Object) -> Resource:
     spec = definition["spec"]
-    version = next(one["name"] for one in spec["versions"] if one.get("storage"))
+    version = next(entry["name"] for entry in spec["versions"] if entry.get("storage"))
     return Resource(
         spec["group"], version, spec["names"]["plural"], spec["names"]["kind"], spec.get("scope") == "Namespaced"
     )

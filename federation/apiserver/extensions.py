@@ -38,12 +38,12 @@ class FederationExtensions:
         return self._reader.version(resource) + (self._reader.version(resources.SERVICES) if depends_on_services else 0)
 
     def list(self, resource: Resource, namespace: str = "") -> Sequence[Object]:
-        found = self._reader.list(resource, namespace)
+        objects = self._reader.list(resource, namespace)
         if resource.qualified == API_SERVICES:
-            return [one for one in found if self._is_called(one, (one.get("spec") or {}).get("service"))]
+            return [obj for obj in objects if self._is_called(obj, (obj.get("spec") or {}).get("service"))]
         if resource.qualified in WEBHOOK_CONFIGURATIONS:
-            return [narrowed for one in found if (narrowed := self._with_called_webhooks(one))["webhooks"]]
-        return found
+            return [narrowed for obj in objects if (narrowed := self._with_called_webhooks(obj))["webhooks"]]
+        return objects
 
     def _with_called_webhooks(self, configuration: Object) -> Object:
         called = [
@@ -63,5 +63,5 @@ class FederationExtensions:
             return bool(choice == "true")
         if not service or (metadata.get("labels") or {}).get(LOCAL) == "true":
             return True
-        found = self._reader.get(resources.SERVICES, service.get("namespace") or "", service.get("name") or "")
-        return bool(((found or {}).get("spec") or {}).get("type") == "ExternalName")
+        stored_service = self._reader.get(resources.SERVICES, service.get("namespace") or "", service.get("name") or "")
+        return bool(((stored_service or {}).get("spec") or {}).get("type") == "ExternalName")

@@ -73,11 +73,11 @@ class MemberAuthorizer:
                     Decision(True) if own and named else _deny(f"the only Lease of cluster {cluster} is its heartbeat")
                 )
             case (group, "clusters", "status") if group == _CLUSTER_GROUP:
-                mine = a.name == cluster and a.verb in _WRITE_STATUS
-                return Decision(True) if mine else _deny(f"cluster {cluster} may only write its own status")
+                is_own = a.name == cluster and a.verb in _WRITE_STATUS
+                return Decision(True) if is_own else _deny(f"cluster {cluster} may only write its own status")
             case (group, "clusters", "tunnel") if group == _CLUSTER_GROUP:
-                mine = a.name == cluster and a.verb == "get"
-                return Decision(True) if mine else _deny(f"cluster {cluster} may only open its own tunnel")
+                is_own = a.name == cluster and a.verb == "get"
+                return Decision(True) if is_own else _deny(f"cluster {cluster} may only open its own tunnel")
             case (group, "clusters", "") if group == _CLUSTER_GROUP and a.verb == "patch":
                 return Decision(True) if a.name == cluster else _deny(f"cluster {cluster} is not {a.name}")
             case (group, "placements" | "clusterplacements", "status") if group == GROUP:
@@ -121,7 +121,7 @@ def _is_placed_on_cluster(placement: Object, secret: Object, name: str, cluster:
     if template.get("name") != name or template.get("uid", secret["metadata"]["uid"]) != secret["metadata"]["uid"]:
         return False
     assigned = (*(spec.get("clusters") or ()), *(spec.get("evicting") or ()))
-    return any(one["name"] == cluster for one in assigned)
+    return any(entry["name"] == cluster for entry in assigned)
 
 
 def _selected_name(field_selector: str) -> str:

@@ -46,11 +46,11 @@ def dns_status(federation: str | None, as_json: bool) -> None:
         if as_json:
             print_json({"records": records})
             return
-        for one in records:
+        for record in records:
             targets = ", ".join(
-                f"{t['value']} ({t['cluster']})" if "cluster" in t else t["value"] for t in one["targets"]
+                f"{t['value']} ({t['cluster']})" if "cluster" in t else t["value"] for t in record["targets"]
             )
-            state = "; ".join([*(["stale: serving last known targets"] if one["stale"] else []), *one["faults"]])
-            click.echo(f"{one['name']} {one['ttl']} {one['type']} {targets}{f'  [{state}]' if state else ''}")
+            state = "; ".join([*(["stale: serving last known targets"] if record["stale"] else []), *record["faults"]])
+            click.echo(f"{record['name']} {record['ttl']} {record['type']} {targets}{f'  [{state}]' if state else ''}")
         if not records:
             click.echo("No DNS records: no member cluster serves a Service yet.")

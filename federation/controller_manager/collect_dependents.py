@@ -42,7 +42,7 @@ class DependentCollector:
         await run_workers("collect-dependents", self._queue, self._reconcile, workers=2)
 
     def _changed(self, ref: Ref, _: Change) -> None:
-        owners = {(one["kind"], one["name"]) for one in owners_of(self._templates.get(ref))}
+        owners = {(reference["kind"], reference["name"]) for reference in owners_of(self._templates.get(ref))}
         for owner in self._owners.pop(ref, set()) - owners:
             self._dependents[owner].discard(ref)
             if not self._dependents[owner]:
@@ -66,14 +66,14 @@ class DependentCollector:
         if not owners:
             return None
         seen = self._seen.setdefault(ref, set())
-        if cached := {one["uid"] for one in owners if self._is_cached(one, ref.namespace)}:
+        if cached := {reference["uid"] for reference in owners if self._is_cached(reference, ref.namespace)}:
             seen |= cached
             return None
         for owner in owners:
             if await self._may_exist(owner, ref.namespace):
                 seen.add(owner["uid"])
                 return Requeue(RECHECK_SECONDS)
-        if not is_collected(template) and not any(one["uid"] in seen for one in owners):
+        if not is_collected(template) and not any(reference["uid"] in seen for reference in owners):
             return None
         # The version guards against a cache that has not seen the dependent being orphaned.
         preconditions = {key: template["metadata"][key] for key in ("uid", "resourceVersion")}
@@ -84,8 +84,8 @@ class DependentCollector:
 
     def _is_cached(self, owner: Object, namespace: str) -> bool:
         group = group_of(owner["apiVersion"])
-        found = (self._templates.get(Ref(group, owner["kind"], where, owner["name"])) for where in (namespace, ""))
-        return any(one is not None and one["metadata"]["uid"] == owner["uid"] for one in found)
+        candidates = (self._templates.get(Ref(group, owner["kind"], where, owner["name"])) for where in (namespace, ""))
+        return any(candidate is not None and candidate["metadata"]["uid"] == owner["uid"] for candidate in candidates)
 
     async def _may_exist(self, owner: Object, namespace: str) -> bool:
         """Return False only if the API server confirms that the owner is gone."""
@@ -93,14 +93,14 @@ class DependentCollector:
         if resource is None or "create" not in resource.verbs or (resource.namespaced and not namespace):
             return True
         try:
-            found = await self._client.get(resource, owner["name"], namespace=namespace if resource.namespaced else "")
+            obj = await self._client.get(resource, owner["name"], namespace=namespace if resource.namespaced else "")
         except NotFound:
             return False
-        return bool(found["metadata"]["uid"] == owner["uid"])
+        return bool(obj["metadata"]["uid"] == owner["uid"])
 
     async def _resource_of(self, owner: Object) -> Resource | None:
         group, kind = group_of(owner["apiVersion"]), owner["kind"]
         if (known := self._templates.resource_of(Ref(group, kind, "", ""))) is not None:
             return known
         served, _ = await preferred_resources(self._client)
-        return next((one for one in served if (one.group, one.kind) == (group, kind)), None)
+        return next((resource for resource in served if (resource.group, resource.kind) == (group, kind)), None)

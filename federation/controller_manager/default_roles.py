@@ -24,7 +24,7 @@ _RULES = {
 DEFAULT_ROLES: dict[str, Object] = {
     f"system:federation:aggregate-to-{role}": {
         "labels": {f"rbac.authorization.k8s.io/aggregate-to-{role}": "true"},
-        "rules": [{"apiGroups": [GROUP], "resources": [one.plural for one in kinds], "verbs": verbs}],
+        "rules": [{"apiGroups": [GROUP], "resources": [kind.plural for kind in kinds], "verbs": verbs}],
     }
     for role, (verbs, kinds) in _RULES.items()
 }

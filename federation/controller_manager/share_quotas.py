@@ -40,8 +40,10 @@ class QuotaShareController:
             self._enqueue("")
 
     def _enqueue(self, namespace: str) -> None:
-        for one in filter(is_federation_wide, self._sources.templates.list_kind(*QUOTA, namespace)):
-            self._controller.queue.add_after(Key(one["metadata"]["namespace"], one["metadata"]["name"]), BATCH_SECONDS)
+        for quota in filter(is_federation_wide, self._sources.templates.list_kind(*QUOTA, namespace)):
+            self._controller.queue.add_after(
+                Key(quota["metadata"]["namespace"], quota["metadata"]["name"]), BATCH_SECONDS
+            )
 
     async def _reconcile(self, key: Key) -> None:
         sources, ref = self._sources, Ref(*QUOTA, key.namespace, key.name)
@@ -57,9 +59,9 @@ class QuotaShareController:
             if (other := sources.templates.get(ref_of_template(where))) is not None
         )
         # The Pods of an unreachable member are replaced elsewhere, so they stop counting, like those of a lost node.
-        reachable = (one.name for one in map(member_of, sources.clusters.list()) if one.reachable)
+        reachable = (member.name for member in map(member_of, sources.clusters.list()) if member.reachable)
         members = member_quotas(template, placement, others, reachable)
-        if SHARES not in metadata["annotations"] and not any(one.is_confirmed for one in members.values()):
+        if SHARES not in metadata["annotations"] and not any(member.is_confirmed for member in members.values()):
             return  # not applied yet, or a policy divides the quota in another way
         text = shares_text(next_shares(amounts_of(template["spec"].get("hard")), members))
         if members and text != metadata["annotations"].get(SHARES):

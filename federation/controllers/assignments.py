@@ -72,17 +72,19 @@ def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
 
 def tombstones_of(placement: Object, cluster: str) -> tuple[PendingDeletion, ...]:
     return tuple(
-        PendingDeletion(one.get("uid") or "", one.get("propagation") or "Background", one.get("why") or "Missing")
-        for one in placement["spec"].get("tombstones") or ()
-        if one["cluster"] == cluster
+        PendingDeletion(
+            tombstone.get("uid") or "", tombstone.get("propagation") or "Background", tombstone.get("why") or "Missing"
+        )
+        for tombstone in placement["spec"].get("tombstones") or ()
+        if tombstone["cluster"] == cluster
     )
 
 
 def clusters_of(placement: Object) -> set[str]:
     """Return every cluster that is assigned, evicting or has a tombstone in the Placement."""
     spec = placement["spec"]
-    named = {one["name"] for part in ("clusters", "evicting") for one in spec.get(part) or ()}
-    return named | {one["cluster"] for one in spec.get("tombstones") or ()}
+    named = {entry["name"] for part in ("clusters", "evicting") for entry in spec.get(part) or ()}
+    return named | {tombstone["cluster"] for tombstone in spec.get("tombstones") or ()}
 
 
 def references_cluster(placement: Object, cluster: str) -> bool:
@@ -91,12 +93,12 @@ def references_cluster(placement: Object, cluster: str) -> bool:
     return (
         _entry_for_cluster(spec.get("clusters"), cluster) is not None
         or _entry_for_cluster(spec.get("evicting"), cluster) is not None
-        or any(one["cluster"] == cluster for one in spec.get("tombstones") or ())
+        or any(tombstone["cluster"] == cluster for tombstone in spec.get("tombstones") or ())
     )
 
 
 def _entry_for_cluster(items: Iterable[Object] | None, cluster: str) -> Object | None:
-    for one in items or ():
-        if one["name"] == cluster:
-            return one
+    for item in items or ():
+        if item["name"] == cluster:
+            return item
     return None

@@ -50,20 +50,22 @@ def facts_of(
         nodes: the member's Nodes, if `wants_nodes` is true.
         source: AUTO, LOAD_BALANCER, EXTERNAL_IPS or NODES.
     """
-    ready = [one for obj in endpoints for one in _ready(obj)]
+    ready = [endpoint for obj in endpoints for endpoint in _ready(obj)]
     spec, ingress = service["spec"], _ingress(service)
     addresses: Iterable[str] = ()
     hostnames: tuple[str, ...] = ()
     if source in (AUTO, LOAD_BALANCER) and ingress:
-        addresses = [one["ip"] for one in ingress if one.get("ip")]
-        hostnames = tuple(str(one["hostname"]) for one in ingress if one.get("hostname") and not one.get("ip"))
+        addresses = [entry["ip"] for entry in ingress if entry.get("ip")]
+        hostnames = tuple(str(entry["hostname"]) for entry in ingress if entry.get("hostname") and not entry.get("ip"))
     elif source in (AUTO, EXTERNAL_IPS) and spec.get("externalIPs"):
         addresses = spec["externalIPs"]
     elif wants_nodes(service, source) and (source == NODES or _serves_on_nodes(service, nodes)):
         local = {name for _, name in ready if name} if spec.get("externalTrafficPolicy") == "Local" else None
         addresses = node_addresses(nodes, local, spec.get("ipFamilies") or ())
     count = len({address for address, _ in ready})
-    return ServiceFacts(tuple(dict.fromkeys(one for one in addresses if _is_address(one))), hostnames, count)
+    return ServiceFacts(
+        tuple(dict.fromkeys(address for address in addresses if _is_address(address))), hostnames, count
+    )
 
 
 def node_addresses(
@@ -76,26 +78,26 @@ def node_addresses(
         only: names of the eligible nodes; None means all.
         families: `IPv4`, `IPv6`; empty means both.
     """
-    usable = [one for one in nodes if _usable(one) and (only is None or one["metadata"]["name"] in only)]
+    usable = [node for node in nodes if _usable(node) and (only is None or node["metadata"]["name"] in only)]
     # In a single-node cluster, kubeadm excludes the only node from load balancing.
-    chosen = [one for one in usable if _NO_BALANCING not in (one["metadata"].get("labels") or {})] or usable
+    chosen = [node for node in usable if _NO_BALANCING not in (node["metadata"].get("labels") or {})] or usable
     chosen = sorted(chosen, key=lambda node: str(node["metadata"]["name"]))
     for kind in ("ExternalIP", "InternalIP"):
-        found = [own for node in chosen if (own := _node_addresses_of_type(node, kind, families))]
-        if found:
-            return tuple(dict.fromkeys(address for own in found[:MAX_NODES] for address in own))
+        per_node = [own for node in chosen if (own := _node_addresses_of_type(node, kind, families))]
+        if per_node:
+            return tuple(dict.fromkeys(address for own in per_node[:MAX_NODES] for address in own))
     return ()
 
 
 def _node_addresses_of_type(node: Object, kind: str, families: Sequence[str]) -> list[str]:
     listed = (node.get("status") or {}).get("addresses") or ()
-    addresses = [one["address"] for one in listed if one.get("type") == kind and _is_address(one["address"])]
-    return [one for one in addresses if not families or f"IPv{ip_address(one).version}" in families]
+    addresses = [entry["address"] for entry in listed if entry.get("type") == kind and _is_address(entry["address"])]
+    return [address for address in addresses if not families or f"IPv{ip_address(address).version}" in families]
 
 
 def _usable(node: Object) -> bool:
     conditions = (node.get("status") or {}).get("conditions") or ()
-    ready = any(one.get("type") == "Ready" and one.get("status") == "True" for one in conditions)
+    ready = any(condition.get("type") == "Ready" and condition.get("status") == "True" for condition in conditions)
     return ready and not node["metadata"].get("deletionTimestamp")
 
 
@@ -109,8 +111,8 @@ def _serves_on_nodes(service: Object, nodes: Sequence[Object]) -> bool:
 
 
 def _ingress(service: Object) -> list[Any]:
-    found: list[Any] = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
-    return found
+    entries: list[Any] = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
+    return entries
 
 
 def _ready(obj: Object) -> Iterable[tuple[str, str]]:
@@ -121,13 +123,13 @@ def _ready(obj: Object) -> Iterable[tuple[str, str]]:
             for address in endpoint.get("addresses") or ():
                 yield str(address), str(endpoint.get("nodeName") or "")
     for subset in obj.get("subsets") or ():
-        for one in subset.get("addresses") or ():
-            yield str(one["ip"]), str(one.get("nodeName") or "")
+        for entry in subset.get("addresses") or ():
+            yield str(entry["ip"]), str(entry.get("nodeName") or "")
 
 
 def _is_address(text: str) -> bool:
     try:
-        found = ip_address(text)
+        address = ip_address(text)
     except ValueError:
         return False
-    return not (found.is_unspecified or found.is_multicast)
+    return not (address.is_unspecified or address.is_multicast)

@@ -100,14 +100,14 @@ class DnsState:
 
     def published_for(self, cluster: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
         """Return the (addresses, hostnames) published for a cluster."""
-        found = [
+        published = [
             (record.type, target.value)
             for record in self.records
             for target in record.targets
             if target.cluster == cluster
         ]
-        hostnames = dict.fromkeys(value for rtype, value in found if rtype == "CNAME")
-        return tuple(dict.fromkeys(value for rtype, value in found if rtype != "CNAME")), tuple(hostnames)
+        hostnames = dict.fromkeys(value for rtype, value in published if rtype == "CNAME")
+        return tuple(dict.fromkeys(value for rtype, value in published if rtype != "CNAME")), tuple(hostnames)
 
 
 def state_from_records(records: Sequence[RecordSet]) -> DnsState:
@@ -135,7 +135,7 @@ def decide(
         default_ttl: seconds, used if the policy sets no TTL.
     """
     memory = memory or DnsState()
-    placed = sorted((one for one in members if one.phase != LEAVING), key=lambda member: member.cluster)
+    placed = sorted((member for member in members if member.phase != LEAVING), key=lambda member: member.cluster)
     if isolated and memory.records:
         return memory
     serving = [member for member in placed if member.serves]
@@ -155,15 +155,15 @@ def decide(
 def _track_lost_members(
     memory: DnsState, placed: Sequence[MemberFacts], healthy: Mapping[str, float], now: float
 ) -> dict[str, tuple[float, ...]]:
-    found = {}
+    lost_times = {}
     for member in placed:
         name = member.cluster
         times = tuple(at for at in memory.losses.get(name, ()) if now - at < LOSS_WINDOW_SECONDS)
         if healthy and name in memory.healthy_since and name not in healthy:
             times = (*times, now)[-MAX_LOSSES:]
         if times:
-            found[name] = times
-    return found
+            lost_times[name] = times
+    return lost_times
 
 
 def _steady(
@@ -237,18 +237,18 @@ def _records(
     last = _global_targets(serving, policy, chosen)
     standby = _fallback_members(serving, policy, chosen) if chosen else ()
     names = service.hosts or (service.global_name, *_hosts(policy, service.domain))
-    found = [_records_for(name, last, policy, ttl, standby=standby) for name in names]
+    per_name = [_records_for(name, last, policy, ttl, standby=standby) for name in names]
     if service.hosts:
-        return tuple(record for records in found for record in records)
+        return tuple(record for records in per_name for record in records)
     for region in sorted({member.region for member in placed if member.region}):
         near = _members_in_region(region, serving, policy)
-        found.append(_records_for(service.region_name(region), near, policy, ttl, otherwise=service.global_name))
+        per_name.append(_records_for(service.region_name(region), near, policy, ttl, otherwise=service.global_name))
         zones = {zone for member in placed if member.region == region for zone in member.zones}
         for zone in sorted(zones):
             here = [member for member in near if zone in member.zones] if policy.strategy == LOCALITY else []
             name = service.zone_name(zone, region)
-            found.append(_records_for(name, here, policy, ttl, otherwise=service.region_name(region)))
-    return tuple(record for records in found for record in records)
+            per_name.append(_records_for(name, here, policy, ttl, otherwise=service.region_name(region)))
+    return tuple(record for records in per_name for record in records)
 
 
 def _global_targets(serving: Sequence[MemberFacts], policy: DnsPolicy, chosen: str) -> list[MemberFacts]:
@@ -270,7 +270,11 @@ def _members_in_region(region: str, serving: Sequence[MemberFacts], policy: DnsP
     if policy.strategy == LOCALITY:
         return [member for member in serving if member.region == region]
     if policy.strategy == GEO:
-        return [one for one in serving if one.cluster in policy.geo and region in policy.geo[one.cluster].regions]
+        return [
+            member
+            for member in serving
+            if member.cluster in policy.geo and region in policy.geo[member.cluster].regions
+        ]
     return []
 
 
@@ -306,12 +310,12 @@ def _records_for(
 
 
 def _targets_by_type(members: Sequence[MemberFacts], policy: DnsPolicy) -> dict[str, tuple[Target, ...]]:
-    found: dict[str, list[Target]] = {}
+    by_type: dict[str, list[Target]] = {}
     for member in members:
         for address in dict.fromkeys((*member.addresses, *member.resolved)):
             rtype = "A" if ip_address(address).version == 4 else "AAAA"
-            found.setdefault(rtype, []).append(_target(address, member, policy))
-    return {rtype: tuple(targets) for rtype, targets in found.items()}
+            by_type.setdefault(rtype, []).append(_target(address, member, policy))
+    return {rtype: tuple(targets) for rtype, targets in by_type.items()}
 
 
 def _target(address: str, member: MemberFacts, policy: DnsPolicy) -> Target:

@@ -44,7 +44,7 @@ def _step(change: Change) -> Step:
 
 def lines(group: Group) -> tuple[str, ...]:
     return tuple(
-        f"{rtype} {group[rtype].ttl} {one}" for rtype in sorted(group) for one in sorted(_values(group[rtype]))
+        f"{rtype} {group[rtype].ttl} {value}" for rtype in sorted(group) for value in sorted(_values(group[rtype]))
     )
 
 
@@ -67,7 +67,7 @@ def _difference(before: Group, after: Group) -> str:
     for rtype in sorted({*before, *after}):
         old, new = before.get(rtype), after.get(rtype)
         gone, come = set(_values(old)) if old else set(), set(_values(new)) if new else set()
-        values = [*(f"+{one}" for one in sorted(come - gone)), *(f"-{one}" for one in sorted(gone - come))]
+        values = [*(f"+{value}" for value in sorted(come - gone)), *(f"-{value}" for value in sorted(gone - come))]
         if old and new and old.ttl != new.ttl:
             values.append(f"TTL {old.ttl} to {new.ttl}")
         if old and new and old.check != new.check:

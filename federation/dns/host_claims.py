@@ -19,7 +19,7 @@ def listed_hosts(obj: Object | None) -> list[str]:
     spec = (obj or {}).get("spec")
     if not isinstance(spec, dict):
         return []
-    lists = [one if isinstance(one := spec.get(field), list) else [] for field in ("hosts", "hostnames", "rules")]
+    lists = [listed if isinstance(listed := spec.get(field), list) else [] for field in ("hosts", "hostnames", "rules")]
     names = (*lists[0], *lists[1], *(rule.get("host") for rule in lists[2] if isinstance(rule, dict)))
     return list(dict.fromkeys(name.rstrip(".").lower() for name in names if name and isinstance(name, str)))
 
@@ -56,16 +56,16 @@ class HostClaims:
             if full == host or kind.endswith("DNSPolicy"):
                 claims[full] = min(since, claims.get(full, since))
         old = self._by_object.pop(key, {})
-        before = {one: self._owner(one) for one in (*old, *claims)}
-        for one in old:
-            del self._by_name[one][key]
-            if not self._by_name[one]:
-                del self._by_name[one]
+        before = {hostname: self._owner(hostname) for hostname in (*old, *claims)}
+        for claimed in old:
+            del self._by_name[claimed][key]
+            if not self._by_name[claimed]:
+                del self._by_name[claimed]
         if claims:
             self._by_object[key] = claims
-        for one, since in claims.items():
-            self._by_name.setdefault(one, {})[key] = since
-        return any(None not in (was, now := self._owner(one)) and was != now for one, was in before.items())
+        for claimed, since in claims.items():
+            self._by_name.setdefault(claimed, {})[key] = since
+        return any(None not in (was, now := self._owner(hostname)) and was != now for hostname, was in before.items())
 
     def refused(self, names: Iterable[str], namespace: str, *, by_administrator: bool = False) -> dict[str, str]:
         """
@@ -73,14 +73,14 @@ class HostClaims:
 
         `by_administrator` indicates that the names come from a cluster-scoped policy.
         """
-        found = {}
+        reasons = {}
         for name in names:
             if generated := generated_for(name, self._federation):
                 if generated != {namespace}:
-                    found[name] = f"the name {name} is reserved for the Services of another namespace"
+                    reasons[name] = f"the name {name} is reserved for the Services of another namespace"
             elif (owner := self._owner(name)) not in (None, namespace) and not (by_administrator and owner == ""):
-                found[name] = f"the name {name} belongs to {f'namespace {owner}' if owner else 'a ClusterDNSPolicy'}"
-        return found
+                reasons[name] = f"the name {name} belongs to {f'namespace {owner}' if owner else 'a ClusterDNSPolicy'}"
+        return reasons
 
     def _owner(self, name: str) -> str | None:
         claims = self._by_name.get(name)

@@ -51,10 +51,10 @@ def read_key_file(path: Path) -> tuple[TsigSecret, ...]:
         raise KeyFileError(f"cannot read the TSIG key file {path}: {why}") from None
     if len(text) > MAX_FILE:
         raise KeyFileError(f"{path} has {len(text)} bytes; a TSIG key file has at most {MAX_FILE}")
-    found = [_read_key(path, *match.groups()) for match in _KEY.finditer(_without_comments(text))]
-    if not found:
+    keys = [_read_key(path, *match.groups()) for match in _KEY.finditer(_without_comments(text))]
+    if not keys:
         raise KeyFileError(f"{path} contains no TSIG key; generate one with `tsig-keygen NAME`")
-    return tuple(found)
+    return tuple(keys)
 
 
 def _without_comments(text: str) -> str:

@@ -43,12 +43,14 @@ def read_policy(spec: Object) -> DnsPolicy:
         strategy=spec.get("strategy") or LOCALITY,
         hosts=tuple(spec.get("hosts") or ()),
         ttl=spec.get("ttl"),
-        weights={one["cluster"]: one["weight"] for one in spec.get("weights") or () if "weight" in one},
+        weights={entry["cluster"]: entry["weight"] for entry in spec.get("weights") or () if "weight" in entry},
         order=tuple(spec.get("order") or ()),
         failback_seconds=spec.get("failbackSeconds", 60),
         geo={
-            one["cluster"]: Geo(tuple(one.get("networks") or ()), tuple(one.get("regions") or ()), _geo_locations(one))
-            for one in spec.get("geo") or ()
+            entry["cluster"]: Geo(
+                tuple(entry.get("networks") or ()), tuple(entry.get("regions") or ()), _geo_locations(entry)
+            )
+            for entry in spec.get("geo") or ()
         },
         stale_seconds=spec.get("staleSeconds", 300),
         addresses=spec.get("addresses") or AUTO,
@@ -58,8 +60,8 @@ def read_policy(spec: Object) -> DnsPolicy:
 
 def _geo_locations(geo: Object) -> tuple[str, ...]:
     return (
-        *(f"country/{one}" for one in geo.get("countries") or ()),
-        *(f"continent/{one}" for one in geo.get("continents") or ()),
+        *(f"country/{country}" for country in geo.get("countries") or ()),
+        *(f"continent/{continent}" for continent in geo.get("continents") or ()),
     )
 
 
@@ -74,11 +76,11 @@ def _health_check(spec: Object | None) -> HealthCheck | None:
 def policy_for(service: Object, namespaced: Iterable[Object], cluster_wide: Iterable[Object]) -> DnsPolicy:
     """Return the first policy by name that selects the Service: namespaced, else cluster-wide, else the default."""
     metadata = service["metadata"]
-    local = [one for one in namespaced if one["metadata"].get("namespace") == metadata["namespace"]]
+    local = [obj for obj in namespaced if obj["metadata"].get("namespace") == metadata["namespace"]]
     for candidates in (local, list(cluster_wide)):
-        for one in sorted(candidates, key=lambda policy: str(policy["metadata"]["name"])):
-            if selects(one["spec"], metadata["name"], metadata.get("labels") or {}):
-                return read_policy(one["spec"])
+        for candidate in sorted(candidates, key=lambda policy: str(policy["metadata"]["name"])):
+            if selects(candidate["spec"], metadata["name"], metadata.get("labels") or {}):
+                return read_policy(candidate["spec"])
     return DEFAULT
 
 

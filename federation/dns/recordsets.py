@@ -60,15 +60,15 @@ def from_spec(spec: Object) -> tuple[RecordSet, ...]:
     """Parse the records in a DNSRecordSet's spec."""
     return tuple(
         RecordSet(
-            each["name"].rstrip(".").lower(),
-            each["type"],
-            each["ttl"],
-            tuple(_target(target) for target in each.get("targets") or ()),
-            bool(each.get("stale")),
-            tuple(_target(target) for target in each.get("standby") or ()),
-            HealthCheck(**each["check"]) if each.get("check") else None,
+            record["name"].rstrip(".").lower(),
+            record["type"],
+            record["ttl"],
+            tuple(_target(target) for target in record.get("targets") or ()),
+            bool(record.get("stale")),
+            tuple(_target(target) for target in record.get("standby") or ()),
+            HealthCheck(**record["check"]) if record.get("check") else None,
         )
-        for each in spec.get("records") or ()
+        for record in spec.get("records") or ()
     )
 
 

@@ -32,8 +32,8 @@ def route_of(key: Key) -> tuple[str, Key] | None:
 def display_name(obj: str) -> str:
     """`shop/web.ingress` -> `Ingress shop/web`, and `shop/web` -> `Service shop/web`."""
     namespace, _, name = obj.partition("/")
-    found = route_of(Key(namespace, name))
-    return f"Service {obj}" if found is None else f"{found[0]} {found[1]}"
+    route = route_of(Key(namespace, name))
+    return f"Service {obj}" if route is None else f"{route[0]} {route[1]}"
 
 
 def hosts_in(obj: Object, zone: str) -> tuple[str, ...]:
@@ -46,10 +46,10 @@ def hosts_in(obj: Object, zone: str) -> tuple[str, ...]:
 
 def ingress_facts(ingress: Object, ready_of: ReadyOf) -> ServiceFacts:
     """Return the addresses of a member's Ingress and the readiness of its backends."""
-    found = ((ingress.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
+    entries = ((ingress.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
     return ServiceFacts(
-        tuple(dict.fromkeys(str(one["ip"]) for one in found if one.get("ip"))),
-        tuple(str(one["hostname"]) for one in found if one.get("hostname") and not one.get("ip")),
+        tuple(dict.fromkeys(str(entry["ip"]) for entry in entries if entry.get("ip"))),
+        tuple(str(entry["hostname"]) for entry in entries if entry.get("hostname") and not entry.get("ip")),
         _ready(_services_of_ingress(ingress), ready_of),
     )
 
@@ -59,13 +59,18 @@ def route_facts(route: Object, gateway_of: Callable[[Key], Object | None], ready
     namespace = route["metadata"]["namespace"]
     addresses: list[Object] = []
     for parent in (route.get("status") or {}).get("parents") or ():
-        accepted = any(one["type"] == "Accepted" and one["status"] == "True" for one in parent.get("conditions") or ())
+        accepted = any(
+            condition["type"] == "Accepted" and condition["status"] == "True"
+            for condition in parent.get("conditions") or ()
+        )
         reference = parent["parentRef"]
         gateway = gateway_of(Key(reference.get("namespace") or namespace, reference["name"])) if accepted else None
         addresses += ((gateway or {}).get("status") or {}).get("addresses") or ()
     return ServiceFacts(
-        tuple(dict.fromkeys(one["value"] for one in addresses if one.get("type", "IPAddress") == "IPAddress")),
-        tuple(dict.fromkeys(one["value"] for one in addresses if one.get("type") == "Hostname")),
+        tuple(
+            dict.fromkeys(address["value"] for address in addresses if address.get("type", "IPAddress") == "IPAddress")
+        ),
+        tuple(dict.fromkeys(address["value"] for address in addresses if address.get("type") == "Hostname")),
         _ready(_services_of_route(route), ready_of),
     )
 

@@ -23,14 +23,14 @@ def read_secondary(text: str) -> Secondary:
 
     Raises ValueError.
     """
-    name, found, rest = text.rpartition("=")
+    name, separator, rest = text.rpartition("=")
     try:
         address, number = read_server(rest)
     except ValueError:
         raise ValueError(
             f"{text!r} is not [NAME=]ADDRESS[:PORT], e.g. 192.0.2.1 or ns2.example.com=[2001:db8::1]:53"
         ) from None
-    if found:
+    if separator:
         if not name:
             raise ValueError(f"{text!r} has no name in front of the equals sign")
         encode_name(name)

@@ -17,17 +17,17 @@ def with_shares(records: Iterable[RecordSet], percents: Mapping[str, int]) -> tu
 
 def _weighted(record: RecordSet, percents: Mapping[str, int]) -> RecordSet:
     targets = record.targets
-    limited = {one.cluster: percents[one.cluster] for one in targets if percents.get(one.cluster)}
-    others = sum(one.weight or 1 for one in targets if one.cluster not in limited)
-    if not limited or not others or any(one.networks or one.places for one in targets):
+    limited = {target.cluster: percents[target.cluster] for target in targets if percents.get(target.cluster)}
+    others = sum(target.weight or 1 for target in targets if target.cluster not in limited)
+    if not limited or not others or any(target.networks or target.places for target in targets):
         return record
     given = min(MAX_LIMITED, sum(limited.values()))
-    clusters = [one.cluster for one in targets]
+    clusters = [target.cluster for target in targets]
     shares = [
-        given * limited[one.cluster] / sum(limited.values()) / clusters.count(one.cluster)
-        if one.cluster in limited
-        else (100 - given) * (one.weight or 1) / others
-        for one in targets
+        given * limited[target.cluster] / sum(limited.values()) / clusters.count(target.cluster)
+        if target.cluster in limited
+        else (100 - given) * (target.weight or 1) / others
+        for target in targets
     ]
     weights = [max(1, round(MAX_WEIGHT * share / max(shares))) for share in shares]
-    return record._replace(targets=tuple(one._replace(weight=w) for one, w in zip(targets, weights, strict=True)))
+    return record._replace(targets=tuple(target._replace(weight=w) for target, w in zip(targets, weights, strict=True)))

@@ -88,9 +88,9 @@ async def run(flags: argparse.Namespace) -> None:
     for name, address in flags.name_server or [(f"ns1.{flags.zone.rstrip('.').lower()}", flags.bind_address)]:
         # A wildcard bind address must not be published.
         servers.setdefault(name, []).extend([address] if address and not ip_address(address).is_unspecified else [])
-    for each in flags.secondary:
-        if each.name:
-            servers.setdefault(each.name, []).append(each.address)
+    for server in flags.secondary:
+        if server.name:
+            servers.setdefault(server.name, []).append(server.address)
     settings = DnsServerSettings(
         flags.bind_address,
         flags.port,

@@ -49,10 +49,10 @@ class History:
 
     def since(self, serial: int) -> list[Change] | None:
         """Return the changes since a serial, oldest first, or None if the serial is not in the journal."""
-        found = list(self._changes)
-        for index, change in enumerate(found):
+        changes = list(self._changes)
+        for index, change in enumerate(changes):
             if change.before == serial:
-                return found[index:]
+                return changes[index:]
         return None
 
 

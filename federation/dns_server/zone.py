@@ -63,8 +63,8 @@ class DynamicAnswer:
         key = tuple(near)
         answer = self._compiled.get(key)
         if answer is None:
-            found = [Record(self._owner, self._type, self._values[i].ttl, self._values[i].rdata) for i in key]
-            answer = self._compiled[key] = Answer(self._name, Rcode.NOERROR, [*self._prefix, *found], recursive=False)
+            records = [Record(self._owner, self._type, self._values[i].ttl, self._values[i].rdata) for i in key]
+            answer = self._compiled[key] = Answer(self._name, Rcode.NOERROR, [*self._prefix, *records], recursive=False)
         return answer
 
     def _nearest(self, client: Address | None) -> list[int]:
@@ -72,13 +72,13 @@ class DynamicAnswer:
         everyone = list(range(len(self._values)))
         if not self.by_network:
             return everyone
-        best, found = -1, list[int]()
+        best, nearest = -1, list[int]()
         for index, value in enumerate(self._values):
             for network in value.networks if client is not None else ():
                 if client in network and network.prefixlen >= best:
-                    found = [*found, index] if network.prefixlen == best else [index]
+                    nearest = [*nearest, index] if network.prefixlen == best else [index]
                     best = network.prefixlen
-        return found or [index for index in everyone if not self._values[index].networks] or everyone
+        return nearest or [index for index in everyone if not self._values[index].networks] or everyone
 
 
 class FederationZone:
@@ -170,7 +170,7 @@ class FederationZone:
         self._transfer = None
 
     def _values(self, records: Iterable[RecordSet]) -> dict[bytes, Values]:
-        found: dict[bytes, Values] = {}
+        by_name: dict[bytes, Values] = {}
         for record in records:
             rtype = Type.__members__.get(record.type)
             if rtype not in (Type.A, Type.AAAA, Type.CNAME):
@@ -181,8 +181,8 @@ class FederationZone:
             except ValueError:
                 continue  # skip an invalid, manually written record and serve the others
             if values and is_below(name, self.apex) and name != self.apex:
-                found.setdefault(name, {})[rtype] = values
-        return found
+                by_name.setdefault(name, {})[rtype] = values
+        return by_name
 
     @property
     def names(self) -> int:
@@ -220,19 +220,19 @@ class FederationZone:
             return Answer(name, Rcode.NOERROR, [Record(current, Type.HINFO, APEX_TTL, ANY_HINFO)], recursive=False)
         if qtype == Type.SOA and current == self.apex:
             return Answer(name, Rcode.NOERROR, [*answers, self.soa(APEX_TTL)], recursive=False)
-        found = values.get(qtype)
-        if not found:
+        of_type = values.get(qtype)
+        if not of_type:
             return Answer(name, Rcode.NOERROR, answers, [self.soa(NEGATIVE_TTL)], recursive=False)
-        if any(value.networks or value.weight is not None for value in found):
-            return DynamicAnswer(name, answers, current, qtype, found)
-        records = [Record(current, qtype, value.ttl, value.rdata) for value in found]
-        glue = self._glue(found) if qtype == Type.NS else []
+        if any(value.networks or value.weight is not None for value in of_type):
+            return DynamicAnswer(name, answers, current, qtype, of_type)
+        records = [Record(current, qtype, value.ttl, value.rdata) for value in of_type]
+        glue = self._glue(of_type) if qtype == Type.NS else []
         return Answer(name, Rcode.NOERROR, [*answers, *records], (), glue, recursive=False)
 
-    def _glue(self, found: Iterable[Value]) -> list[Record]:
+    def _glue(self, records: Iterable[Value]) -> list[Record]:
         return [
             Record(server.rdata, rtype, value.ttl, value.rdata)
-            for server in found
+            for server in records
             for rtype, values in (self._values_at(server.rdata) or {}).items()
             for value in values
         ]

@@ -77,12 +77,12 @@ async def _desired_records(api: ApiClient) -> tuple[str, Wanted]:
     namespace, sets, services = await asyncio.gather(
         api.get(resources.NAMESPACES, "kube-system"), api.list(DNS_RECORD_SETS), api.list(resources.SERVICES)
     )
-    alive = {key_of(one) for one in services["items"] if not one["metadata"].get("deletionTimestamp")}
+    alive = {key_of(service) for service in services["items"] if not service["metadata"].get("deletionTimestamp")}
     wanted: Wanted = {}
-    for one in sets["items"]:
-        for name, group in by_name(from_spec(one["spec"])).items():
-            if group and (name not in wanted or _is_alive(one, alive)):
-                wanted[name] = (group if _is_alive(one, alive) else {}, str(key_of(one)))
+    for record_set in sets["items"]:
+        for name, group in by_name(from_spec(record_set["spec"])).items():
+            if group and (name not in wanted or _is_alive(record_set, alive)):
+                wanted[name] = (group if _is_alive(record_set, alive) else {}, str(key_of(record_set)))
     return str(namespace["metadata"]["uid"]), wanted
 
 
@@ -92,7 +92,7 @@ def _is_alive(record_set: Object, services: "set[Key]") -> bool:
 
 def _values(group: Group) -> Group:
     return {
-        rtype: RecordSet(record.name, rtype, record.ttl, tuple(Target(one.value) for one in record.targets))
+        rtype: RecordSet(record.name, rtype, record.ttl, tuple(Target(target.value) for target in record.targets))
         for rtype, record in group.items()
     }
 
@@ -102,19 +102,19 @@ async def _observe_embedded_zone(description: FederationConfig, uid: str, wanted
     slots = asyncio.Semaphore(CONCURRENCY)
 
     async def one(name: str, group: Group, obj: str) -> Observed:
-        found: Group = {}
+        filtered: Group = {}
         for rtype in group or ("A", "AAAA", "CNAME"):
             async with slots:
                 ttl, values = await _query(description, name, rtype)
             record = group.get(rtype)
             if record is not None and record.ttl == ttl and _may_answer(record, values):
-                found[rtype] = _values(group)[rtype]
+                filtered[rtype] = _values(group)[rtype]
             elif values:
-                found[rtype] = RecordSet(name, rtype, ttl, tuple(map(Target, values)))
-        return Observed(found, Owner(uid, 0, obj) if found else None)
+                filtered[rtype] = RecordSet(name, rtype, ttl, tuple(map(Target, values)))
+        return Observed(filtered, Owner(uid, 0, obj) if filtered else None)
 
     seen = await asyncio.gather(*(one(name, group, obj) for name, (group, obj) in wanted.items()))
-    return {name: found for name, found in zip(wanted, seen, strict=True) if found.group}
+    return {name: observation for name, observation in zip(wanted, seen, strict=True) if observation.group}
 
 
 def _may_answer(record: RecordSet, values: Sequence[str]) -> bool:
@@ -146,5 +146,7 @@ async def _query(description: FederationConfig, name: str, rtype: str) -> tuple[
         why = "; ".join(errors) or f"its name servers are unknown: run `federate init {description.name}`"
         raise ProviderError(why)
     wanted = dns.name.from_text(name)
-    found = [one for one in answer.answer if one.name == wanted and one.rdtype == dns.rdatatype.from_text(rtype)]
-    return (found[0].ttl, [rdata.to_text().rstrip(".") for rdata in found[0]]) if found else (0, [])
+    rrsets = [
+        rrset for rrset in answer.answer if rrset.name == wanted and rrset.rdtype == dns.rdatatype.from_text(rtype)
+    ]
+    return (rrsets[0].ttl, [rdata.to_text().rstrip(".") for rdata in rrsets[0]]) if rrsets else (0, [])

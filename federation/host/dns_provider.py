@@ -96,7 +96,7 @@ def zone_flags(home: Home, description: FederationConfig) -> list[str]:
     """
     if description.dns_provider != EMBEDDED:
         return provider_flags(home, description)
-    secondaries = [f"--dns-secondary={each}" for each in description.dns_secondaries.split(",") if each]
+    secondaries = [f"--dns-secondary={secondary}" for secondary in description.dns_secondaries.split(",") if secondary]
     key = home.transfer_key(description)
     if key is not None:
         write_new_key(key, f"{description.name}-transfer")

@@ -59,14 +59,14 @@ async def fleet(home: Home, only: Collection[str] = ()) -> AsyncIterator[Fleet]:
         stack.push_async_callback(clients.close)
         try:
             listed = (await federation.list(CLUSTERS)).get("items") or ()
-            clusters = {one["metadata"]["name"]: one for one in listed}
+            clusters = {cluster["metadata"]["name"]: cluster for cluster in listed}
             for name in only:
                 if name not in clusters:
                     raise _member_not_found_error(name)
-            found, errors = {}, {}
+            members, errors = {}, {}
             for name in sorted(only or clusters):
                 try:
-                    found[name] = clients.member(clusters[name], await _secret(federation, clusters[name]))
+                    members[name] = clients.member(clusters[name], await _secret(federation, clusters[name]))
                 except MemberError as error:
                     errors[name] = str(error)
         except (ApiError, TimeoutError) as error:
@@ -75,7 +75,7 @@ async def fleet(home: Home, only: Collection[str] = ()) -> AsyncIterator[Fleet]:
                 why=str(error) or "the request timed out",
                 next_step=f"Run `federate init {home.name}` to restart failed services.",
             ) from error
-        yield Fleet(federation, clusters, found, errors)
+        yield Fleet(federation, clusters, members, errors)
 
 
 async def _secret(federation: ApiClient, cluster: Object) -> Object | None:

@@ -42,14 +42,14 @@ class HostOptions:
 
     def arguments(self) -> list[str]:
         """Return the equivalent provisioner flags, which have the same names."""
-        found = [f"--provider={self.chosen_provider}"] if self.given else []
-        found += [f"--nodes={self.nodes}"] if self.nodes is not None else []
-        found += [f"--hosts={self.hosts}"] if self.hosts else []
-        found += [f"--inventory={self.inventory}"] if self.inventory else []
-        found += self.cloud
-        found += [f"--skip-check={check}" for check in self.skipped_checks]
-        found += ["--accept-new-host-keys"] if self.accept_new_host_keys else []
-        return found + (["--ask-become-pass"] if self.ask_become_pass else [])
+        flags = [f"--provider={self.chosen_provider}"] if self.given else []
+        flags += [f"--nodes={self.nodes}"] if self.nodes is not None else []
+        flags += [f"--hosts={self.hosts}"] if self.hosts else []
+        flags += [f"--inventory={self.inventory}"] if self.inventory else []
+        flags += self.cloud
+        flags += [f"--skip-check={check}" for check in self.skipped_checks]
+        flags += ["--accept-new-host-keys"] if self.accept_new_host_keys else []
+        return flags + (["--ask-become-pass"] if self.ask_become_pass else [])
 
 
 class InstallResult(NamedTuple):
@@ -136,6 +136,6 @@ def states(home: Home) -> list[dict[str, Any]]:
 def _problems(host: dict[str, Any]) -> list[str]:
     if host["reachable"]:
         return [host["reachable"]]
-    found = [f"{unit} is not running" for unit in host["idle_units"]]
-    found += ["etcd is not healthy"] if host["etcd"] == "unhealthy" else []
-    return found + ([f"apiserver: {host['apiserver']}"] if host["apiserver"] not in ("", "ready") else [])
+    problems = [f"{unit} is not running" for unit in host["idle_units"]]
+    problems += ["etcd is not healthy"] if host["etcd"] == "unhealthy" else []
+    return problems + ([f"apiserver: {host['apiserver']}"] if host["apiserver"] not in ("", "ready") else [])

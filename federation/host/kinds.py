@@ -8,13 +8,13 @@ from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
 from federation.errors import WrongInputError
 
-_KNOWN = {(one.group, one.kind): one for one in ALL}
+_KNOWN = {(resource.group, resource.kind): resource for resource in ALL}
 
 
 async def served(client: ApiClient) -> list[Resource]:
     """Return all served resources, adding the short names of built-in kinds. Raises ApiError."""
-    found, _missing = await preferred_resources(client)
-    return [_with_names(one) for one in found]
+    discovered, _missing = await preferred_resources(client)
+    return [_with_names(resource) for resource in discovered]
 
 
 def _with_names(resource: Resource) -> Resource:
@@ -27,10 +27,10 @@ def _with_names(resource: Resource) -> Resource:
 def find_kind(text: str, resources: Iterable[Resource]) -> Resource:
     """Return the first resource with this name, with or without its group. Raises WrongInputError."""
     name, _, group = text.lower().partition(".")
-    for one in resources:
-        names = {one.plural, one.singular, one.kind.lower(), *one.short_names}
-        if name in names and (not group or group in (one.group, f"{one.version}.{one.group}")):
-            return one
+    for resource in resources:
+        names = {resource.plural, resource.singular, resource.kind.lower(), *resource.short_names}
+        if name in names and (not group or group in (resource.group, f"{resource.version}.{resource.group}")):
+            return resource
     raise WrongInputError(
         f"unknown kind {text!r}",
         why="the federation serves no resource with this name",

@@ -66,8 +66,8 @@ async def is_loopback(url: str) -> bool:
     """Return whether the URL's host resolves only to the local machine. False if it does not resolve."""
     host = urlsplit(url).hostname or ""
     try:
-        found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        address_infos = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
         return False
-    addresses = [ipaddress.ip_address(str(one[4][0]).partition("%")[0]) for one in found]
-    return all(one.is_loopback or one.is_unspecified for one in addresses)
+    addresses = [ipaddress.ip_address(str(info[4][0]).partition("%")[0]) for info in address_infos]
+    return all(address.is_loopback or address.is_unspecified for address in addresses)

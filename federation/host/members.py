@@ -94,11 +94,13 @@ def member_dns_settings(home: Home, servers: Sequence[str]) -> MemberDnsSettings
     own += filter(None, description.dns_secondaries.split(","))
     given = list(servers) or (list(description.dns_servers) if description.dns_provider != EMBEDDED else own)
     try:
-        found = [read_secondary(text) for text in given]
-        usable = [one for one in found if not ip_address(one.address).is_unspecified]
+        secondaries = [read_secondary(text) for text in given]
+        usable = [secondary for secondary in secondaries if not ip_address(secondary.address).is_unspecified]
         if not usable:
             return None
-        return MemberDnsSettings(home.name, description.dns_zone, tuple((one.address, one.port) for one in usable))
+        return MemberDnsSettings(
+            home.name, description.dns_zone, tuple((secondary.address, secondary.port) for secondary in usable)
+        )
     except (ValueError, MemberDnsError) as error:
         raise WrongInputError(
             "invalid name server for members",
@@ -154,7 +156,7 @@ async def invite(
     config = await load_member_config(name, kubeconfig, context) if kubeconfig is not None or context else None
     async with client(home) as federation:
         try:
-            made = await inviting.invite(
+            invitation = await inviting.invite(
                 federation, name, member=config, lifetime=lifetime, claim=replace(claim, name=home.name)
             )
         except joining.JoinError as error:
@@ -163,19 +165,19 @@ async def invite(
                 why=str(error),
                 next_step="Fix the error and join again.",
             ) from error
-    objects = agent_objects(made, image)
+    objects = agent_objects(invitation, image)
     folder = _invitation(home, name)
     invited = InviteResult(
         name,
         folder / "agent.yaml",
         folder / "token",
-        arguments(made, str(folder / "token")),
+        arguments(invitation, str(folder / "token")),
         config is not None,
-        await is_loopback(made.server),
+        await is_loopback(invitation.server),
     )
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_atomically(invited.token, made.token.text.encode() + b"\n")
+        write_atomically(invited.token, invitation.token.text.encode() + b"\n")
         write_atomically(invited.manifest, manifest(objects).encode())
     except OSError as error:
         raise UnfitHostError(f"cannot write {folder}", why=str(error), next_step="Check the path.") from error
@@ -237,9 +239,11 @@ async def give_up_all(home: Home) -> None:
     """Remove the federation's mark from the members that respond, so that another one can register them."""
     # A member that keeps the mark only needs `join --take-over`, so no failure may stop `destroy`.
     with contextlib.suppress(FederateError, ApiError, TimeoutError):
-        async with asyncio.timeout(GIVE_UP_SECONDS), fleet(home) as found:
-            own = await federation_id(found.federation)
-            await asyncio.gather(*(give_up(one.client, own) for one in found.members.values()), return_exceptions=True)
+        async with asyncio.timeout(GIVE_UP_SECONDS), fleet(home) as clients:
+            own = await federation_id(clients.federation)
+            await asyncio.gather(
+                *(give_up(member.client, own) for member in clients.members.values()), return_exceptions=True
+            )
 
 
 def _invitation(home: Home, name: str) -> Path:

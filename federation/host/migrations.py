@@ -39,7 +39,7 @@ async def promote(
                 report(line)
             if not dry_run:
                 await promoter.execute(plan, seconds)
-            return {"cluster": cluster, "objects": [str(one.ref) for one in plan.objects], "dryRun": dry_run}
+            return {"cluster": cluster, "objects": [str(obj.ref) for obj in plan.objects], "dryRun": dry_run}
 
 
 async def move(
@@ -67,7 +67,7 @@ async def move(
                 report(line)
             if not dry_run:
                 await mover.execute(plan, seconds)
-            refs = [str(ref) for one in plan.policies for ref in one.refs]
+            refs = [str(ref) for policy in plan.policies for ref in policy.refs]
             return {"from": source, "to": target, "objects": refs, "dryRun": dry_run}
 
 
@@ -82,9 +82,13 @@ async def rebalance(
                 done = await reschedule(federation, named, namespace, seconds)
             except Unfinished as error:
                 raise Refused(str(error)) from error
-        for one in done:
-            report(f"{one.ref}: {describe(one)}")
-        return {"objects": [{"object": str(one.ref), "before": one.before, "after": one.after} for one in done]}
+        for result in done:
+            report(f"{result.ref}: {describe(result)}")
+        return {
+            "objects": [
+                {"object": str(outcome.ref), "before": outcome.before, "after": outcome.after} for outcome in done
+            ]
+        }
 
 
 async def _resolve_objects(members: Fleet, objects: Sequence[str]) -> list[tuple[Resource, str]]:
@@ -95,17 +99,17 @@ async def _resolve_objects(members: Fleet, objects: Sequence[str]) -> list[tuple
 async def _kinds_and_names(federation: ApiClient, objects: Sequence[str]) -> list[tuple[Resource, str]]:
     """Parse KIND/NAME arguments. Raises WrongInputError."""
     kinds = await served(federation)
-    found = []
-    for one in objects:
-        kind, slash, name = one.partition("/")
+    pairs = []
+    for obj in objects:
+        kind, slash, name = obj.partition("/")
         if not slash or not name or "/" in name:
             raise WrongInputError(
-                f"invalid object reference {one!r}",
+                f"invalid object reference {obj!r}",
                 why="expected KIND/NAME",
                 next_step="Use a form such as deployment/web.",
             )
-        found.append((find_kind(kind, kinds), name))
-    return list(dict.fromkeys(found))
+        pairs.append((find_kind(kind, kinds), name))
+    return list(dict.fromkeys(pairs))
 
 
 @contextlib.contextmanager

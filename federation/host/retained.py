@@ -54,24 +54,26 @@ async def list_retained(fleet: Fleet, namespace: str = "") -> tuple[list[Retaine
             errors[name] = str(error) or "the request timed out"
             return []
 
-    return [one for found in await asyncio.gather(*map(read, fleet.members)) for one in found], errors
+    return [
+        retained for per_member in await asyncio.gather(*map(read, fleet.members)) for retained in per_member
+    ], errors
 
 
 async def _read(cluster: str, member: ApiClient, namespace: str) -> list[Retained]:
-    found, users = [], {}
+    objects, users = [], {}
     for resource in await served(member):
         kind = (resource.group, resource.kind)
         if kind not in RETAINABLE_KINDS or (namespace and not resource.namespaced):
             continue
         selector = f"{RETAINED}=true,!{MANAGED}"
         page = await member.list(resource, namespace=namespace, label_selector=selector, metadata_only=True)
-        for metadata in (one["metadata"] for one in page.get("items") or ()):
+        for metadata in (item["metadata"] for item in page.get("items") or ()):
             if kind == CLAIM and metadata["namespace"] not in users:
                 users[metadata["namespace"]] = await _claim_users(member, metadata["namespace"])
             used_by = users[metadata["namespace"]].get(metadata["name"], "") if kind == CLAIM else ""
             if not metadata.get("deletionTimestamp"):
-                found.append(Retained(cluster, resource, metadata, used_by))
-    return found
+                objects.append(Retained(cluster, resource, metadata, used_by))
+    return objects
 
 
 async def _claim_users(member: ApiClient, namespace: str) -> dict[str, str]:
@@ -87,7 +89,7 @@ async def _claim_users(member: ApiClient, namespace: str) -> dict[str, str]:
 
 
 def choose(
-    found: Sequence[Retained], names: Sequence[str], namespace: str, kinds: Sequence[Resource]
+    objects: Sequence[Retained], names: Sequence[str], namespace: str, kinds: Sequence[Resource]
 ) -> list[Retained]:
     """Return the objects named as KIND/NAME. Raises WrongInputError if one of them is not retained."""
     chosen = []
@@ -95,36 +97,43 @@ def choose(
         kind, _, name = text.partition("/")
         resource = find_kind(kind, kinds)
         wanted = (resource.qualified, namespace if resource.namespaced else "", name)
-        one = next(
-            (one for one in found if (one.resource.qualified, one.namespace, one.metadata["name"]) == wanted), None
+        matching = next(
+            (
+                candidate
+                for candidate in objects
+                if (candidate.resource.qualified, candidate.namespace, candidate.metadata["name"]) == wanted
+            ),
+            None,
         )
-        if one is None:
+        if matching is None:
             where = f" in namespace {namespace}" if resource.namespaced else ""
             raise WrongInputError(
                 "nothing was deleted",
                 why=f"the cluster has no retained {text}{where}",
                 next_step="Specify KIND/NAME as `federate retained list` prints it.",
             )
-        chosen.append(one)
+        chosen.append(matching)
     return chosen
 
 
 async def delete_retained(member: ApiClient, chosen: Sequence[Retained]) -> None:
     """Delete the objects unless one is in use. One that changed since it was listed stays. Raises FederateError."""
-    if used := next((one for one in chosen if one.used_by), None):
+    if used := next((candidate for candidate in chosen if candidate.used_by), None):
         raise WrongInputError(
             "nothing was deleted",
             why=f"{used.used_by} uses {used.title}",
             next_step="Delete that Pod's workload first.",
         )
-    for one in sorted(chosen, key=lambda one: not one.resource.namespaced):
-        options = {"preconditions": {name: one.metadata[name] for name in ("uid", "resourceVersion")}}
+    for retained in sorted(chosen, key=lambda candidate: not candidate.resource.namespaced):
+        options = {"preconditions": {name: retained.metadata[name] for name in ("uid", "resourceVersion")}}
         try:
             with contextlib.suppress(NotFound):
-                await member.delete(one.resource, one.metadata["name"], namespace=one.namespace, options=options)
+                await member.delete(
+                    retained.resource, retained.metadata["name"], namespace=retained.namespace, options=options
+                )
         except ApiError as error:
             raise FederateError(
-                f"cannot delete {one.title} in cluster {one.cluster}",
+                f"cannot delete {retained.title} in cluster {retained.cluster}",
                 why=str(error),
                 next_step="Check with `federate retained list` that it is still retained, then try again.",
             ) from error

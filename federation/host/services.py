@@ -81,7 +81,7 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
     """Return the configured services that are installed."""
     python, files = (sys.executable, "-P", "-m"), _kubeconfigs(home)
     store = quote(str(Path(description.data_dir) / "store.db"))
-    found = [
+    all_services = [
         Service(APISERVER, (
             *python, "federation.apiserver", f"--federation-name={description.name}",
             f"--etcd-servers=embedded://{store}",
@@ -105,11 +105,13 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
         Service(DNS_SERVICE, (
             *python, "federation.dns_server", f"--kubeconfig={files[DNS_SERVER]}", f"--zone={description.dns_zone}",
             f"--bind-address={description.bind_address}", f"--port={description.dns_port}",
-            *(f"--secondary={each}" for each in description.dns_secondaries.split(",") if each),
+            *(f"--secondary={secondary}" for secondary in description.dns_secondaries.split(",") if secondary),
             *([f"--transfer-key-file={key}"] if (key := home.transfer_key(description)) else []),
         )),
     ]  # fmt: skip
-    return [service for service in found if service.name in expected(description) and _is_installed(service.argv[3])]
+    return [
+        service for service in all_services if service.name in expected(description) and _is_installed(service.argv[3])
+    ]
 
 
 def _metrics_flags(description: FederationConfig, identity: Identity) -> list[str]:

@@ -63,17 +63,17 @@ def review_request(
 
 def format_errors(csr: Object, request: SigningRequest) -> list[str]:
     """Return the reasons why the request is not a well-formed agent request."""
-    content, found = request.content, []
+    content, errors = request.content, []
     if not content.common_name.startswith(agents.USER_PREFIX) or content.common_name == agents.USER_PREFIX:
-        found.append(f"common name {content.common_name!r} does not name a member")
+        errors.append(f"common name {content.common_name!r} does not name a member")
     if list(content.organizations) != [agents.GROUP]:
-        found.append(f"organization is {list(content.organizations)}, not {agents.GROUP}")
+        errors.append(f"organization is {list(content.organizations)}, not {agents.GROUP}")
     if content.dns_names or content.ip_addresses or request.other_names:
-        found.append("subject alternative names are not allowed")
+        errors.append("subject alternative names are not allowed")
     usages = set(csr["spec"].get("usages") or ())
     if usages not in (set(agents.USAGES), {*agents.USAGES, "key encipherment"}):
-        found.append(f"usages are {sorted(usages)}, expected client usages")
-    return found
+        errors.append(f"usages are {sorted(usages)}, expected client usages")
+    return errors
 
 
 def _authorization_error(csr: Object, cluster: Object, token: Object | None) -> str:

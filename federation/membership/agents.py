@@ -47,8 +47,8 @@ def cluster_of(name: str, groups: Sequence[str]) -> str | None:
 
 def uid_of(groups: Sequence[str]) -> str:
     """Return the Cluster UID from an agent's groups, or an empty string unless there is exactly one."""
-    found = [group.removeprefix(UID_PREFIX) for group in groups if group.startswith(UID_PREFIX)]
-    return found[0] if len(found) == 1 else ""
+    uids = [group.removeprefix(UID_PREFIX) for group in groups if group.startswith(UID_PREFIX)]
+    return uids[0] if len(uids) == 1 else ""
 
 
 def lease_name(cluster: str) -> str:

@@ -23,20 +23,20 @@ _API_SERVICE_SELECTOR = "kubernetes.io/service-name=kubernetes"
 async def all_servers(member: ApiClient) -> tuple[str, ...]:
     """Return the base URLs, the responding one first. Falls back to the known servers on error."""
     try:
-        found = await member.list(resources.ENDPOINT_SLICES, namespace="default", label_selector=_API_SERVICE_SELECTOR)
+        listed = await member.list(resources.ENDPOINT_SLICES, namespace="default", label_selector=_API_SERVICE_SELECTOR)
     except ApiError as error:
         log.info("cannot refresh the API server addresses of %s: %s", member.server, error)
         return member.config.servers
-    return with_endpoints(member.config.servers, member.server, found.get("items") or ())
+    return with_endpoints(member.config.servers, member.server, listed.get("items") or ())
 
 
 def with_endpoints(known: Sequence[str], answering: str, slices: Iterable[Object]) -> tuple[str, ...]:
     """Add the ready endpoints to the known servers if the two sets overlap."""
     alive = [
         f"https://{f'[{address}]' if ':' in address else address}:{port['port']}"
-        for one in slices
-        for port in one.get("ports") or ()
-        for endpoint in one.get("endpoints") or ()
+        for endpoint_slice in slices
+        for port in endpoint_slice.get("ports") or ()
+        for endpoint in endpoint_slice.get("endpoints") or ()
         if (endpoint.get("conditions") or {}).get("ready") is not False
         for address in endpoint.get("addresses") or ()
     ]

@@ -53,10 +53,10 @@ def make_token() -> BootstrapToken:
 
 def read_token(text: str) -> BootstrapToken:
     """Parse a token. Raises ValueError with a message that does not include the input."""
-    found = TOKEN.fullmatch(text.strip())
-    if found is None:
+    match = TOKEN.fullmatch(text.strip())
+    if match is None:
         raise ValueError("invalid bootstrap token: expected the form abcdef.0123456789abcdef")
-    return BootstrapToken(*found.groups())
+    return BootstrapToken(*match.groups())
 
 
 def token_secret(

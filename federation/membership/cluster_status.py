@@ -43,8 +43,8 @@ def status_of(
     wanted = [ready, offline]
     if isolated:
         wanted.append(_condition("Isolated", "True", "MembersLostAtOnce", ISOLATED))
-    wanted += [dict(one) for one in more]
-    known = {one["type"]: one for one in before.get("conditions") or ()}
+    wanted += [dict(entry) for entry in more]
+    known = {entry["type"]: entry for entry in before.get("conditions") or ()}
     for condition in wanted:
         old = known.get(condition["type"], {})
         same = old.get("status") == condition["status"]
@@ -52,8 +52,8 @@ def status_of(
         if same and old.get("reason") == condition["reason"]:
             # Keep the first message. Later probe failures add nothing and would cause a write every two seconds.
             condition["message"] = old.get("message", condition["message"])
-    managed = OWN_CONDITIONS | {one["type"] for one in wanted}
-    wanted += [one for one in before.get("conditions") or () if one["type"] not in managed]
+    managed = OWN_CONDITIONS | {entry["type"] for entry in wanted}
+    wanted += [entry for entry in before.get("conditions") or () if entry["type"] not in managed]
     return {**before, **(facts or {}), "phase": health.phase, "conditions": wanted}
 
 

@@ -40,7 +40,7 @@ class Heartbeats:
 
     def forget_others(self, names: Collection[str]) -> None:
         for known in (self._renewed, self._last_seen):
-            for name in [one for one in known if one not in names]:
+            for name in [known_name for known_name in known if known_name not in names]:
                 del known[name]
 
 
@@ -50,7 +50,7 @@ def is_late(received: float | None, now: float) -> bool:
 
 def _is_new(lease: Object, clock: dt.datetime) -> bool:
     try:
-        made = parse_time(lease["metadata"].get("creationTimestamp") or "")
+        created = parse_time(lease["metadata"].get("creationTimestamp") or "")
     except ValueError:
         return False
-    return abs((clock - made).total_seconds()) < NEW
+    return abs((clock - created).total_seconds()) < NEW

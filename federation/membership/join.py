@@ -69,7 +69,7 @@ async def join(
         try:
             if present.is_foreign(wanted.federation):
                 await revoke_tokens(user)
-            made = await create_credentials(user)
+            created = await create_credentials(user)
         except ApiError as error:
             raise JoinError(f"cannot create the federation's ServiceAccount in cluster {name}: {error}") from error
         try:
@@ -82,7 +82,7 @@ async def join(
         except (ApiError, OSError, JoinError) as error:
             try:
                 await write_mark(user, present)
-                await remove(user, made)
+                await remove(user, created)
             except ApiError as left:
                 raise JoinError(f"cluster {name} did not join: {error}; the rollback also failed: {left}") from error
             raise JoinError(f"cluster {name} did not join: {error}") from error

@@ -166,9 +166,9 @@ async def _delete_agent_objects(federation: ApiClient, name: str) -> None:
     tokens = await federation.list(
         resources.SECRETS, namespace=bootstrap_tokens.NAMESPACE, label_selector=bootstrap_tokens.LABEL
     )
-    own = [one for one in tokens.get("items") or () if bootstrap_tokens.token_cluster(one)[0] == name]
+    own = [secret for secret in tokens.get("items") or () if bootstrap_tokens.token_cluster(secret)[0] == name]
     gone = [(resources.LEASES, SYSTEM_NAMESPACE, lease_name(name))]
-    gone += [(resources.SECRETS, bootstrap_tokens.NAMESPACE, one["metadata"]["name"]) for one in own]
+    gone += [(resources.SECRETS, bootstrap_tokens.NAMESPACE, secret["metadata"]["name"]) for secret in own]
     for resource, namespace, wanted in gone:
         try:
             await federation.delete(resource, wanted, namespace=namespace)
@@ -192,7 +192,7 @@ async def _is_assigned(federation: ApiClient, name: str) -> bool:
         while True:
             page = await federation.list(resource, limit=PAGE, continue_=continue_)
             for placement in page.get("items") or ():
-                if any(one["name"] == name for one in placement["spec"].get("clusters") or ()):
+                if any(entry["name"] == name for entry in placement["spec"].get("clusters") or ()):
                     return True
             continue_ = (page.get("metadata") or {}).get("continue") or ""
             if not continue_:
@@ -211,12 +211,14 @@ async def _delete_workloads(member: ApiClient) -> None:
 
 
 async def _delete_written(member: ApiClient) -> None:
-    found, _missing = await preferred_resources(member)
-    deletable = [one for one in found if {"list", "delete"} <= one.verbs]
+    served, _missing = await preferred_resources(member)
+    deletable = [candidate for candidate in served if {"list", "delete"} <= candidate.verbs]
     last = [
-        one for one in deletable if one.qualified in ("namespaces", "customresourcedefinitions.apiextensions.k8s.io")
+        candidate
+        for candidate in deletable
+        if candidate.qualified in ("namespaces", "customresourcedefinitions.apiextensions.k8s.io")
     ]
-    await asyncio.gather(*(_delete_all(member, one) for one in deletable if one not in last))
+    await asyncio.gather(*(_delete_all(member, candidate) for candidate in deletable if candidate not in last))
     for resource in last:
         await _delete_all(member, resource)
 

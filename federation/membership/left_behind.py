@@ -19,16 +19,20 @@ _MULTICLUSTER = "multicluster.x-k8s.io"
 
 async def left_behind(member: ApiClient) -> list[str]:
     """Return messages about the remaining objects, skipping kinds that cannot be listed. Raises ApiError."""
-    found, _missing = await preferred_resources(member)
-    requested = [one for one in found if {"list", "delete"} <= one.verbs and one.qualified not in _COPIED]
-    counts = await asyncio.gather(*(_count(member, one) for one in requested))
-    existing = sorted((one.kind, count) for one, count in zip(requested, counts, strict=True) if count)
+    served, _missing = await preferred_resources(member)
+    requested = [
+        resource for resource in served if {"list", "delete"} <= resource.verbs and resource.qualified not in _COPIED
+    ]
+    counts = await asyncio.gather(*(_count(member, resource) for resource in requested))
+    existing = sorted((resource.kind, count) for resource, count in zip(requested, counts, strict=True) if count)
     message = []
     if existing:
         named = ", ".join(f"{count}{'+' if count == MAX_COUNT else ''} {kind}" for kind, count in existing)
         total = pluralize(sum(count for _, count in existing), "object")
         message.append(f"It keeps {total} that the federation placed there, labelled {MANAGED}: {named}.")
-    if any(one.group == _MULTICLUSTER for one in found) and any(one.qualified == _DEFINITIONS for one in found):
+    if any(resource.group == _MULTICLUSTER for resource in served) and any(
+        resource.qualified == _DEFINITIONS for resource in served
+    ):
         message.append(f"It keeps the {_MULTICLUSTER} CRDs; delete them if they are no longer needed.")
     return message
 

@@ -64,11 +64,11 @@ async def configure(member: ApiClient, names: MemberDnsSettings) -> str:
     Raises MemberDnsError or ApiError.
     """
     for _ in range(TRIES):
-        name, found, changed = await _change(member, names)
+        name, config_map, changed = await _change(member, names)
         try:
-            if found is None:
+            if config_map is None:
                 await member.create(resources.CONFIG_MAPS, changed)
-            elif changed != found:
+            elif changed != config_map:
                 await member.update(resources.CONFIG_MAPS, changed)
         except Conflict:
             continue  # another client just created or updated it
@@ -81,12 +81,12 @@ async def _change(member: ApiClient, names: MemberDnsSettings) -> tuple[str, Obj
     coredns = await _config_map(member, COREDNS)
     corefile = (coredns or {}).get("data", {}).get(COREFILE)
     if coredns is None or corefile is None:
-        found = await _config_map(member, KUBE_DNS)
-        present = found or _empty(KUBE_DNS)
+        config_map = await _config_map(member, KUBE_DNS)
+        present = config_map or _empty(KUBE_DNS)
         managed = _managed_zones(present).get(names.federation)
         changed = {**present, "data": with_keys(present.get("data") or {}, names, managed)}
         changed["metadata"] = _annotated_metadata(present, {**_managed_zones(present), names.federation: names.zone})
-        return KUBE_DNS, found, changed
+        return KUBE_DNS, config_map, changed
     if not imports_servers(corefile):
         if _RECONCILED in (coredns["metadata"].get("labels") or {}).items():
             raise MemberDnsError(
@@ -97,18 +97,18 @@ async def _change(member: ApiClient, names: MemberDnsSettings) -> tuple[str, Obj
     # left over from before the Corefile had the import
     if (bare := without_block(corefile, names.federation)) != corefile:
         await member.update(resources.CONFIG_MAPS, {**coredns, "data": {**coredns["data"], COREFILE: bare}})
-    found = await _config_map(member, CUSTOM)
-    present = found or _empty(CUSTOM)
-    return CUSTOM, found, {**present, "data": with_server(present.get("data") or {}, bare, names)}
+    config_map = await _config_map(member, CUSTOM)
+    present = config_map or _empty(CUSTOM)
+    return CUSTOM, config_map, {**present, "data": with_server(present.get("data") or {}, bare, names)}
 
 
 async def unconfigure(member: ApiClient, federation: str) -> None:
     """Remove everything that `configure` added for this federation. Raises ApiError."""
     for name in (COREDNS, KUBE_DNS, CUSTOM):
         for _ in range(TRIES):
-            found = await _config_map(member, name)
-            changed = None if found is None else _without(found, federation)
-            if changed is None or changed == found:
+            config_map = await _config_map(member, name)
+            changed = None if config_map is None else _without(config_map, federation)
+            if changed is None or changed == config_map:
                 break
             try:
                 await member.update(resources.CONFIG_MAPS, changed)
@@ -117,21 +117,21 @@ async def unconfigure(member: ApiClient, federation: str) -> None:
             break
 
 
-def _without(found: Object, federation: str) -> Object:
-    data = dict(found.get("data") or {})
-    managed = _managed_zones(found)
+def _without(config_map: Object, federation: str) -> Object:
+    data = dict(config_map.get("data") or {})
+    managed = _managed_zones(config_map)
     zone = managed.pop(federation, None)
     if zone is not None:
-        kept = [one for one in _pairs(data) if one != f"{federation}={zone}"]
+        kept = [pair for pair in _pairs(data) if pair != f"{federation}={zone}"]
         stubs = {name: servers for name, servers in _stubs(data).items() if name != zone}
         data = _put(data, FEDERATIONS, ",".join(kept))
         data = _put(data, STUBS, json.dumps(stubs) if stubs else "")
     if COREFILE in data:
         data[COREFILE] = without_block(data[COREFILE], federation)
     data.pop(server_key(federation), None)
-    if data == (found.get("data") or {}):
-        return found
-    return {**found, "data": data, "metadata": _annotated_metadata(found, managed)}
+    if data == (config_map.get("data") or {}):
+        return config_map
+    return {**config_map, "data": data, "metadata": _annotated_metadata(config_map, managed)}
 
 
 def with_keys(data: Mapping[str, str], names: MemberDnsSettings, managed: str | None) -> dict[str, str]:
@@ -150,19 +150,19 @@ def with_keys(data: Mapping[str, str], names: MemberDnsSettings, managed: str | 
         stubs.pop(managed, None)
     if names.servers:
         stubs[names.zone] = names.texts
-    pairs = [one for one in _pairs(data) if one.partition("=")[0].strip() != names.federation]
-    found = _put(dict(data), FEDERATIONS, ",".join([*pairs, f"{names.federation}={names.zone}"]))
-    return _put(found, STUBS, json.dumps(stubs) if stubs else "")
+    pairs = [pair for pair in _pairs(data) if pair.partition("=")[0].strip() != names.federation]
+    updated = _put(dict(data), FEDERATIONS, ",".join([*pairs, f"{names.federation}={names.zone}"]))
+    return _put(updated, STUBS, json.dumps(stubs) if stubs else "")
 
 
 def _pairs(data: Mapping[str, str]) -> list[str]:
-    return [one.strip() for one in (data.get(FEDERATIONS) or "").split(",") if one.strip()]
+    return [pair.strip() for pair in (data.get(FEDERATIONS) or "").split(",") if pair.strip()]
 
 
 def _stubs(data: Mapping[str, str]) -> dict[str, list[str]]:
     text = (data.get(STUBS) or "").strip()
-    found: dict[str, list[str]] = json.loads(text) if text else {}
-    return found
+    stubs: dict[str, list[str]] = json.loads(text) if text else {}
+    return stubs
 
 
 def _put(data: dict[str, str], key: str, value: str) -> dict[str, str]:
@@ -173,10 +173,10 @@ def _put(data: dict[str, str], key: str, value: str) -> dict[str, str]:
 def _managed_zones(config_map: Object) -> dict[str, str]:
     text = (config_map["metadata"].get("annotations") or {}).get(MANAGED_ZONES) or ""
     try:
-        found = json.loads(text) if text else {}
+        zones = json.loads(text) if text else {}
     except ValueError:
         return {}
-    return {str(key): str(value) for key, value in found.items()} if isinstance(found, dict) else {}
+    return {str(key): str(value) for key, value in zones.items()} if isinstance(zones, dict) else {}
 
 
 def _annotated_metadata(config_map: Object, managed: Mapping[str, str]) -> Object:

@@ -47,9 +47,9 @@ def peer_votes(name: str, clusters: Iterable[Object], known: Mapping[str, Health
         health = known.get(observer)
         if observer == name or health is None or health.phase != READY or health.misses:
             continue
-        for one in _sightings(cluster):
-            if one["cluster"] == name:
-                (reached if one["answers"] else missed).append(observer)
+        for sighting in _sightings(cluster):
+            if sighting["cluster"] == name:
+                (reached if sighting["answers"] else missed).append(observer)
     return PeerVotes(tuple(sorted(reached)), tuple(sorted(missed)))
 
 
@@ -67,13 +67,13 @@ def probe_targets(clusters: Iterable[Object], own: str) -> list[Object]:
 
 def updated(before: Iterable[Object], seen: Mapping[str, bool], now: str) -> list[Object]:
     """Return the status entries. Unchanged results keep their timestamp, which avoids needless writes."""
-    known = {one["cluster"]: one for one in before}
-    found: list[Object] = []
+    known = {sighting["cluster"]: sighting for sighting in before}
+    sightings: list[Object] = []
     for name in sorted(seen):
         old = known.get(name)
         same = old is not None and old["answers"] == seen[name]
-        found.append(old if same and old is not None else {"cluster": name, "answers": seen[name], "time": now})
-    return found
+        sightings.append(old if same and old is not None else {"cluster": name, "answers": seen[name], "time": now})
+    return sightings
 
 
 def _sightings(cluster: Object) -> Iterable[Object]:

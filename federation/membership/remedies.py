@@ -22,10 +22,10 @@ class InForce:
 def active_remedies(cluster: Object, selecting: Iterable[Object], now: dt.datetime) -> InForce:
     """Return the active entries. `selecting` has the ClusterRemedies that select this cluster."""
     status = cluster.get("status") or {}
-    conditions = {one["type"]: one for one in status.get("conditions") or ()}
-    before = {one["name"]: one for one in status.get("remedies") or ()}
+    conditions = {condition["type"]: condition for condition in status.get("conditions") or ()}
+    before = {entry["name"]: entry for entry in status.get("remedies") or ()}
     entries, again = [], None
-    for remedy in sorted(selecting, key=lambda one: str(one["metadata"]["name"])):
+    for remedy in sorted(selecting, key=lambda candidate: str(candidate["metadata"]["name"])):
         spec, name = remedy["spec"], remedy["metadata"]["name"]
         known = before.get(name)
         if known is not None:
@@ -48,7 +48,7 @@ def active_remedies(cluster: Object, selecting: Iterable[Object], now: dt.dateti
 
 
 def is_without_traffic(cluster: Object) -> bool:
-    return any(one.get("traffic") == STOP for one in (cluster.get("status") or {}).get("remedies") or ())
+    return any(remedy.get("traffic") == STOP for remedy in (cluster.get("status") or {}).get("remedies") or ())
 
 
 def _entry(name: str, spec: Object, since: str) -> Object:
@@ -61,15 +61,17 @@ def _entry(name: str, spec: Object, since: str) -> Object:
 
 
 def _conditions_match(wanted: Iterable[Object] | None, conditions: Mapping[str, Object]) -> bool:
-    for one in wanted or ():
-        status = conditions.get(one["condition"], {}).get("status") or _UNKNOWN
-        if (status == one["status"]) != ((one.get("operator") or "Equal") == "Equal"):
+    for requirement in wanted or ():
+        status = conditions.get(requirement["condition"], {}).get("status") or _UNKNOWN
+        if (status == requirement["status"]) != ((requirement.get("operator") or "Equal") == "Equal"):
             return False
     return True
 
 
 def _seconds_left(spec: Object, conditions: Mapping[str, Object], now: dt.datetime) -> float:
     """Return the seconds until all conditions have held long enough. One without a timestamp always has."""
-    times = [conditions.get(one["condition"], {}).get("lastTransitionTime") for one in spec.get("when") or ()]
+    times = [
+        conditions.get(requirement["condition"], {}).get("lastTransitionTime") for requirement in spec.get("when") or ()
+    ]
     began = max((parse_time(time) for time in times if time), default=None)
     return 0.0 if began is None else (spec.get("forSeconds") or 0) - (now - began).total_seconds()

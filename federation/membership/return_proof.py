@@ -56,7 +56,7 @@ def is_proof(token: str) -> bool:
 def read_proof(token: str, authorities: Sequence[x509.Certificate], now: dt.datetime) -> tuple[str, tuple[str, ...]]:
     """Verify a proof against the agent CAs in `authorities` and return (user, groups). Raises ProofError."""
     certificate = _certificate(_header(token))
-    if not any(_is_signed_by(certificate, one) for one in authorities):
+    if not any(_is_signed_by(certificate, authority) for authority in authorities):
         raise ProofError("the certificate was not issued by the federation")
     info = describe(certificate)
     name, groups = info.content.common_name, info.content.organizations

@@ -26,13 +26,13 @@ class Change:
 
 def read_change(text: str) -> Change:
     """Parse `KEY=VALUE:EFFECT`, `KEY:EFFECT`, `KEY:EFFECT-` or `KEY-`, as kubectl does. Raises ValueError."""
-    found = _TAINT.fullmatch(text)
-    effect = (found["effect"] or "") if found else ""
-    if found is None or not (effect in EFFECTS or (found["away"] and not effect)):
+    match = _TAINT.fullmatch(text)
+    effect = (match["effect"] or "") if match else ""
+    if match is None or not (effect in EFFECTS or (match["away"] and not effect)):
         raise ValueError(
             f"{text!r} is neither KEY[=VALUE]:EFFECT nor KEY[:EFFECT]- with an effect of {', '.join(EFFECTS)}"
         )
-    return Change(found["key"], found["value"] or "", effect, bool(found["away"]))
+    return Change(match["key"], match["value"] or "", effect, bool(match["away"]))
 
 
 def as_text(taint: Object) -> str:
@@ -46,14 +46,18 @@ def apply_taint_changes(taints: Sequence[Object], changes: Sequence[Change], now
 
     `now` becomes the timeAdded of NoExecute taints.
     """
-    found = list(taints)
+    updated = list(taints)
     for change in changes:
-        found = [one for one in found if one["key"] != change.key or (change.effect and one["effect"] != change.effect)]
+        updated = [
+            existing
+            for existing in updated
+            if existing["key"] != change.key or (change.effect and existing["effect"] != change.effect)
+        ]
         if not change.away:
             taint: Object = {"key": change.key, "effect": change.effect}
             if change.value:
                 taint["value"] = change.value
             if change.effect == "NoExecute":
                 taint["timeAdded"] = now
-            found.append(taint)
-    return found
+            updated.append(taint)
+    return updated

@@ -60,17 +60,19 @@ class Shortages:
 
 def shortages_of(cluster: Object) -> dict[Ref, int]:
     """Return the number of replicas that the member can run for each workload with a shortage."""
-    found = (cluster.get("status") or {}).get("shortages") or ()
+    entries = (cluster.get("status") or {}).get("shortages") or ()
     return {
-        Ref(one.get("group") or "", one["kind"], one["namespace"], one["name"]): one.get("replicas") or 0
-        for one in found
+        Ref(entry.get("group") or "", entry["kind"], entry["namespace"], entry["name"]): entry.get("replicas") or 0
+        for entry in entries
     }
 
 
 def workload_of(pod: Object) -> Ref | None:
     """Return a Pod's workload. For a ReplicaSet created by a Deployment, this is the Deployment."""
     metadata = pod["metadata"]
-    owner = next((one for one in metadata.get("ownerReferences") or () if one.get("controller")), None)
+    owner = next(
+        (reference for reference in metadata.get("ownerReferences") or () if reference.get("controller")), None
+    )
     if owner is None:
         return None
     group, kind, name = group_of(owner.get("apiVersion") or ""), owner["kind"], owner["name"]

@@ -51,14 +51,14 @@ class Move:
     policies: tuple[PolicyChange, ...]
 
     def lines(self) -> list[str]:
-        workloads = [str(ref) for one in self.policies if one.handed_over for ref in one.refs]
-        others = [str(ref) for one in self.policies if not one.handed_over for ref in one.refs]
+        workloads = [str(ref) for change in self.policies if change.handed_over for ref in change.refs]
+        others = [str(ref) for change in self.policies if not change.handed_over for ref in change.refs]
         return [
-            *(f"{one}: in both clusters until workloads have moved" for one in others),
-            *(f"{one}: ready in {self.target}, then removed from {self.source}" for one in workloads),
+            *(f"{other}: in both clusters until workloads have moved" for other in others),
+            *(f"{workload}: ready in {self.target}, then removed from {self.source}" for workload in workloads),
             *(
-                f"PropagationPolicy {_key(one.pinned)}: {'changed' if one.before else 'created'}"
-                for one in self.policies
+                f"PropagationPolicy {_key(change.pinned)}: {'changed' if change.before else 'created'}"
+                for change in self.policies
             ),
         ]
 
@@ -80,11 +80,11 @@ class Mover:
         if not templates:
             raise Refused("nothing to move: specify objects, for example deployment/web")
         application = application_name(ref_of(templates[0]))
-        found: dict[str, PolicyChange] = {}
+        changes: dict[str, PolicyChange] = {}
         for template in templates:
-            for one in await self._policies(template, application, source):
-                found.setdefault(_key(one.pinned), one)
-        refs = [ref for one in found.values() for ref in one.refs]
+            for change in await self._policies(template, application, source):
+                changes.setdefault(_key(change.pinned), change)
+        refs = [ref for planned in changes.values() for ref in planned.refs]
         # After an interrupted move, the workloads may already be in the target.
         if not any([(await read_placement(self.federation, ref)).holds(source) for ref in refs]):
             raise Refused(f"{', '.join(map(str, refs))} {'is' if len(refs) == 1 else 'are'} not in {source}")
@@ -94,14 +94,14 @@ class Mover:
                     f"{ref_of(template)} keeps data in PersistentVolumeClaims, which stay in {source}: copy the data "
                     "first, then use --leave-data"
                 )
-        return Move(source, target, tuple(found.values()))
+        return Move(source, target, tuple(changes.values()))
 
     async def _template(self, resource: Resource, name: str, namespace: str) -> Object:
         try:
-            found = await self.federation.get(resource, name, namespace=namespace)
+            obj = await self.federation.get(resource, name, namespace=namespace)
         except NotFound:
             raise Refused(f'the federation has no {resource.qualified} "{name}" in namespace {namespace}') from None
-        return {"apiVersion": resource.api_version, "kind": resource.kind, **found}
+        return {"apiVersion": resource.api_version, "kind": resource.kind, **obj}
 
     async def _policies(self, template: Object, application: str, source: str) -> list[PolicyChange]:
         """Return the policies of the object's migration, or a new policy for this object only."""
@@ -113,20 +113,20 @@ class Mover:
         if policy is not None and is_pin(policy):
             label = f"{MIGRATION}={policy['metadata']['labels'][MIGRATION]}"
             all_of_it = await self.federation.list(PROPAGATION_POLICIES, namespace=ref.namespace, label_selector=label)
-            return [self._policy_change(one) for one in all_of_it.get("items") or ()]
+            return [self._policy_change(item) for item in all_of_it.get("items") or ()]
         if placed.record.evicting:
             raise Refused(f"{ref} is already moving: wait until its Placement has no evictions")
-        clusters = {one.cluster for one in placed.record.clusters}
+        clusters = {assignment.cluster for assignment in placed.record.clusters}
         name = f"{application_name(ref)}-moved"
-        made = derive_policy(policy, name, application, template, clusters)
-        return [PolicyChange(None, made, (ref,), pod_template(template) is not None)]
+        derived = derive_policy(policy, name, application, template, clusters)
+        return [PolicyChange(None, derived, (ref,), pod_template(template) is not None)]
 
     def _policy_change(self, policy: Object) -> PolicyChange:
         namespace = policy["metadata"]["namespace"]
         refs = tuple(
-            ref_of({**one, "metadata": {"name": one["name"], "namespace": namespace}})
-            for one in policy["spec"]["resourceSelectors"]
-            if not is_probe(one)
+            ref_of({**selector, "metadata": {"name": selector["name"], "namespace": namespace}})
+            for selector in policy["spec"]["resourceSelectors"]
+            if not is_probe(selector)
         )
         # Both promotion and move keep workloads and other objects in separate policies.
         workloads = not policy["metadata"]["name"].endswith("-parts") and any(_runs_pods(ref) for ref in refs)
@@ -142,8 +142,8 @@ class Mover:
 
     async def execute(self, move: Move, seconds: float) -> None:
         """Execute the move. Raises Refused if it was rolled back, or ApiError."""
-        others = [one for one in move.policies if not one.handed_over]
-        workloads = [one for one in move.policies if one.handed_over]
+        others = [change for change in move.policies if not change.handed_over]
+        workloads = [change for change in move.policies if change.handed_over]
         try:
             await self._put(move, others, seconds, both=True)
             await self._wait(others, lambda placed: placed.lacks(move.target), seconds)
@@ -172,8 +172,8 @@ class Mover:
             self.report(f"{_names(move.policies)} removed from {move.source}.")
 
     async def _put(self, move: Move, policies: Sequence[PolicyChange], seconds: float, *, both: bool) -> None:
-        for one in policies:
-            wanted = retarget_policy(one.pinned, move.source, move.target, both=both)
+        for change in policies:
+            wanted = retarget_policy(change.pinned, move.source, move.target, both=both)
             spec = wanted["spec"]
             failover = spec.get("failover") or {}
             # Keep the old copy for the entire wait, plus time for a rollback.
@@ -186,15 +186,15 @@ class Mover:
                 "spec": {**spec, "failover": {**failover, "gracePeriodSeconds": grace}},
             }
             await self.federation.apply(PROPAGATION_POLICIES, body, field_manager="federate")
-            self.report(f"PropagationPolicy {_key(one.pinned)}: {', '.join(clusters_of(wanted))}.")
+            self.report(f"PropagationPolicy {_key(change.pinned)}: {', '.join(clusters_of(wanted))}.")
 
     async def _wait(self, policies: Sequence[PolicyChange], lacks: Callable[[Placed], str], seconds: float) -> None:
-        await until(self.federation, [ref for one in policies for ref in one.refs], lacks, seconds)
+        await until(self.federation, [ref for change in policies for ref in change.refs], lacks, seconds)
 
     async def _roll_back(self, move: Move) -> None:
-        for one in move.policies:
-            metadata = one.pinned["metadata"]
-            if one.before is None:
+        for policy_change in move.policies:
+            metadata = policy_change.pinned["metadata"]
+            if policy_change.before is None:
                 try:
                     await self.federation.delete(
                         PROPAGATION_POLICIES, metadata["name"], namespace=metadata["namespace"]
@@ -202,7 +202,7 @@ class Mover:
                 except NotFound:
                     continue
             else:
-                change = {"spec": {"placement": one.before["spec"].get("placement")}}
+                change = {"spec": {"placement": policy_change.before["spec"].get("placement")}}
                 await self.federation.patch(
                     PROPAGATION_POLICIES, metadata["name"], change, namespace=metadata["namespace"]
                 )
@@ -221,7 +221,7 @@ def _runs_pods(ref: Ref) -> bool:
 
 
 def _names(policies: Sequence[PolicyChange]) -> str:
-    refs = [str(ref) for one in policies for ref in one.refs]
+    refs = [str(ref) for change in policies for ref in change.refs]
     return f"{', '.join(refs)} {'is' if len(refs) == 1 else 'are'}"
 
 

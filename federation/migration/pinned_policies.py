@@ -52,8 +52,8 @@ def selector_for(template: Object) -> Object:
 
 
 def selectors_of(policy: Object | None) -> list[Object]:
-    found: list[Object] = (policy or {}).get("spec", {}).get("resourceSelectors") or []
-    return found
+    selectors: list[Object] = (policy or {}).get("spec", {}).get("resourceSelectors") or []
+    return selectors
 
 
 def is_pin(policy: Object) -> bool:
@@ -78,9 +78,9 @@ def clusters_of(policy: Object) -> list[str]:
 
 def priority_over(templates: Iterable[Object], policies: Sequence[Object]) -> int:
     """Return a priority higher than that of any existing policy that applies to these templates."""
-    parsed = [propagation_policy_of(one) for one in policies if not is_pin(one)]
+    parsed = [propagation_policy_of(policy) for policy in policies if not is_pin(policy)]
     deciding = [policy_for(template, parsed) for template in templates]
-    return max((one.priority + 1 for one in deciding if one is not DEFAULT_POLICY), default=0)
+    return max((policy.priority + 1 for policy in deciding if policy is not DEFAULT_POLICY), default=0)
 
 
 def retarget_policy(policy: Object, source: str, target: str, *, both: bool) -> Object:
@@ -91,13 +91,13 @@ def retarget_policy(policy: Object, source: str, target: str, *, both: bool) -> 
     """
     wanted = copy_object(policy)
     placement = wanted["spec"].setdefault("placement", {})
-    left = {one for one in clusters_of(policy) if both or one != source}
+    left = {cluster for cluster in clusters_of(policy) if both or cluster != source}
     placement.pop("clusterAffinities", None)
     placement["clusterAffinity"] = {"clusterNames": sorted({*left, target})}
     for weight in (placement.get("replicaScheduling") or {}).get("weights") or ():
         names = (weight.get("clusters") or {}).get("clusterNames")
         if names and source in names:
-            weight["clusters"]["clusterNames"] = sorted({target if one == source else one for one in names})
+            weight["clusters"]["clusterNames"] = sorted({target if name == source else name for name in names})
     return wanted
 
 
@@ -107,10 +107,10 @@ def derive_policy(
     """Build a policy for one object that copies its current policy except for the clusters."""
     namespace = template["metadata"]["namespace"]
     given = copy_object(policy["spec"]) if policy is not None else {}
-    made = pin(name, application, namespace, [selector_for(template)], clusters, int(given.get("priority") or 0) + 1)
+    derived = pin(name, application, namespace, [selector_for(template)], clusters, int(given.get("priority") or 0) + 1)
     placement = {k: v for k, v in (given.get("placement") or {}).items() if k != "clusterAffinities"}
-    placement["clusterAffinity"] = made["spec"]["placement"]["clusterAffinity"]
-    return {**made, "spec": {**given, **made["spec"], "placement": placement}}
+    placement["clusterAffinity"] = derived["spec"]["placement"]["clusterAffinity"]
+    return {**derived, "spec": {**given, **derived["spec"], "placement": placement}}
 
 
 def probe_of(namespace: str, application: str) -> Object:

@@ -82,11 +82,11 @@ class Promotion:
     """The stored policies from an earlier attempt."""
 
     def lines(self) -> list[str]:
-        made = [f"Namespace {self.namespace}"] if self.namespace_template is not None else []
-        made += [str(one.ref) for one in self.objects]
+        titles = [f"Namespace {self.namespace}"] if self.namespace_template is not None else []
+        titles += [str(obj.ref) for obj in self.objects]
         return [
-            *(f"{one}: adopted as it is in {self.cluster}" for one in made),
-            *(f"{title_of(one)}: keeps them in {self.cluster}" for one in self.policies),
+            *(f"{title}: adopted as it is in {self.cluster}" for title in titles),
+            *(f"{title_of(policy)}: keeps them in {self.cluster}" for policy in self.policies),
         ]
 
 
@@ -110,26 +110,28 @@ class Promoter:
         namespace = namespace if wanted[0][0].namespaced else ""
         read = [await self._read(resource, name, namespace) for resource, name in wanted]
         application = application_name(ref_of(read[0]))
-        found: dict[Ref, Promoted] = {}
+        by_ref: dict[Ref, Promoted] = {}
         refusals = []
         for (resource, _), live in zip(wanted, read, strict=True):
             if why := promotion_obstacle(resource, live):
                 refusals.append(f"{resource.kind} {ref_of(live).name} of {self.cluster} cannot be promoted: {why}")
             else:
-                found[ref_of(live)] = Promoted(resource, live, template_of(live))
-        if refusals and (not found or any(FEDERATED not in one for one in refusals)):
+                by_ref[ref_of(live)] = Promoted(resource, live, template_of(live))
+        if refusals and (not by_ref or any(FEDERATED not in refusal for refusal in refusals)):
             # objects promoted by an earlier attempt are skipped, as long as others remain
             raise Refused("; ".join(refusals))
-        for one in [*found.values()]:
-            await self._add_dependencies(one, found)
-        await self._add_services(found)
-        order = {ref_of(one): at for at, one in enumerate(apply_order([one.template for one in found.values()]))}
-        objects = tuple(sorted(found.values(), key=lambda one: order[one.ref]))
+        for promoted in [*by_ref.values()]:
+            await self._add_dependencies(promoted, by_ref)
+        await self._add_services(by_ref)
+        order = {
+            ref_of(template): at for at, template in enumerate(apply_order([obj.template for obj in by_ref.values()]))
+        }
+        objects = tuple(sorted(by_ref.values(), key=lambda obj: order[obj.ref]))
         policies, before = await self._policies(application, namespace, objects)
-        for one in objects:
-            await self._require_new(one, before)
-            if where := await self._difference(one):
-                raise Refused(f"{one.ref} of {self.cluster} cannot be adopted: {where} would change")
+        for promoted in objects:
+            await self._require_new(promoted, before)
+            if where := await self._difference(promoted):
+                raise Refused(f"{promoted.ref} of {self.cluster} cannot be adopted: {where} would change")
         return Promotion(self.cluster, namespace, objects, await self._namespace(namespace), policies, before)
 
     async def _read(self, resource: Resource, name: str, namespace: str) -> Object:
@@ -140,33 +142,35 @@ class Promoter:
             raise Refused(f'{self.cluster} has no {resource.qualified} "{name}"{where}') from None
         return {"apiVersion": resource.api_version, "kind": resource.kind, **live}
 
-    async def _add_dependencies(self, one: Promoted, found: dict[Ref, Promoted]) -> None:
-        for needed in dependencies_of(one.template):
+    async def _add_dependencies(self, promoted: Promoted, by_ref: dict[Ref, Promoted]) -> None:
+        for needed in dependencies_of(promoted.template):
             ref = Ref("", needed.kind, needed.namespace, needed.name)
-            if ref in found:
+            if ref in by_ref:
                 continue
             resource = next(r for r in resources.ALL if (r.group, r.kind) == ("", needed.kind))
             with contextlib.suppress(NotFound):  # the reference may be optional
                 live = await self.member.get(resource, needed.name, namespace=needed.namespace)
                 live = {"apiVersion": "v1", "kind": needed.kind, **live}
                 if not promotion_obstacle(resource, live):
-                    found[ref] = Promoted(resource, live, template_of(live))
-                    await self._add_dependencies(found[ref], found)
+                    by_ref[ref] = Promoted(resource, live, template_of(live))
+                    await self._add_dependencies(by_ref[ref], by_ref)
 
-    async def _add_services(self, found: dict[Ref, Promoted]) -> None:
+    async def _add_services(self, by_ref: dict[Ref, Promoted]) -> None:
         """Add the Services that select promoted Pods, so that clients can find the Pods after they move."""
-        workloads = [one.template for one in found.values() if pod_template(one.template) is not None]
-        namespaces = {one["metadata"]["namespace"] for one in workloads if one["metadata"].get("namespace")}
+        workloads = [obj.template for obj in by_ref.values() if pod_template(obj.template) is not None]
+        namespaces = {
+            workload["metadata"]["namespace"] for workload in workloads if workload["metadata"].get("namespace")
+        }
         for namespace in namespaces:
             listed = await self.member.list(resources.SERVICES, namespace=namespace)
             for live in listed.get("items") or ():
                 live = {"apiVersion": "v1", "kind": "Service", **live}
                 if (
                     selects(live, workloads)
-                    and ref_of(live) not in found
+                    and ref_of(live) not in by_ref
                     and not promotion_obstacle(resources.SERVICES, live)
                 ):
-                    found[ref_of(live)] = Promoted(resources.SERVICES, live, template_of(live))
+                    by_ref[ref_of(live)] = Promoted(resources.SERVICES, live, template_of(live))
 
     async def _policies(
         self, application: str, namespace: str, objects: Sequence[Promoted]
@@ -175,13 +179,13 @@ class Promoter:
         existing = list((await self.federation.list(CLUSTER_PROPAGATION_POLICIES)).get("items", ()))
         if namespace:
             existing += (await self.federation.list(PROPAGATION_POLICIES, namespace=namespace)).get("items", ())
-        templates = [one.template for one in objects]
+        templates = [obj.template for obj in objects]
         priority = priority_over([*templates, probe_of(namespace or PROBES, application)], existing)
         parts = {
-            application: [one for one in templates if pod_template(one) is not None],
-            f"{application}-parts": [one for one in templates if pod_template(one) is None],
+            application: [template for template in templates if pod_template(template) is not None],
+            f"{application}-parts": [template for template in templates if pod_template(template) is None],
         }
-        made, before = [], []
+        pins, before = [], []
         for name, some in parts.items():
             known = next((p for p in existing if _is(p, namespace, name)), None)
             if known is not None:
@@ -189,10 +193,12 @@ class Promoter:
                 before.append(known)
             selectors = [*map(selector_for, some)]
             # Keep the objects that an earlier attempt promoted.
-            selectors += [one for one in selectors_of(known) if one not in selectors and not is_probe(one)]
+            selectors += [
+                selector for selector in selectors_of(known) if selector not in selectors and not is_probe(selector)
+            ]
             if selectors:
-                made.append(pin(name, application, namespace, selectors, [self.cluster], priority))
-        return tuple(made), tuple(before)
+                pins.append(pin(name, application, namespace, selectors, [self.cluster], priority))
+        return tuple(pins), tuple(before)
 
     def _require_own_policy(self, policy: Object) -> None:
         title = title_of(policy)
@@ -201,16 +207,16 @@ class Promoter:
         if clusters_of(policy) != [self.cluster]:
             raise Refused(f"{title} keeps an application of this name in {', '.join(clusters_of(policy))}")
 
-    async def _require_new(self, one: Promoted, before: Sequence[Object]) -> None:
+    async def _require_new(self, promoted: Promoted, before: Sequence[Object]) -> None:
         """Require that the federation does not have the object, unless an earlier attempt created it."""
-        metadata = one.template["metadata"]
-        if any(selector_for(one.template) in selectors_of(policy) for policy in before):
+        metadata = promoted.template["metadata"]
+        if any(selector_for(promoted.template) in selectors_of(policy) for policy in before):
             return
         try:
-            await self.federation.get(one.resource, metadata["name"], namespace=one.ref.namespace)
+            await self.federation.get(promoted.resource, metadata["name"], namespace=promoted.ref.namespace)
         except NotFound:
             return
-        raise Refused(f"{one.ref} already exists in the federation")
+        raise Refused(f"{promoted.ref} already exists in the federation")
 
     async def _namespace(self, name: str) -> Object | None:
         if not name:
@@ -221,42 +227,42 @@ class Promoter:
         live = await self.member.get(resources.NAMESPACES, name)
         return template_of({"apiVersion": "v1", "kind": "Namespace", **live})
 
-    async def _difference(self, one: Promoted) -> str:
+    async def _difference(self, promoted: Promoted) -> str:
         """Return the first field that adoption would change, using the same dry run as adoption itself."""
-        replicas = replicas_of(one.template) if is_divided(one.template) else None
-        rendered = render({**one.template}, Assignment(self.cluster, replicas))
+        replicas = replicas_of(promoted.template) if is_divided(promoted.template) else None
+        rendered = render({**promoted.template}, Assignment(self.cluster, replicas))
         rendered["metadata"].setdefault("annotations", {})
         sealed, _ = with_hash(rendered)
-        wanted = with_tracking_annotations(sealed, generation=None, adopted=True, uid=one.live["metadata"]["uid"])
+        wanted = with_tracking_annotations(sealed, generation=None, adopted=True, uid=promoted.live["metadata"]["uid"])
         try:
-            result = await MemberApi(self.cluster, self.member).apply(one.resource, wanted, dry_run=True)
+            result = await MemberApi(self.cluster, self.member).apply(promoted.resource, wanted, dry_run=True)
         except Invalid as error:
-            fields = [one.get("field") for one in (error.details or {}).get("causes") or ()]
+            fields = [cause.get("field") for cause in (error.details or {}).get("causes") or ()]
             return str(next(filter(None, fields), "a field that cannot be changed"))
         except ApiError as error:
             if error.http_code == _UNSUPPORTED:
                 return ""  # no server-side apply; any conflict is detected during adoption
             raise
-        return change_between(one.live, result)
+        return change_between(promoted.live, result)
 
     # Execution.
 
     async def execute(self, promotion: Promotion, seconds: float) -> None:
         """Execute the promotion. Raises Refused if it was rolled back, or ApiError."""
-        made: list[Promoted] = []
+        created: list[Promoted] = []
         try:
             await self._create_namespace(promotion)
             await self._create_policies(promotion)
-            for one in promotion.objects:
-                await self._create(one)
-                made.append(one)
-            refs = [one.ref for one in promotion.objects]
+            for promoted in promotion.objects:
+                await self._create(promoted)
+                created.append(promoted)
+            refs = [obj.ref for obj in promotion.objects]
             await until(self.federation, refs, self._adoption_status, seconds)
         except (Unfinished, ApiError, TimeoutError) as error:
-            left = await self._roll_back(promotion, made)
+            left = await self._roll_back(promotion, created)
             raise Refused(f"{str(error) or 'timed out'}; {left}") from error
-        for one in promotion.objects:
-            await self._report_adopted(one)
+        for promoted in promotion.objects:
+            await self._report_adopted(promoted)
 
     def _adoption_status(self, placed: Placed) -> str:
         lacking = placed.lacks(self.cluster)
@@ -286,7 +292,7 @@ class Promoter:
 
         def lacks(placed: Placed) -> str:
             record = placed.record
-            here = record is not None and [one.cluster for one in record.clusters] == [self.cluster]
+            here = record is not None and [assignment.cluster for assignment in record.clusters] == [self.cluster]
             return "" if here and record is not None and record.policy == key else "the new policy has not taken effect"
 
         with contextlib.suppress(AlreadyExists):  # left over from an earlier attempt
@@ -297,42 +303,42 @@ class Promoter:
             await self.federation.delete(resources.CONFIG_MAPS, name, namespace=namespace)
         await _put(self.federation, last)
 
-    async def _create(self, one: Promoted) -> None:
+    async def _create(self, promoted: Promoted) -> None:
         try:
-            await self.federation.create(one.resource, one.template)
+            await self.federation.create(promoted.resource, promoted.template)
         except ApiError as error:
             if error.http_code != 409:
                 raise
-            self.report(f"{one.ref} already exists in the federation from an earlier attempt.")
+            self.report(f"{promoted.ref} already exists in the federation from an earlier attempt.")
         else:
-            self.report(f"{one.ref} was created in the federation.")
+            self.report(f"{promoted.ref} was created in the federation.")
 
-    async def _report_adopted(self, one: Promoted) -> None:
-        metadata = one.live["metadata"]
-        now = await self.member.get(one.resource, metadata["name"], namespace=one.ref.namespace)
+    async def _report_adopted(self, promoted: Promoted) -> None:
+        metadata = promoted.live["metadata"]
+        now = await self.member.get(promoted.resource, metadata["name"], namespace=promoted.ref.namespace)
         # Compare specs, because even an annotation change increments a Deployment's generation.
-        same = now["metadata"]["uid"] == metadata["uid"] and json_equal(now.get("spec"), one.live.get("spec"))
-        self.report(f"{one.ref} is adopted in {self.cluster}{', unchanged' if same else ''}.")
+        same = now["metadata"]["uid"] == metadata["uid"] and json_equal(now.get("spec"), promoted.live.get("spec"))
+        self.report(f"{promoted.ref} is adopted in {self.cluster}{', unchanged' if same else ''}.")
 
-    async def _roll_back(self, promotion: Promotion, made: Sequence[Promoted]) -> str:
+    async def _roll_back(self, promotion: Promotion, created: Sequence[Promoted]) -> str:
         """Delete the templates and orphan the member's objects. Return a description of the result."""
         try:
-            for one in reversed(made):
-                metadata = one.template["metadata"]
+            for promoted in reversed(created):
+                metadata = promoted.template["metadata"]
                 with contextlib.suppress(NotFound):
                     await self.federation.delete(
-                        one.resource, metadata["name"], namespace=one.ref.namespace, options=_ORPHAN
+                        promoted.resource, metadata["name"], namespace=promoted.ref.namespace, options=_ORPHAN
                     )
             await until(
                 self.federation,
-                [one.ref for one in made],
+                [obj.ref for obj in created],
                 lambda placed: "" if placed.record is None else f"{placed.ref} is still being released",
                 POLICY_SECONDS,
             )
             known = {policy["metadata"]["name"]: policy for policy in promotion.before}
             for policy in promotion.policies:
                 name = policy["metadata"]["name"]
-                selectors = [one for one in selectors_of(known.get(name)) if not is_probe(one)]
+                selectors = [selector for selector in selectors_of(known.get(name)) if not is_probe(selector)]
                 if selectors:
                     await _put(self.federation, {**policy, "spec": {**policy["spec"], "resourceSelectors": selectors}})
                     continue

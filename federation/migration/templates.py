@@ -21,7 +21,9 @@ def promotion_obstacle(resource: Resource, live: Object) -> str:
         return FEDERATED
     if metadata.get("deletionTimestamp"):
         return "it is being deleted"
-    owner = next((one for one in metadata.get("ownerReferences") or () if one.get("controller")), None)
+    owner = next(
+        (reference for reference in metadata.get("ownerReferences") or () if reference.get("controller")), None
+    )
     if owner is not None:
         return f"{owner.get('kind')} {owner.get('name')} controls it: promote the owner instead"
     return ""

@@ -43,7 +43,9 @@ def imported(key: Key, merged: Merged, cluster: str, network: str) -> Imported:
     spec = merged.spec or {}
     service = _service(key, spec) if spec["type"] == "ClusterSetIP" else None
     parent = service["metadata"]["name"] if service else ""
-    slices = [each for export in merged.members for each in _slices(key, export, cluster, network, parent)]
+    slices = [
+        endpoint_slice for export in merged.members for endpoint_slice in _slices(key, export, cluster, network, parent)
+    ]
     metadata = _metadata(key, key.name)
     metadata["labels"] |= merged.labels
     if merged.annotations:
@@ -80,18 +82,26 @@ def _slices(key: Key, export: Export, cluster: str, network: str, service: str) 
         yield _slice(key, export, f"outside-{number}", service, family, ports, endpoints)
     if outside or apart:
         return
-    for each in export.slices:
-        if each.get("addressType") in ("IPv4", "IPv6"):
-            endpoints = [_endpoint(one) for one in each.get("endpoints") or ()]
+    for endpoint_slice in export.slices:
+        if endpoint_slice.get("addressType") in ("IPv4", "IPv6"):
+            endpoints = [_endpoint(endpoint) for endpoint in endpoint_slice.get("endpoints") or ()]
             ports = [
                 {field: port[field] for field in ("name", "protocol", "port", "appProtocol") if port.get(field)}
-                for port in each.get("ports") or ()
+                for port in endpoint_slice.get("ports") or ()
             ]
-            yield _slice(key, export, each["metadata"]["name"], service, each["addressType"], ports, endpoints)
+            yield _slice(
+                key,
+                export,
+                endpoint_slice["metadata"]["name"],
+                service,
+                endpoint_slice["addressType"],
+                ports,
+                endpoints,
+            )
 
 
-def _endpoint(one: Object) -> Object:
-    kept = {field: one[field] for field in ("addresses", "conditions", "hostname") if one.get(field)}
+def _endpoint(endpoint: Object) -> Object:
+    kept = {field: endpoint[field] for field in ("addresses", "conditions", "hostname") if endpoint.get(field)}
     return {**kept, "conditions": kept.get("conditions") or {"ready": True}}
 
 
@@ -108,7 +118,7 @@ def _from_outside(service: Object, export: Export) -> list[tuple[str, list[str],
     ]
     families = (("IPv4", 4), ("IPv6", 6))
     split = [(name, [a for a in facts.addresses if ip_address(a).version == version]) for name, version in families]
-    return [(name, found, ports) for name, found in split if found]
+    return [(name, endpoints, ports) for name, endpoints in split if endpoints]
 
 
 def _slice(

@@ -143,8 +143,8 @@ class MulticlusterMember:
         watch(self._exports, exported)
         watch(self._services, lambda obj: served(key_of(obj)))
         watch(self._endpoints, lambda obj: served(_key_from_label(obj, SERVICE_NAME)))
-        for made in (self.imports, self.derived, self.slices):
-            watch(made, lambda obj: self._changed(_imported_as(obj)))
+        for owned in (self.imports, self.derived, self.slices):
+            watch(owned, lambda obj: self._changed(_imported_as(obj)))
 
     def services(self) -> Iterable[Key]:
         """Return the Services that this cluster exports or imports."""
@@ -156,14 +156,14 @@ class MulticlusterMember:
 
     def export(self, key: Key) -> Export | None:
         """Return this cluster's export of a Service, or None if it does not export it."""
-        found = self._exports.get(key)
-        if found is None or found["metadata"].get("deletionTimestamp"):
+        service_export = self._exports.get(key)
+        if service_export is None or service_export["metadata"].get("deletionTimestamp"):
             return None
         service = self._services.get(key)
         if service is not None and wants_nodes(service):
             self._wants_nodes.set()
         slices = self._endpoints.by_index("service", str(key)) if service is not None else []
-        return Export(self.name, self.network, found, service, slices, self._nodes.list())
+        return Export(self.name, self.network, service_export, service, slices, self._nodes.list())
 
     @property
     def is_complete(self) -> bool:

@@ -51,65 +51,67 @@ class Merged:
 
 
 def merge(exports: Iterable[Export]) -> Merged:
-    ordered = sorted(exports, key=lambda each: (each.export["metadata"].get("creationTimestamp") or "", each.cluster))
-    conditions = {each.cluster: [_validity(each)] for each in ordered}
-    valid = [each for each in ordered if conditions[each.cluster][0].status == "True"]
+    ordered = sorted(
+        exports, key=lambda candidate: (candidate.export["metadata"].get("creationTimestamp") or "", candidate.cluster)
+    )
+    conditions = {candidate.cluster: [_validity(candidate)] for candidate in ordered}
+    valid = [candidate for candidate in ordered if conditions[candidate.cluster][0].status == "True"]
     if not valid:
-        for each in ordered:
-            conditions[each.cluster].append(Condition("Ready", "False", "Failed", "the Service cannot be exported"))
+        for source in ordered:
+            conditions[source.cluster].append(Condition("Ready", "False", "Failed", "the Service cannot be exported"))
         return Merged(None, {}, {}, (), conditions)
     oldest = valid[0]
-    spec, found = _spec(valid)
+    spec, conflicts = _spec(valid)
     export = oldest.export.get("spec") or {}
-    for each in valid:
-        conditions[each.cluster] += [
+    for source in valid:
+        conditions[source.cluster] += [
             Condition("Ready", "True", "Exported", "the Service is offered to the other clusters"),
-            _conflict(found, oldest.cluster),
+            _conflict(conflicts, oldest.cluster),
         ]
-    members = tuple(each for each in valid if each.is_headless == oldest.is_headless)
+    members = tuple(candidate for candidate in valid if candidate.is_headless == oldest.is_headless)
     labels, annotations = export.get("exportedLabels") or {}, export.get("exportedAnnotations") or {}
     return Merged(spec, dict(labels), dict(annotations), members, conditions)
 
 
-def _validity(each: Export) -> Condition:
-    if each.service is None:
+def _validity(export: Export) -> Condition:
+    if export.service is None:
         return Condition("Valid", "False", "NoService", "there is no Service of this name")
-    if each.service["spec"].get("type") == "ExternalName":
+    if export.service["spec"].get("type") == "ExternalName":
         return Condition("Valid", "False", "InvalidServiceType", "a Service of type ExternalName cannot be exported")
     return Condition("Valid", "True", "Valid", "the Service can be exported")
 
 
-def _conflict(found: Sequence[tuple[str, str]], winner: str) -> Condition:
-    if not found:
+def _conflict(conflicts: Sequence[tuple[str, str]], winner: str) -> Condition:
+    if not conflicts:
         return Condition("Conflict", "False", "NoConflicts", "all exports of the Service agree")
-    fields = "; ".join(what for _, what in found)
-    reasons = ",".join(dict.fromkeys(reason for reason, _ in found))
+    fields = "; ".join(what for _, what in conflicts)
+    reasons = ",".join(dict.fromkeys(reason for reason, _ in conflicts))
     return Condition("Conflict", "True", reasons, f"{fields}; the oldest export, of cluster {winner}, prevails")
 
 
 def _spec(valid: Sequence[Export]) -> tuple[Object, list[tuple[str, str]]]:
     """Return the import's spec, and the (reason, message) of every conflict."""
-    oldest, found = valid[0], list[tuple[str, str]]()
-    services = [each.service["spec"] for each in valid if each.service]
+    oldest, conflicts = valid[0], list[tuple[str, str]]()
+    services = [export.service["spec"] for export in valid if export.service]
     spec: Object = {"type": "Headless" if oldest.is_headless else "ClusterSetIP"}
-    if any(each.is_headless != oldest.is_headless for each in valid):
-        found.append(("TypeConflict", "some of the Services are headless and some are not"))
+    if any(export.is_headless != oldest.is_headless for export in valid):
+        conflicts.append(("TypeConflict", "some of the Services are headless and some are not"))
     spec["ports"], clashes = _ports(services)
     if clashes:
-        found.append(("PortConflict", f"ports differ: {', '.join(clashes)}"))
+        conflicts.append(("PortConflict", f"ports differ: {', '.join(clashes)}"))
     affinity = services[0].get("sessionAffinity") or "None"
     spec["sessionAffinity"] = affinity
-    if any((each.get("sessionAffinity") or "None") != affinity for each in services):
-        found.append(("SessionAffinityConflict", "session affinity differs"))
-    elif any(each.get("sessionAffinityConfig") != services[0].get("sessionAffinityConfig") for each in services):
-        found.append(("SessionAffinityConfigConflict", "timeouts of session affinity differ"))
+    if any((service.get("sessionAffinity") or "None") != affinity for service in services):
+        conflicts.append(("SessionAffinityConflict", "session affinity differs"))
+    elif any(service.get("sessionAffinityConfig") != services[0].get("sessionAffinityConfig") for service in services):
+        conflicts.append(("SessionAffinityConfigConflict", "timeouts of session affinity differ"))
     if services[0].get("sessionAffinityConfig"):
         spec["sessionAffinityConfig"] = services[0]["sessionAffinityConfig"]
     for field, reason in (("exportedLabels", "LabelsConflict"), ("exportedAnnotations", "AnnotationsConflict")):
-        values = [(each.export.get("spec") or {}).get(field) or {} for each in valid]
+        values = [(export.export.get("spec") or {}).get(field) or {} for export in valid]
         if any(value != values[0] for value in values):
-            found.append((reason, f"{field} differ"))
-    return spec, found
+            conflicts.append((reason, f"{field} differ"))
+    return spec, conflicts
 
 
 def _ports(services: Iterable[Object]) -> tuple[list[Object], list[str]]:
@@ -128,7 +130,7 @@ def _ports(services: Iterable[Object]) -> tuple[list[Object], list[str]]:
                 )
                 if value
             }
-            rival = next((each for each in ports if _ports_conflict(each, port)), None)
+            rival = next((existing for existing in ports if _ports_conflict(existing, port)), None)
             if rival is None:
                 ports.append(port)
             elif rival != port:
@@ -136,6 +138,6 @@ def _ports(services: Iterable[Object]) -> tuple[list[Object], list[str]]:
     return ports, list(dict.fromkeys(clashes))
 
 
-def _ports_conflict(one: Object, other: Object) -> bool:
-    same_name = one.get("name") == other.get("name")
-    return same_name or (one["protocol"], one["port"]) == (other["protocol"], other["port"])
+def _ports_conflict(port: Object, other: Object) -> bool:
+    same_name = port.get("name") == other.get("name")
+    return same_name or (port["protocol"], port["port"]) == (other["protocol"], other["port"])

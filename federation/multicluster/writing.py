@@ -24,21 +24,21 @@ async def apply_import(member: MulticlusterMember, key: Key, wanted: Imported, *
     if wanted.service is not None:
         service = await _put(member, resources.SERVICES, wanted.service, member.derived.get(key_of(wanted.service)))
         addresses = service["spec"].get("clusterIPs") or [service["spec"]["clusterIP"]]
-    for each in wanted.slices:
-        await _put(member, resources.ENDPOINT_SLICES, each, member.slices.get(key_of(each)))
+    for endpoint_slice in wanted.slices:
+        await _put(member, resources.ENDPOINT_SLICES, endpoint_slice, member.slices.get(key_of(endpoint_slice)))
     spec = {**wanted.service_import["spec"], **({"ips": addresses[:2]} if addresses else {})}
     metadata = {**wanted.service_import["metadata"], **({"ownerReferences": member.owner} if member.owner else {})}
     body = {**wanted.service_import, "metadata": metadata, "spec": spec}
-    made = await _put(member, IMPORTS, body, member.imports.get(key), exact="spec")
+    written = await _put(member, IMPORTS, body, member.imports.get(key), exact="spec")
     clusters = [{"cluster": name} for name in sorted({*wanted.clusters, *keep & _source_clusters(member, key)})]
-    if (made.get("status") or {}).get("clusters") != clusters:
+    if (written.get("status") or {}).get("clusters") != clusters:
         await member.client.patch(
             IMPORTS, key.name, {"status": {"clusters": clusters}}, namespace=key.namespace, subresource="status"
         )
-    names = {key_of(each) for each in wanted.slices}
-    for each in member.slices.by_index("import", str(key)):
-        if key_of(each) not in names and _cluster_of(each) not in keep:
-            await _delete(member, resources.ENDPOINT_SLICES, key_of(each))
+    names = {key_of(wanted_slice) for wanted_slice in wanted.slices}
+    for endpoint_slice in member.slices.by_index("import", str(key)):
+        if key_of(endpoint_slice) not in names and _cluster_of(endpoint_slice) not in keep:
+            await _delete(member, resources.ENDPOINT_SLICES, key_of(endpoint_slice))
     if wanted.service is None:
         await _remove_service(member, key)
 
@@ -47,8 +47,8 @@ async def clear(member: MulticlusterMember, key: Key) -> None:
     """Delete an import, starting with the ServiceImport. Raises ApiError."""
     if member.imports.get(key) is not None:
         await _delete(member, IMPORTS, key)
-    for each in member.slices.by_index("import", str(key)):
-        await _delete(member, resources.ENDPOINT_SLICES, key_of(each))
+    for endpoint_slice in member.slices.by_index("import", str(key)):
+        await _delete(member, resources.ENDPOINT_SLICES, key_of(endpoint_slice))
     await _remove_service(member, key)
 
 
@@ -59,11 +59,11 @@ async def _remove_service(member: MulticlusterMember, key: Key) -> None:
 
 
 def _source_clusters(member: MulticlusterMember, key: Key) -> set[str]:
-    return {_cluster_of(each) for each in member.slices.by_index("import", str(key))}
+    return {_cluster_of(endpoint_slice) for endpoint_slice in member.slices.by_index("import", str(key))}
 
 
-def _cluster_of(each: Object) -> str:
-    return str((each["metadata"].get("labels") or {}).get(CLUSTER_LABEL) or "")
+def _cluster_of(endpoint_slice: Object) -> str:
+    return str((endpoint_slice["metadata"].get("labels") or {}).get(CLUSTER_LABEL) or "")
 
 
 async def _put(
@@ -75,8 +75,8 @@ async def _put(
     return await member.client.apply(resource, wanted, field_manager=MANAGER)
 
 
-def _same_keys(one: Object, other: Object) -> bool:
-    return one.keys() == other.keys()
+def _same_keys(first: Object, other: Object) -> bool:
+    return first.keys() == other.keys()
 
 
 def contains(present: Any, wanted: Any) -> bool:
@@ -85,7 +85,7 @@ def contains(present: Any, wanted: Any) -> bool:
         return isinstance(present, dict) and all(contains(present.get(key), value) for key, value in wanted.items())
     if isinstance(wanted, list):
         same = isinstance(present, list) and len(present) == len(wanted)
-        return same and all(contains(one, other) for one, other in zip(present, wanted, strict=True))
+        return same and all(contains(item, other) for item, other in zip(present, wanted, strict=True))
     return json_equal(present, wanted)
 
 

@@ -19,8 +19,8 @@ class FieldRequirement:
     values: frozenset[str]
 
     def matches(self, member: Member) -> bool:
-        found = {"provider": (member.provider,), "region": (member.region,), "zone": member.zones}[self.key]
-        inside = any(value in self.values for value in found)
+        actual = {"provider": (member.provider,), "region": (member.region,), "zone": member.zones}[self.key]
+        inside = any(value in self.values for value in actual)
         return inside if self.operator == "In" else not inside
 
 
@@ -74,9 +74,10 @@ def affinity_of(given: Object | None) -> Affinity:
 
 
 def _fields(given: Iterable[Object]) -> Iterable[FieldRequirement]:
-    for one in given:
-        if one["key"] not in ("provider", "region", "zone") or one["operator"] not in ("In", "NotIn"):
+    for expression in given:
+        if expression["key"] not in ("provider", "region", "zone") or expression["operator"] not in ("In", "NotIn"):
             raise ValueError(
-                f"{one['key']} {one['operator']} is not a field selector: use provider, region or zone with In or NotIn"
+                f"{expression['key']} {expression['operator']} is not a field selector: "
+                "use provider, region or zone with In or NotIn"
             )
-        yield FieldRequirement(one["key"], one["operator"], frozenset(one.get("values") or ()))
+        yield FieldRequirement(expression["key"], expression["operator"], frozenset(expression.get("values") or ()))

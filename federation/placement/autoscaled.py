@@ -34,22 +34,26 @@ def initial_replicas(
     autoscaler has not scaled gets the full count.
     """
     total, more = workloads.replicas_of(template), dict[str, int]()
-    known = {one.cluster: one for one in plan_input.held if one.initial}
+    known = {assignment.cluster: assignment for assignment in plan_input.held if assignment.initial}
     given = tuple(assignments)
-    new = [one.cluster for one in given if one.cluster not in known]
+    new = [assignment.cluster for assignment in given if assignment.cluster not in known]
     if policy.division.mode == DIVIDED:
         weights, _ = weights_of(selection, policy)
-        left = max(0, total - sum(one.scaled or one.initial or 0 for one in known.values()))
+        left = max(0, total - sum(assignment.scaled or assignment.initial or 0 for assignment in known.values()))
         counts = divide_proportionally(left, {name: weights.get(name, 0) for name in new}, key=key)
-        if not new and not any(one.scaled for one in known.values()):
-            more = divide_proportionally(left, dict.fromkeys((one.cluster for one in given), 1), key=key)
+        if not new and not any(assignment.scaled for assignment in known.values()):
+            more = divide_proportionally(left, dict.fromkeys((assignment.cluster for assignment in given), 1), key=key)
     else:
         counts = dict.fromkeys(new, total)
-        more = {one.cluster: max(0, total - (one.initial or 0)) for one in known.values() if not one.scaled}
+        more = {
+            assignment.cluster: max(0, total - (assignment.initial or 0))
+            for assignment in known.values()
+            if not assignment.scaled
+        }
     least = min(1, total)
     return tuple(
-        replace(one, initial=(had.initial or 0) + more.get(one.cluster, 0), scaled=had.scaled)
-        if (had := known.get(one.cluster)) is not None
-        else replace(one, initial=max(least, counts.get(one.cluster, 0)))
-        for one in given
+        replace(assignment, initial=(had.initial or 0) + more.get(assignment.cluster, 0), scaled=had.scaled)
+        if (had := known.get(assignment.cluster)) is not None
+        else replace(assignment, initial=max(least, counts.get(assignment.cluster, 0)))
+        for assignment in given
     )

@@ -122,5 +122,5 @@ def _volume_references(volume: Object) -> Iterator[tuple[str, object]]:
         yield "ConfigMap", (source.get("configMap") or {}).get("name")
         yield "Secret", (source.get("secret") or {}).get("name")
     for field, reference in _SECRET_VOLUMES.items():
-        found = (volume.get(field) or {}).get(reference)
-        yield "Secret", found.get("name") if isinstance(found, dict) else found
+        secret_reference = (volume.get(field) or {}).get(reference)
+        yield "Secret", secret_reference.get("name") if isinstance(secret_reference, dict) else secret_reference

@@ -30,12 +30,12 @@ def dropped_fields(sent: Object, stored: Object) -> list[str]:
     """
     resource = by_kind(sent["apiVersion"], sent["kind"])
     shape = resource.shape if resource is not None else None
-    found = list(_missing(shape, sent, stored, ""))
-    if found and resource is not None:
+    dropped = list(_missing(shape, sent, stored, ""))
+    if dropped and resource is not None:
         defaulted = copy_object(stored)
         apply_defaults(resource, defaulted)
-        found = list(_missing(shape, sent, stored, "", defaulted))
-    return [path[:MAX_PATH] for path in found[:MAX_FIELDS]]
+        dropped = list(_missing(shape, sent, stored, "", defaulted))
+    return [path[:MAX_PATH] for path in dropped[:MAX_FIELDS]]
 
 
 def undeclared_fields(message: str) -> list[str]:
@@ -64,7 +64,7 @@ def _missing(shape: Shape | None, sent: Any, stored: Any, path: str, defaulted: 
 
 def _missing_items(shape: Shape | None, sent: list[Any], stored: list[Any], path: str, defaulted: Any) -> Iterator[str]:
     defaults = defaulted if isinstance(defaulted, list) and len(defaulted) == len(stored) else [None] * len(stored)
-    names = [_name(one) for one in stored]
+    names = [_name(stored_item) for stored_item in stored]
     for index, item in enumerate(sent):
         name = _name(item)
         if name and name not in names:
@@ -126,11 +126,11 @@ def members_dropping_fields(
     """
     if allows_dropped_fields(template):
         return {}
-    found = {}
+    reasons = {}
     for entry in (placement.get("status") or {}).get("clusters") or ():
         if not is_drop_current(entry, {"template": template["metadata"]}):
             continue
         dropped, version = entry["dropped"], versions.get(entry["name"]) or ""
         if (dropped.get("overridesHash") or "", dropped.get("kubernetesVersion") or "") == (overrides_hash, version):
-            found[entry["name"]] = describe_drop(dropped["fields"], version)
-    return found
+            reasons[entry["name"]] = describe_drop(dropped["fields"], version)
+    return reasons

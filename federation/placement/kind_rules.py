@@ -67,7 +67,7 @@ def kind_rule_of(obj: Object) -> KindRule:
         group=target.get("group") or "",
         kind=target["kind"],
         created=metadata.get("creationTimestamp") or "",
-        paths=KindPaths(_path(spec, "replicas"), tuple(path_of(one) for one in spec.get("memberOwned") or ())),
+        paths=KindPaths(_path(spec, "replicas"), tuple(path_of(text) for text in spec.get("memberOwned") or ())),
         pod_template=_path(spec, "podTemplate"),
         dependencies=spec.get("dependencies") or "",
         health=spec.get("health") or "",
@@ -100,10 +100,10 @@ def text_of(path: Path) -> str:
 
 def effective_rules(rules: Iterable[KindRule]) -> dict[tuple[str, str], KindRule]:
     """Return the oldest rule for each group and kind."""
-    found: dict[tuple[str, str], KindRule] = {}
-    for rule in sorted(rules, key=lambda one: (one.created, one.name)):
-        found.setdefault((rule.group, rule.kind), rule)
-    return found
+    by_kind: dict[tuple[str, str], KindRule] = {}
+    for rule in sorted(rules, key=lambda candidate: (candidate.created, candidate.name)):
+        by_kind.setdefault((rule.group, rule.kind), rule)
+    return by_kind
 
 
 # Replicas and Pods.
@@ -183,15 +183,15 @@ def evaluate_dependencies(rule: KindRule, template: Object) -> tuple[Reference, 
     """Evaluate the object's dependencies, which are in its own namespace. Raises RuleError."""
     if not rule.dependencies:
         return ()
-    found = _evaluate("dependencies", rule.dependencies, {"object": template})
+    result = _evaluate("dependencies", rule.dependencies, {"object": template})
     namespace = (template.get("metadata") or {}).get("namespace") or ""
-    if not isinstance(found, list) or not all(isinstance(one, dict) for one in found):
+    if not isinstance(result, list) or not all(isinstance(item, dict) for item in result):
         raise RuleError("dependencies must return a list of maps")
     references = set()
-    for one in found:
-        api_version, kind, name = (one.get(field) for field in ("apiVersion", "kind", "name"))
+    for entry in result:
+        api_version, kind, name = (entry.get(field) for field in ("apiVersion", "kind", "name"))
         if not (isinstance(api_version, str) and api_version and isinstance(kind, str) and kind):
-            raise RuleError(f"dependencies returned an entry without apiVersion and kind: {one}")
+            raise RuleError(f"dependencies returned an entry without apiVersion and kind: {entry}")
         if isinstance(name, str) and name:
             references.add(Reference(api_version, kind, namespace, name))
     return tuple(sorted(references))
@@ -199,19 +199,19 @@ def evaluate_dependencies(rule: KindRule, template: Object) -> tuple[Reference, 
 
 def is_healthy(rule: KindRule, status: Object | None, replicas: int | None) -> bool:
     """Evaluate the rule's health expression. Raises RuleError."""
-    found = _evaluate("health", rule.health, {"status": status or {}, "replicas": replicas or 0})
-    if not isinstance(found, bool):
-        raise RuleError(f"health must return a bool, got {type(found).__name__}")
-    return found
+    result = _evaluate("health", rule.health, {"status": status or {}, "replicas": replicas or 0})
+    if not isinstance(result, bool):
+        raise RuleError(f"health must return a bool, got {type(result).__name__}")
+    return result
 
 
 def evaluate_status(rule: KindRule, template: Object, clusters: Sequence[Mapping[str, Any]]) -> Object:
     """Evaluate the complete status. Each of `clusters` has name, status and current. Raises RuleError."""
-    found = _evaluate("status", rule.status, {"object": template, "clusters": [dict(one) for one in clusters]})
-    if not isinstance(found, dict):
-        raise RuleError(f"status must return a map, got {type(found).__name__}")
+    result = _evaluate("status", rule.status, {"object": template, "clusters": [dict(cluster) for cluster in clusters]})
+    if not isinstance(result, dict):
+        raise RuleError(f"status must return a map, got {type(result).__name__}")
     try:
-        packed = orjson.dumps(found, option=orjson.OPT_PASSTHROUGH_DATACLASS)
+        packed = orjson.dumps(result, option=orjson.OPT_PASSTHROUGH_DATACLASS)
     except TypeError as error:
         raise RuleError(f"status contains a value that cannot be encoded as JSON: {error}") from None
     if len(packed) > MAX_STATUS_BYTES:

@@ -52,7 +52,7 @@ class Capacity:
         """Return how many more replicas with this demand fit, or None if there is no limit."""
         limits = [] if self.pods is None else [self.pods]
         if self.groups and demand.nodes:
-            limits.append(sum(one.free_replicas(demand.nodes, demand.requests) for one in self.groups))
+            limits.append(sum(group.free_replicas(demand.nodes, demand.requests) for group in self.groups))
         if demand.cpu and self.cpu is not None:
             limits.append(self.cpu // demand.cpu)
         if demand.memory and self.memory is not None:
@@ -62,13 +62,13 @@ class Capacity:
     def less(self, replicas: int, demand: Demand) -> "Capacity":
         """Return the capacity that remains after adding this many replicas."""
 
-        def left(free: int | None, each: int) -> int | None:
-            return None if free is None else free - replicas * each
+        def left(free: int | None, per_replica: int) -> int | None:
+            return None if free is None else free - replicas * per_replica
 
         groups, unassigned = [], replicas
-        for one in self.groups:
-            taken = min(unassigned, one.free_replicas(demand.nodes, demand.requests)) if demand.nodes else 0
-            groups.append(one.less(taken, demand.requests) if taken else one)
+        for group in self.groups:
+            taken = min(unassigned, group.free_replicas(demand.nodes, demand.requests)) if demand.nodes else 0
+            groups.append(group.less(taken, demand.requests) if taken else group)
             unassigned -= taken
         cpu, memory = left(self.cpu, demand.cpu), left(self.memory, demand.memory)
         return Capacity(left(self.pods, 1), cpu, memory, self.nodes, tuple(groups))
@@ -137,7 +137,7 @@ def member_of(cluster: Object) -> Member:
 
 def _remedial(status: Object) -> Iterable[Object]:
     """Return the taints of the active ClusterRemedies."""
-    return (taint for one in status.get("remedies") or () for taint in one.get("taints") or ())
+    return (taint for remedy in status.get("remedies") or () for taint in remedy.get("taints") or ())
 
 
 def _capacity(status: Object) -> Capacity:

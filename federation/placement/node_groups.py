@@ -32,19 +32,20 @@ class NodeGroup:
     """Labels whose values are not reported. A requirement on one of them counts as met."""
 
     def is_selected(self, constraints: NodeConstraints) -> bool:
-        known = (one for one in constraints.selector.items() if one[0] not in self.ignored_labels)
+        known = (label for label in constraints.selector.items() if label[0] not in self.ignored_labels)
         if any(self.labels.get(key) != value for key, value in known):
             return False
         return not constraints.terms or any(self._matches(term) for term in constraints.terms)
 
     def _matches(self, term: Selector) -> bool:
         return term is not NOTHING and all(
-            one.key in self.ignored_labels or one.matches(self.labels) for one in term.requirements
+            requirement.key in self.ignored_labels or requirement.matches(self.labels)
+            for requirement in term.requirements
         )
 
     def untolerated(self, constraints: NodeConstraints, requests: Mapping[str, int]) -> Object | None:
         # The ExtendedResourceToleration admission plugin tolerates taints that are named after a requested resource.
-        taints = (one for one in self.taints if one["key"] not in requests)
+        taints = (taint for taint in self.taints if taint["key"] not in requests)
         return first_untolerated(constraints.tolerations, taints, ["NoSchedule", "NoExecute"])
 
     def lacking(self, requests: Mapping[str, int]) -> str | None:
@@ -76,24 +77,24 @@ def groups_of(status: Object) -> tuple[NodeGroup, ...]:
     ignored = frozenset(reported.get("ignoredLabels") or ())
     return tuple(
         NodeGroup(
-            one.get("labels") or {},
-            tuple(one.get("taints") or ()),
-            one.get("largest") or {},
-            one.get("free") or {},
+            group.get("labels") or {},
+            tuple(group.get("taints") or ()),
+            group.get("largest") or {},
+            group.get("free") or {},
             ignored,
         )
-        for one in reported.get("groups") or ()
+        for group in reported.get("groups") or ()
     )
 
 
 def why_no_node_fits(groups: Iterable[NodeGroup], constraints: NodeConstraints, requests: Mapping[str, int]) -> str:
     """Return why no node can ever run the Pod, or an empty string if one can."""
-    selected = [one for one in groups if one.is_selected(constraints)]
+    selected = [group for group in groups if group.is_selected(constraints)]
     if not selected:
         return "none of its nodes matches the Pod's node selector and affinity"
-    tolerated = [one for one in selected if one.untolerated(constraints, requests) is None]
+    tolerated = [group for group in selected if group.untolerated(constraints, requests) is None]
     if not tolerated:
         taint = selected[0].untolerated(constraints, requests) or {}
         return f"the Pod does not tolerate the taint {taint.get('key')} of its nodes"
-    lacking = [one.lacking(requests) for one in tolerated]
+    lacking = [group.lacking(requests) for group in tolerated]
     return f"none of its nodes has enough {lacking[0]}" if all(lacking) else ""

@@ -42,9 +42,9 @@ def keep_and_fill(total: int, counts: Mapping[str, int], before: Mapping[str, Ra
     ranges overlap, all are reassigned.
     """
     kept = {
-        name: Range(one.start, min(one.count, total - one.start))
-        for name, one in before.items()
-        if name in counts and one.count > 0 and one.start < total
+        name: Range(ordinals.start, min(ordinals.count, total - ordinals.start))
+        for name, ordinals in before.items()
+        if name in counts and ordinals.count > 0 and ordinals.start < total
     }
     order = sorted(kept, key=lambda name: kept[name].start)
     if any(kept[left].end > kept[right].start for left, right in itertools.pairwise(order)):

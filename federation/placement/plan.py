@@ -50,7 +50,7 @@ def plan(
         elsewhere = _best(template, members := tuple(members), policy, plan_input)
         if elsewhere.assignments and not elsewhere.unplaced and not elsewhere.fault:
             return elsewhere
-        held = {one.cluster for one in plan_input.held}
+        held = {assignment.cluster for assignment in plan_input.held}
         unable = {name: why for name, why in plan_input.unable.items() if name not in held}
         plan_input = replace(plan_input, unready=frozenset(), unable=unable)
     return _best(template, members, policy, plan_input)
@@ -78,7 +78,7 @@ def _best(template: Object, members: Iterable[Member], policy: PropagationPolicy
     for group in groups_in_order(policy, known, request.held):
         selection = select(request, known, policy, group)
         # A cluster's reason comes from the first group that selects it.
-        own = {one.name for one in known if group.matches(one)} - {one.name for one in selection.members}
+        own = {member.name for member in known if group.matches(member)} - {member.name for member in selection.members}
         reasons = {name: why for name, why in selection.passed_over.items() if name in own} | reasons
         earlier = {name: why for name, why in reasons.items() if name in selection.passed_over}
         selection = replace(selection, passed_over={**selection.passed_over, **earlier})
@@ -111,11 +111,17 @@ def _selection_request(
     role = plan_input.role
     if role.group:
         key = role.group
-    elsewhere = {one.name: role.why for one in members if role.within is not None and one.name not in role.within}
+    elsewhere = {
+        member.name: role.why for member in members if role.within is not None and member.name not in role.within
+    }
     scales = plan_input.autoscaled or workloads.group_kind(template) == workloads.AUTOSCALER
     needs_nodes = demand is not None or role.runs is not None or (scales and policy.division.mode == DIVIDED)
     lost, unready = plan_input.lost, plan_input.unready
-    if demand is None and len(policy.affinities) == 1 and not any(one.maximum is not None for one in policy.spread):
+    if (
+        demand is None
+        and len(policy.affinities) == 1
+        and not any(constraint.maximum is not None for constraint in policy.spread)
+    ):
         # No other cluster would get this copy instead. Evicting it from a lost member gains nothing, and a Service
         # would lose its address when the member recovers.
         lost = frozenset(member.name for member in members if member.name in lost and member.reachable)
@@ -123,15 +129,15 @@ def _selection_request(
     free_capacity = {}
     if demand is not None and policy.division.preference != WEIGHTED:
         free_capacity = {
-            one.name: free_replicas
-            for one in members
-            if (free_replicas := one.capacity.free_replicas(demand)) is not None
+            member.name: free_replicas
+            for member in members
+            if (free_replicas := member.capacity.free_replicas(demand)) is not None
         }
     return SelectionRequest(
         template.get("apiVersion") or "",
         template.get("kind") or "",
         key,
-        frozenset(one.cluster for one in plan_input.held),
+        frozenset(assignment.cluster for assignment in plan_input.held),
         lost,
         free_capacity,
         unready,
@@ -168,8 +174,8 @@ def _build_plan(
         if workloads.is_divided(template) and plan_input.autoscaled:
             starting = initial_replicas(template, assigned.assignments, selection, policy, plan_input, key)
             assigned = replace(assigned, assignments=starting)
-    held = {one.cluster: one for one in plan_input.held}
-    staying = {one.cluster for one in assigned.assignments}
+    held = {assignment.cluster: assignment for assignment in plan_input.held}
+    staying = {assignment.cluster for assignment in assigned.assignments}
     leaving = {name: reason for name, reason in selection.evict.items() if name not in staying}
     evictions = [Eviction(name, held[name].replicas, reason) for name, reason in sorted(leaving.items())]
     return Plan(
@@ -197,23 +203,29 @@ def _plan_with_overflow(
     A cluster belongs to the first group that selects it. Scaling down drains the last groups first. Overflowed replicas
     return when there is capacity, unless failback is disabled.
     """
-    homes = {one.name: _group_index(one, policy) for one in members}
-    found: list[Plan] = []
+    homes = {member.name: _group_index(member, policy) for member in members}
+    plans: list[Plan] = []
     errors = []
     total = left = workloads.replicas_of(template)
     last = len(policy.affinities) - 1
     for index, group in enumerate(policy.affinities):
-        held = tuple(one for one in plan_input.held if homes.get(one.cluster) == index)
+        held = tuple(assignment for assignment in plan_input.held if homes.get(assignment.cluster) == index)
         # The last group also handles clusters in no group, so that they get a reason and are evicted.
         foreign = {index, None} if index == last else {index}
-        existing = [one for one in members if homes[one.name] in foreign]
-        strays = tuple(one for one in plan_input.held if index == last and homes.get(one.cluster) is None)
-        group_request = replace(request, held=frozenset(one.cluster for one in (*held, *strays)))
+        existing = [member for member in members if homes[member.name] in foreign]
+        strays = tuple(
+            assignment for assignment in plan_input.held if index == last and homes.get(assignment.cluster) is None
+        )
+        group_request = replace(request, held=frozenset(assignment.cluster for assignment in (*held, *strays)))
         selection = select(group_request, existing, policy, group)
         wanted = left
         if not policy.failover.failback:
-            later = sum(one.replicas or 0 for one in plan_input.held if (homes.get(one.cluster) or 0) > index)
-            wanted = min(left, max(sum(one.replicas or 0 for one in held), left - later))
+            later = sum(
+                assignment.replicas or 0
+                for assignment in plan_input.held
+                if (homes.get(assignment.cluster) or 0) > index
+            )
+            wanted = min(left, max(sum(assignment.replicas or 0 for assignment in held), left - later))
         if index and not wanted and not selection.fault:
             selection = _idle(selection, group_request)
         part = _with_replicas(template, wanted, total - left)
@@ -223,20 +235,28 @@ def _plan_with_overflow(
             displaced=tuple(d for d in plan_input.displaced if homes.get(d.cluster) == index),
         )
         spills = index < last
-        one = _build_plan(
+        group_plan = _build_plan(
             part, selection, policy, group_input, divided=True, demand=demand, key=request.key, spills=spills
         )
-        if one.fault:
-            errors.append(one.fault)
-        left -= sum(share.replicas or 0 for share in one.assignments)
-        found.append(_with_group_prefix(one, group))
-    if errors and not any(one.assignments for one in found if not one.fault):
+        if group_plan.fault:
+            errors.append(group_plan.fault)
+        left -= sum(share.replicas or 0 for share in group_plan.assignments)
+        plans.append(_with_group_prefix(group_plan, group))
+    if errors and not any(result.assignments for result in plans if not result.fault):
         return _keep_current_plan(plan_input, policy, errors[0])
     return Plan(
-        assignments=tuple(sorted((share for one in found for share in one.assignments), key=lambda one: one.cluster)),
-        evictions=tuple(sorted((gone for one in found for gone in one.evictions), key=lambda one: one.cluster)),
-        displaced=tuple(sorted((lost for one in found for lost in one.displaced), key=lambda one: one.cluster)),
-        passed_over={name: why for one in found for name, why in one.passed_over.items()},
+        assignments=tuple(
+            sorted(
+                (share for result in plans for share in result.assignments), key=lambda assignment: assignment.cluster
+            )
+        ),
+        evictions=tuple(
+            sorted((gone for result in plans for gone in result.evictions), key=lambda eviction: eviction.cluster)
+        ),
+        displaced=tuple(
+            sorted((lost for result in plans for lost in result.displaced), key=lambda entry: entry.cluster)
+        ),
+        passed_over={name: why for result in plans for name, why in result.passed_over.items()},
         unplaced=max(0, left),
         policy=policy.key,
         demand=demand,
@@ -249,7 +269,7 @@ def _group_index(member: Member, policy: PropagationPolicy) -> int | None:
 
 def _idle(selection: Selection, request: SelectionRequest) -> Selection:
     """Return an empty selection for a group that gets no overflow, evicting any current holders."""
-    names = [one.name for one in selection.members]
+    names = [member.name for member in selection.members]
     evict = {name: NOT_SELECTED for name in names if name in request.held}
     reasons = dict.fromkeys(names, "earlier groups have capacity for all replicas")
     return Selection((), passed_over={**selection.passed_over, **reasons}, evict={**selection.evict, **evict})
@@ -271,10 +291,10 @@ def _displaced_assignments(
     if not policy.failover.failback:
         return ()
     back = {member.name for member in selection.members} - selection.frozen
-    known = {one.cluster: one for one in plan_input.displaced if one.cluster not in back}
-    for one in plan_input.held:
-        if selection.evict.get(one.cluster) == LOST and one.replicas:
-            known[one.cluster] = Displaced(one.cluster, one.replicas, one.ordinal_start)
+    known = {entry.cluster: entry for entry in plan_input.displaced if entry.cluster not in back}
+    for assignment in plan_input.held:
+        if selection.evict.get(assignment.cluster) == LOST and assignment.replicas:
+            known[assignment.cluster] = Displaced(assignment.cluster, assignment.replicas, assignment.ordinal_start)
     return tuple(known[name] for name in sorted(known))
 
 
@@ -282,14 +302,15 @@ def _keep_current_plan(plan_input: PlanInput, policy: PropagationPolicy, fault: 
     return Plan(plan_input.held, displaced=plan_input.displaced, fault=fault, policy=policy.key)
 
 
-def _with_group_prefix(found: Plan, group: Affinity) -> Plan:
+def _with_group_prefix(group_plan: Plan, group: Affinity) -> Plan:
     if not group.group:
-        return found
+        return group_plan
     # Unchanged assignments still carry the group prefix from an earlier plan.
     assignments = tuple(
-        replace(one, why=f"group {group.group}: {_GROUP_PREFIX.sub('', one.why)}") for one in found.assignments
+        replace(assignment, why=f"group {group.group}: {_GROUP_PREFIX.sub('', assignment.why)}")
+        for assignment in group_plan.assignments
     )
-    return replace(found, assignments=assignments)
+    return replace(group_plan, assignments=assignments)
 
 
 def uses_capacity(template: Object, policy: PropagationPolicy) -> bool:

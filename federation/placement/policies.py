@@ -199,7 +199,7 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
         tolerations=tuple(placement.get("clusterTolerations") or ()),
         together_by=_group_label(placement, "affinity"),
         apart_by=_group_label(placement, "antiAffinity"),
-        spread=tuple(_spread(one) for one in placement.get("spreadConstraints") or ()),
+        spread=tuple(_spread(constraint) for constraint in placement.get("spreadConstraints") or ()),
         division=division,
         rollout=rollout,
         schedules_replicas="replicaScheduling" in placement,
@@ -260,14 +260,21 @@ def policy_for(template: Object, policies: Iterable[PropagationPolicy], incumben
     selection by name, then labels, then kind; the older policy; the name. A cluster-scoped policy with a positive
     priority always wins over the policies of tenants.
     """
-    fitting = [(policy, found) for policy in policies if (found := _specificity(policy, template)) is not None]
+    fitting = [
+        (policy, specificity) for policy in policies if (specificity := _specificity(policy, template)) is not None
+    ]
     if any(not policy.namespace and policy.priority > 0 for policy, _ in fitting):
-        fitting = [one for one in fitting if not one[0].namespace or one[0].rights.administrator]
+        fitting = [
+            candidate for candidate in fitting if not candidate[0].namespace or candidate[0].rights.administrator
+        ]
     if any(policy.key == incumbent for policy, _ in fitting):
-        fitting = [one for one in fitting if one[0].preempts or one[0].key == incumbent]
+        fitting = [candidate for candidate in fitting if candidate[0].preempts or candidate[0].key == incumbent]
     if not fitting:
         return DEFAULT_POLICY
-    return min(fitting, key=lambda one: (-one[0].priority, not one[0].namespace, -one[1], *_age(one[0])))[0]
+    return min(
+        fitting,
+        key=lambda candidate: (-candidate[0].priority, not candidate[0].namespace, -candidate[1], *_age(candidate[0])),
+    )[0]
 
 
 def overrides_for(template: Object, policies: Iterable[OverridePolicy]) -> tuple[OverridePolicy, ...]:
@@ -277,8 +284,10 @@ def overrides_for(template: Object, policies: Iterable[OverridePolicy]) -> tuple
     Cluster-scoped policies come before namespaced ones. Within each, the order is less specific first, then older
     first, then by name.
     """
-    fitting = [(policy, found) for policy in policies if (found := _specificity(policy, template)) is not None]
-    fitting.sort(key=lambda one: (bool(one[0].namespace), one[1], *_age(one[0])))
+    fitting = [
+        (policy, specificity) for policy in policies if (specificity := _specificity(policy, template)) is not None
+    ]
+    fitting.sort(key=lambda candidate: (bool(candidate[0].namespace), candidate[1], *_age(candidate[0])))
     return tuple(policy for policy, _ in fitting)
 
 
@@ -286,8 +295,8 @@ def _specificity(policy: PropagationPolicy | OverridePolicy, template: Object) -
     if policy.namespace and policy.namespace != (template.get("metadata") or {}).get("namespace"):
         return None
     overrides = isinstance(policy, OverridePolicy)
-    found = [one for selector in policy.selectors if (one := selector.specificity(template)) is not None]
-    best = max(found, default=-1 if overrides and not policy.selectors else None)
+    scores = [score for selector in policy.selectors if (score := selector.specificity(template)) is not None]
+    best = max(scores, default=-1 if overrides and not policy.selectors else None)
     if best is None or not policy.rights.covers(template, namespaced=bool(policy.namespace), overrides=overrides):
         return None
     return best
@@ -308,20 +317,20 @@ def _title(policy: Object) -> str:
 
 
 def _selectors(spec: Object, namespace: str) -> tuple[ObjectSelector, ...]:
-    found = []
-    for one in spec.get("resourceSelectors") or ():
-        labels = one.get("labelSelector")
-        found.append(
+    selectors = []
+    for entry in spec.get("resourceSelectors") or ():
+        labels = entry.get("labelSelector")
+        selectors.append(
             ObjectSelector(
-                one["apiVersion"],
-                one["kind"],
+                entry["apiVersion"],
+                entry["kind"],
                 # A namespaced policy ignores this field and applies only to its own namespace.
-                "" if namespace else one.get("namespace") or "",
-                one.get("name") or "",
+                "" if namespace else entry.get("namespace") or "",
+                entry.get("name") or "",
                 selector_of(labels) if labels else None,
             )
         )
-    return tuple(found)
+    return tuple(selectors)
 
 
 def _group_label(placement: Object, side: str) -> str:
@@ -336,11 +345,11 @@ def _spread(given: Object) -> Spread:
 
 def _division(given: Object) -> Division:
     weights = []
-    for one in given.get("weights") or ():
-        least, most = one.get("minReplicas") or 0, one.get("maxReplicas")
+    for entry in given.get("weights") or ():
+        least, most = entry.get("minReplicas") or 0, entry.get("maxReplicas")
         if most is not None and most < least:
             raise ValueError(f"a weight's maxReplicas {most} is below its minReplicas {least}")
-        weights.append(Weight(affinity_of(one.get("clusters")), one["weight"], least, most))
+        weights.append(Weight(affinity_of(entry.get("clusters")), entry["weight"], least, most))
     return Division(
         given.get("mode") or DIVIDED,
         given.get("preference") or WEIGHTED,

@@ -32,7 +32,7 @@ def due(schedule: Object, now: dt.datetime) -> Due:
     """
     status, metadata = schedule.get("status") or {}, schedule["metadata"]
     since = max(parse_time(time) for time in (metadata["creationTimestamp"], status.get("lastTime")) if time)
-    found, errors = Due(), []
+    latest, errors = Due(), []
     for rule in schedule["spec"]["rules"]:
         if rule.get("suspend"):
             continue
@@ -42,12 +42,12 @@ def due(schedule: Object, now: dt.datetime) -> Due:
             errors.append(f"rule {rule['name']}: {error}")
             continue
         strike, _ = latest_scheduled_time(parsed, since, now, zone)
-        if strike is not None and (found.time is None or strike > found.time):
-            found = Due(rule, strike, found.next_time)
+        if strike is not None and (latest.time is None or strike > latest.time):
+            latest = Due(rule, strike, latest.next_time)
         coming = parsed.next_after(now, zone)
-        if coming is not None and (found.next_time is None or coming < found.next_time):
-            found = Due(found.rule, found.time, coming)
-    return Due(found.rule, found.time, found.next_time, tuple(errors))
+        if coming is not None and (latest.next_time is None or coming < latest.next_time):
+            latest = Due(latest.rule, latest.time, coming)
+    return Due(latest.rule, latest.time, latest.next_time, tuple(errors))
 
 
 def change(rule: Object, target: Object) -> Object:

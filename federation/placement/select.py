@@ -107,9 +107,12 @@ def without_fitting_nodes(members: Sequence[Member], demand: Demand, held: Colle
     The result is empty if no cluster is known to have such a node. The Pods then wait in the eligible clusters, and a
     cluster that has not reported is not preferred.
     """
-    capacities = {one.name: one.capacity for one in members}
-    reasons = {name: NO_NODES if one.nodes == 0 else one.why_no_node_fits(demand) for name, one in capacities.items()}
-    if not any(one.nodes and not reasons[name] for name, one in capacities.items()):
+    capacities = {member.name: member.capacity for member in members}
+    reasons = {
+        name: NO_NODES if capacity.nodes == 0 else capacity.why_no_node_fits(demand)
+        for name, capacity in capacities.items()
+    }
+    if not any(capacity.nodes and not reasons[name] for name, capacity in capacities.items()):
         if demand.nodes is None:
             return {}
         return without_fitting_nodes(members, NO_DEMAND, held)

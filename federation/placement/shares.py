@@ -42,7 +42,7 @@ def is_already_divided(template: Object, plan_input: PlanInput) -> bool:
     if workloads.group_kind(template) != workloads.JOB:
         return False
     completions = (template.get("spec") or {}).get("completions")
-    return any(one.completions != completions for one in plan_input.held)
+    return any(assignment.completions != completions for assignment in plan_input.held)
 
 
 def divide(
@@ -61,7 +61,7 @@ def divide(
     With `spills`, replicas that these clusters cannot run are left unplaced for the next group.
     """
     if workloads.group_kind(template) == workloads.JOB and (
-        any(one.cluster for one in plan_input.held) or workloads.is_indivisible(template)
+        any(assignment.cluster for assignment in plan_input.held) or workloads.is_indivisible(template)
     ):
         return _assign_started_job(template, selection, policy, plan_input, demand, key)
     total = workloads.replicas_of(template)
@@ -75,16 +75,16 @@ def divide(
     counts = {name: count + split.overflow.get(name, 0) for name, count in split.replicas.items()}
     if workloads.group_kind(template) == workloads.STATEFUL_SET:
         ranges = _ranges(template, counts, claims, plan_input, rebalance=policy.division.rebalance)
-        counts = {name: one.count for name, one in ranges.items()}
+        counts = {name: ordinal_range.count for name, ordinal_range in ranges.items()}
     completions = _completions(template, counts, key)
     if completions:
         counts = {name: count for name, count in counts.items() if completions[name]}
-    held = {one.cluster for one in plan_input.held}
+    held = {assignment.cluster for assignment in plan_input.held}
     weights = {claim.cluster: claim.weight for claim in claims}
     full = {member.name for member in selection.members if member.capacity.free_replicas(demand) == 0}
     unfit = {name: _COULD_NOT_RUN for name, count in plan_input.limits.items() if not count}
     unfit |= {member.name: NO_NODES for member in selection.members if member.capacity.nodes == 0}
-    unfit |= {one.name: why for one in selection.members if (why := one.capacity.why_no_node_fits(demand))}
+    unfit |= {member.name: why for member in selection.members if (why := member.capacity.why_no_node_fits(demand))}
     assignments = []
     for name in sorted(counts):
         if not counts[name] and name not in held and total:
@@ -119,10 +119,10 @@ def _members_with_weights(selection: Selection, policy: PropagationPolicy) -> li
 def _claims(
     selection: Selection, policy: PropagationPolicy, plan_input: PlanInput, demand: Demand
 ) -> tuple[list[Share], dict[str, str]]:
-    held = {one.cluster: one.replicas or 0 for one in plan_input.held}
+    held = {assignment.cluster: assignment.replicas or 0 for assignment in plan_input.held}
     division = policy.division
     weighed = _members_with_weights(selection, policy)
-    everywhere = 1 if any(one.minimum > 1 for one in policy.spread) else 0
+    everywhere = 1 if any(constraint.minimum > 1 for constraint in policy.spread) else 0
     # A full cluster is only penalized if another is known to have capacity.
     any_capacity = any(member.capacity.free_replicas(demand) for member in selection.members)
     claims, without = [], {}
@@ -158,8 +158,8 @@ def _weight(member: Member, weights: tuple[Weight, ...]) -> Weight | None:
     """Return the highest matching weight (the first on a tie), or None if there are weights and none matches."""
     if not weights:
         return _EVEN
-    found = [one for one in weights if one.clusters.matches(member)]
-    return max(found, key=lambda one: one.weight) if found else None
+    matching = [weight for weight in weights if weight.clusters.matches(member)]
+    return max(matching, key=lambda weight: weight.weight) if matching else None
 
 
 def _split(total: int, claims: list[Share], policy: PropagationPolicy, key: str) -> Split:
@@ -184,14 +184,14 @@ def _with_failback(
     if not policy.failover.failback or not plan_input.displaced:
         return claims
     able = {claim.cluster for claim in claims} - selection.frozen - selection.no_more
-    displaced = {one.cluster: one.replicas for one in plan_input.displaced if one.cluster in able}
+    displaced = {entry.cluster: entry.replicas for entry in plan_input.displaced if entry.cluster in able}
     if not displaced:
         return claims
     ideal = split_replicas.divide_by_weight(total, claims, key=key, rebalance=True).replicas
     back = {name: min(count, ideal.get(name, 0)) for name, count in displaced.items()}
     others = [claim for claim in claims if claim.cluster not in back]
     foreign = split_replicas.divide_by_weight(max(0, total - sum(back.values())), others, key=key).replicas
-    now = {**{one.cluster: min(one.held, foreign[one.cluster]) for one in others}, **back}
+    now = {**{other.cluster: min(other.held, foreign[other.cluster]) for other in others}, **back}
     return [replace(claim, held=max(now[claim.cluster], 0)) for claim in claims]
 
 
@@ -201,23 +201,25 @@ def _ranges(
     """Compute the ordinal ranges, starting at the template's first ordinal (default 0)."""
     first = ((template.get("spec") or {}).get("ordinals") or {}).get("start") or 0
     before = {
-        one.cluster: ordinals.Range(one.ordinal_start - first, one.replicas or 0)
-        for one in plan_input.held
-        if one.ordinal_start is not None and one.ordinal_start >= first
+        assignment.cluster: ordinals.Range(assignment.ordinal_start - first, assignment.replicas or 0)
+        for assignment in plan_input.held
+        if assignment.ordinal_start is not None and assignment.ordinal_start >= first
     }
     back = {
-        one.cluster: ordinals.Range(one.ordinal_start - first, one.replicas)
-        for one in plan_input.displaced
-        if one.ordinal_start is not None and one.cluster in counts and one.ordinal_start >= first
+        displaced.cluster: ordinals.Range(displaced.ordinal_start - first, displaced.replicas)
+        for displaced in plan_input.displaced
+        if displaced.ordinal_start is not None and displaced.cluster in counts and displaced.ordinal_start >= first
     }
     if rebalance or back:
         ranges = ordinals.assign_ranges(counts, before | back)
     else:
         ranges = ordinals.keep_and_fill(sum(counts.values()), counts, before)
         most = {claim.cluster: claim.maximum for claim in claims if claim.maximum is not None}
-        if any(one.count > most.get(name, one.count) for name, one in ranges.items()):
+        if any(ordinal_range.count > most.get(name, ordinal_range.count) for name, ordinal_range in ranges.items()):
             ranges = ordinals.assign_ranges(counts, before)
-    return {name: ordinals.Range(first + one.start, one.count) for name, one in ranges.items()}
+    return {
+        name: ordinals.Range(first + ordinal_range.start, ordinal_range.count) for name, ordinal_range in ranges.items()
+    }
 
 
 def _completions(template: Object, counts: Mapping[str, int], key: str) -> dict[str, int]:
@@ -244,30 +246,44 @@ def _assign_started_job(
         for name, why in selection.evict.items()
         if why == NOT_SELECTED or (name in plan_input.finished and why != LEAVING)
     }
-    kept = [one for one in plan_input.held if one.cluster in able]
-    kept += [replace(one, why=_FINISHES_IN_PLACE) for one in plan_input.held if one.cluster in staying - able]
-    moving = [one for one in plan_input.held if one.cluster in selection.evict and one.cluster not in able | staying]
+    kept = [assignment for assignment in plan_input.held if assignment.cluster in able]
+    kept += [
+        replace(assignment, why=_FINISHES_IN_PLACE)
+        for assignment in plan_input.held
+        if assignment.cluster in staying - able
+    ]
+    moving = [
+        assignment
+        for assignment in plan_input.held
+        if assignment.cluster in selection.evict and assignment.cluster not in able | staying
+    ]
     unassigned = (
         [] if workloads.is_finished(template) else [*moving, *_unassigned_completions(template, [*kept, *moving])]
     )
-    taken = {one.cluster for one in plan_input.held} | selection.no_more | selection.frozen
+    taken = {assignment.cluster for assignment in plan_input.held} | selection.no_more | selection.frozen
     free = [member.name for member in selection.members if member.name not in taken]
     full = {member.name for member in selection.members if member.capacity.free_replicas(demand) == 0}
     free.sort(key=lambda name: (name in full, split_replicas.tie_breaker(name, key)))
     reason = "the remaining completions" if plan_input.held else "the entire Job"
     moved, left = [], []
-    for one in unassigned:
-        name = _taker(one, free, plan_input, keeps=policy.failover.purge == NEVER)
+    for orphan in unassigned:
+        name = _taker(orphan, free, plan_input, keeps=policy.failover.purge == NEVER)
         if name is None:
-            left.append(one)
+            left.append(orphan)
             continue
         free.remove(name)
-        moved.append(replace(one, cluster=name, why=f"the part that {one.cluster} had" if one.cluster else reason))
+        moved.append(
+            replace(orphan, cluster=name, why=f"the part that {orphan.cluster} had" if orphan.cluster else reason)
+        )
     without = dict.fromkeys(free, "a Job stays where it started")
-    kept += [replace(one, why=_NO_TAKER) for one in left if one.cluster and selection.evict[one.cluster] != LEAVING]
-    existing = {one.cluster for one in kept}
-    unplaced = sum(one.replicas or 0 for one in left if one.cluster not in existing)
-    return Assigned(tuple(sorted([*kept, *moved], key=lambda one: one.cluster)), without, unplaced)
+    kept += [
+        replace(assignment, why=_NO_TAKER)
+        for assignment in left
+        if assignment.cluster and selection.evict[assignment.cluster] != LEAVING
+    ]
+    existing = {assignment.cluster for assignment in kept}
+    unplaced = sum(assignment.replicas or 0 for assignment in left if assignment.cluster not in existing)
+    return Assigned(tuple(sorted([*kept, *moved], key=lambda assignment: assignment.cluster)), without, unplaced)
 
 
 def _taker(part: Assignment, free: Sequence[str], plan_input: PlanInput, *, keeps: bool) -> str | None:
@@ -276,7 +292,7 @@ def _taker(part: Assignment, free: Sequence[str], plan_input: PlanInput, *, keep
 
     A cluster with another part's copy comes last, and only if that copy may be deleted.
     """
-    old = {one.cluster: one for one in plan_input.old_copies}
+    old = {copy.cluster: copy for copy in plan_input.old_copies}
     fitting = [name for name in free if name in old and old[name].fits(part)]
     empty = [name for name in free if name not in old]
     return next(iter([*fitting, *empty, *([] if keeps else free)]), None)
@@ -289,10 +305,10 @@ def _unassigned_completions(template: Object, parts: Sequence[Assignment]) -> li
         return [Assignment("", total, completions)]
     if not isinstance(completions, int):
         return []
-    left = completions - sum(one.completions or 0 for one in parts)
+    left = completions - sum(part.completions or 0 for part in parts)
     if left <= 0 or not total:
         return []
-    return [Assignment("", min(left, max(1, total - sum(one.replicas or 0 for one in parts))), left)]
+    return [Assignment("", min(left, max(1, total - sum(part.replicas or 0 for part in parts))), left)]
 
 
 def _reason(count: int, total: int, overflow: int, weight: int, policy: PropagationPolicy) -> str:

@@ -53,18 +53,21 @@ def divide_by_weight(total: int, shares: Iterable[Share], *, key: str, rebalance
     left = total - sum(given.values())
     if not left:
         return Split(given)
-    bounds = [(total if one.maximum is None else one.maximum) - given[one.cluster] for one in parties]
-    ceilings = [bound if one.limit is not None else 0 for one, bound in zip(parties, bounds, strict=True)]
+    bounds = [(total if party.maximum is None else party.maximum) - given[party.cluster] for party in parties]
+    ceilings = [bound if party.limit is not None else 0 for party, bound in zip(parties, bounds, strict=True)]
     waiting = _level(left, parties, [0] * len(parties), ceilings)
-    overflow = {one.cluster: more for one, more in zip(parties, waiting, strict=True) if more}
+    overflow = {party.cluster: more for party, more in zip(parties, waiting, strict=True) if more}
     return Split(given, overflow, left - sum(overflow.values()))
 
 
 def divide_by_capacity(total: int, shares: Iterable[Share], *, key: str, rebalance: bool = False) -> Split:
     """Divide in proportion to capacity and never beyond it. Replicas that do not fit are unplaced."""
     claims = list(shares)
-    known = max((one.limit for one in claims if one.limit is not None), default=1)
-    weighed = [_with_weight(one, known if one.limit is None else one.limit) if one.weight else one for one in claims]
+    known = max((claim.limit for claim in claims if claim.limit is not None), default=1)
+    weighed = [
+        _with_weight(claim, known if claim.limit is None else claim.limit) if claim.weight else claim
+        for claim in claims
+    ]
     given = _divide_among_parties(total, _sort_shares(weighed, key), rebalance=rebalance)
     return Split(given, unplaced=total - sum(given.values()))
 
@@ -72,14 +75,20 @@ def divide_by_capacity(total: int, shares: Iterable[Share], *, key: str, rebalan
 def aggregate_in_few(total: int, shares: Iterable[Share], *, key: str, rebalance: bool = False) -> Split:
     """Use as few clusters as possible: current holders first (unless `rebalance`), then those with most capacity."""
     parties = _sort_shares(shares, key)
-    parties.sort(key=lambda one: (not one.held or rebalance, -one.most(total), -one.held))
+    parties.sort(key=lambda party: (not party.held or rebalance, -party.most(total), -party.held))
     given = _minimums(total, parties, rebalance=rebalance)
     left = total - sum(given.values())
     for bound in ([] if rebalance else [True]) + [False]:
-        for one in parties:
-            most = min(one.held, one.most(total)) if bound else one.most(total) if one.weight else 0
-            more = max(0, min(left, most - given[one.cluster]))
-            given[one.cluster] += more
+        for recipient in parties:
+            most = (
+                min(recipient.held, recipient.most(total))
+                if bound
+                else recipient.most(total)
+                if recipient.weight
+                else 0
+            )
+            more = max(0, min(left, most - given[recipient.cluster]))
+            given[recipient.cluster] += more
             left -= more
     return Split(given, unplaced=left)
 
@@ -100,46 +109,46 @@ def _with_weight(share: Share, weight: int) -> Share:
 
 
 def _sort_shares(shares: Iterable[Share], key: str) -> list[Share]:
-    return sorted(shares, key=lambda one: (-one.weight, tie_breaker(one.cluster, key)))
+    return sorted(shares, key=lambda share: (-share.weight, tie_breaker(share.cluster, key)))
 
 
 def _divide_among_parties(total: int, parties: Sequence[Share], *, rebalance: bool) -> dict[str, int]:
     given = _minimums(total, parties, rebalance=rebalance)
     left = total - sum(given.values())
-    ceilings = [one.most(total) - given[one.cluster] for one in parties]
+    ceilings = [party.most(total) - given[party.cluster] for party in parties]
     running = [
-        0 if rebalance else max(0, min(one.held - given[one.cluster], free_replicas))
-        for one, free_replicas in zip(parties, ceilings, strict=True)
+        0 if rebalance else max(0, min(party.held - given[party.cluster], free_replicas))
+        for party, free_replicas in zip(parties, ceilings, strict=True)
     ]
     if sum(running) > left:
         # Scale-down: every cluster shrinks towards the common level, and none gains.
         more = _level(left, parties, [0] * len(parties), running)
         left -= sum(more)
-        for index, one in enumerate(parties):
-            if not one.weight:
+        for index, recipient in enumerate(parties):
+            if not recipient.weight:
                 more[index] = min(left, running[index])
                 left -= more[index]
     else:
-        resting = sum(kept for one, kept in zip(parties, running, strict=True) if not one.weight)
+        resting = sum(kept for party, kept in zip(parties, running, strict=True) if not party.weight)
         more = _level(left - resting, parties, running, ceilings)
-        more = [kept if not one.weight else extra for one, kept, extra in zip(parties, running, more, strict=True)]
-    for one, extra in zip(parties, more, strict=True):
-        given[one.cluster] += extra
+        more = [kept if not party.weight else extra for party, kept, extra in zip(parties, running, more, strict=True)]
+    for recipient, extra in zip(parties, more, strict=True):
+        given[recipient.cluster] += extra
     return given
 
 
 def _minimums(total: int, parties: Sequence[Share], *, rebalance: bool) -> dict[str, int]:
     """Allocate the minimums. If they exceed the total, clusters that already have replicas come first."""
-    given = dict.fromkeys((one.cluster for one in parties), 0)
-    if not any(one.minimum for one in parties):
+    given = dict.fromkeys((party.cluster for party in parties), 0)
+    if not any(party.minimum for party in parties):
         return given
     left = total
     for bound in ([] if rebalance else [True]) + [False]:
-        for one in parties:
-            least = min(one.minimum, one.most(total))
-            wanted = min(one.held, least) if bound else least
-            more = max(0, min(left, wanted - given[one.cluster]))
-            given[one.cluster] += more
+        for recipient in parties:
+            least = min(recipient.minimum, recipient.most(total))
+            wanted = min(recipient.held, least) if bound else least
+            more = max(0, min(left, wanted - given[recipient.cluster]))
+            given[recipient.cluster] += more
             left -= more
     return given
 
@@ -152,7 +161,7 @@ def _level(total: int, parties: Sequence[Share], floors: Sequence[int], ceilings
     violate their floor or their ceiling, whichever violation is larger.
     """
     given = [0] * len(parties)
-    free = [index for index, one in enumerate(parties) if one.weight > 0]
+    free = [index for index, party in enumerate(parties) if party.weight > 0]
     left = total
     while free and left > 0:
         weights = sum(parties[index].weight for index in free)

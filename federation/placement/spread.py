@@ -24,7 +24,10 @@ def choose(ranked: Sequence[Member], constraints: Sequence[Spread]) -> Chosen:
     """
     members = list(ranked)
     passed_over: dict[str, str] = {}
-    most = min((one.maximum for one in constraints if one.by == "cluster" and one.maximum is not None), default=None)
+    most = min(
+        (candidate.maximum for candidate in constraints if candidate.by == "cluster" and candidate.maximum is not None),
+        default=None,
+    )
     grouping: Callable[[Member], tuple[str, ...]] = _no_groups
     for constraint in constraints:
         if constraint.by == "cluster":
@@ -53,7 +56,7 @@ def choose(ranked: Sequence[Member], constraints: Sequence[Spread]) -> Chosen:
                 better = f"{pluralize(most, 'better cluster')} {are(most)} enough"
                 passed_over[member.name] = f"{better} for the spread constraint"
         members = [member for member in members if member in kept]
-    least = max((one.minimum for one in constraints if one.by == "cluster"), default=0)
+    least = max((candidate.minimum for candidate in constraints if candidate.by == "cluster"), default=0)
     if len(members) < least:
         required = f"{pluralize(least, 'cluster')} {are(least)} required"
         return Chosen((), passed_over, f"{required}; eligible: {len(members)}")
@@ -88,4 +91,4 @@ def _round_robin_order(members: Sequence[Member], grouping: Callable[[Member], t
         group = grouping(member)
         rounds.append((seen.get(group, 0), member))
         seen[group] = seen.get(group, 0) + 1
-    return [member for _, member in sorted(rounds, key=lambda one: one[0])]
+    return [member for _, member in sorted(rounds, key=lambda entry: entry[0])]

@@ -93,21 +93,25 @@ def _weight(name: str, affinity: Affinity, given: Any) -> Weight:
 def _selector(given: Any) -> Selector:
     if not isinstance(given, list):
         raise ValueError('expected a list like [{"key": "region", "operator": "in", "values": ["eu"]}]')
-    found: list[Requirement] = []
-    for one in given:
-        if not isinstance(one, dict) or not isinstance(one.get("key"), str) or not isinstance(one.get("operator"), str):
-            raise ValueError(f"{one!r} needs a key and an operator")
-        values = one.get("values") or []
+    requirements: list[Requirement] = []
+    for term in given:
+        if (
+            not isinstance(term, dict)
+            or not isinstance(term.get("key"), str)
+            or not isinstance(term.get("operator"), str)
+        ):
+            raise ValueError(f"{term!r} needs a key and an operator")
+        values = term.get("values") or []
         if not isinstance(values, list) or not all(isinstance(value, str) for value in values):
-            raise ValueError(f"key {one['key']}: values is {values!r}, not a list of strings")
-        operator = one["operator"].lower()
+            raise ValueError(f"key {term['key']}: values is {values!r}, not a list of strings")
+        operator = term["operator"].lower()
         if operator in _COMPARED and len(values) == 1:
-            found += Selector.parse(f"{one['key']}{_COMPARED[operator]}{values[0]}").requirements
+            requirements += Selector.parse(f"{term['key']}{_COMPARED[operator]}{values[0]}").requirements
             continue
         if operator not in _OPERATORS:
             raise ValueError(
-                f"key {one['key']}: operator {one['operator']} is not In, NotIn, Exists, DoesNotExist, Gt or Lt"
+                f"key {term['key']}: operator {term['operator']} is not In, NotIn, Exists, DoesNotExist, Gt or Lt"
             )
-        expression = {"key": one["key"], "operator": _OPERATORS[operator], "values": values}
-        found += selector_of({"matchExpressions": [expression]}).requirements
-    return Selector(tuple(found))
+        expression = {"key": term["key"], "operator": _OPERATORS[operator], "values": values}
+        requirements += selector_of({"matchExpressions": [expression]}).requirements
+    return Selector(tuple(requirements))

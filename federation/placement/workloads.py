@@ -45,7 +45,10 @@ def is_indivisible(template: Object) -> bool:
 def is_finished(job: Object) -> bool:
     """Return whether a Job or a copy of it has a terminal condition."""
     conditions = (job.get("status") or {}).get("conditions") or ()
-    return any(one.get("type") in ("Complete", "Failed") and one.get("status") == "True" for one in conditions)
+    return any(
+        condition.get("type") in ("Complete", "Failed") and condition.get("status") == "True"
+        for condition in conditions
+    )
 
 
 def pod_template(template: Object) -> Object | None:
@@ -58,8 +61,8 @@ def pod_template(template: Object) -> Object | None:
             inner: Object | None = ((spec.get("jobTemplate") or {}).get("spec") or {}).get("template")
             return inner
         case _:
-            found = spec.get("template")
-            return found if isinstance(found, dict) and isinstance(found.get("spec"), dict) else None
+            nested = spec.get("template")
+            return nested if isinstance(nested, dict) and isinstance(nested.get("spec"), dict) else None
 
 
 def demand_of(template: Object) -> Demand:
@@ -69,19 +72,19 @@ def demand_of(template: Object) -> Demand:
         return NO_DEMAND
     spec = pod.get("spec") or {}
     inits = spec.get("initContainers") or ()
-    sidecars = [one for one in inits if one.get("restartPolicy") == "Always"]
+    sidecars = [container for container in inits if container.get("restartPolicy") == "Always"]
     amounts = {}
-    given = [one.get("resources") or {} for one in (*inits, *(spec.get("containers") or ()))]
-    named = {name for one in given for field in ("requests", "limits") for name in one.get(field) or ()}
+    given = [container.get("resources") or {} for container in (*inits, *(spec.get("containers") or ()))]
+    named = {name for resources in given for field in ("requests", "limits") for name in resources.get(field) or ()}
     for name in ("cpu", "memory", *sorted(filter(is_counted, named))):
         together = _sum(name, [*(spec.get("containers") or ()), *sidecars])
-        first = max((_request(name, one) for one in inits), default=0)
+        first = max((_request(name, container) for container in inits), default=0)
         amounts[name] = max(together, first) + _amount(name, (spec.get("overhead") or {}).get(name))
     return Demand(amounts.pop("cpu"), amounts.pop("memory"), amounts, constraints_of(spec))
 
 
 def _sum(name: str, containers: Iterable[Object]) -> int:
-    return sum(_request(name, one) for one in containers)
+    return sum(_request(name, container) for container in containers)
 
 
 def _request(name: str, container: Object) -> int:

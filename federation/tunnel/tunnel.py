@@ -110,8 +110,8 @@ class Tunnel:
     def _start_stream(self, number: int, *, open_first: bool) -> socket.socket:
         self._last = number
         local, remote = socket.socketpair()
-        for one in (local, remote):
-            one.setblocking(False)
+        for sock in (local, remote):
+            sock.setblocking(False)
         stream = self._streams[number] = Stream(number, self._send)
         task = asyncio.create_task(self._relay(stream, number, local, open_first=open_first), name=f"stream {number}")
         self._tasks[number] = task

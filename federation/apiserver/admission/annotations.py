@@ -46,8 +46,8 @@ class FederationAnnotations(Plugin):
             raise refuse(request, str(error)) from None
         if allowed is None or restriction_of(request.obj) == restriction_of(request.old):
             return
-        members = [member_of(one) for one in self.reader.list(CLUSTERS)]
-        if unknown := sorted(allowed.names - {one.name for one in members}):
+        members = [member_of(cluster) for cluster in self.reader.list(CLUSTERS)]
+        if unknown := sorted(allowed.names - {member.name for member in members}):
             request.warnings.append(f"these allowed clusters are not members: {', '.join(unknown)}")
         if not any(map(allowed.matches, members)):
             request.warnings.append("no member cluster is allowed, so nothing in the namespace is placed or moved")
@@ -59,8 +59,8 @@ def _require_one_of(request: AdmissionRequest, key: str, *values: str) -> None:
 
 
 def annotation_of(obj: Object | None, key: str) -> str | None:
-    found: str | None = (((obj or {}).get("metadata") or {}).get("annotations") or {}).get(key)
-    return found
+    value: str | None = (((obj or {}).get("metadata") or {}).get("annotations") or {}).get(key)
+    return value
 
 
 def set_annotation(obj: Object, key: str, value: str) -> None:

@@ -61,7 +61,9 @@ class PolicyAuthors(Plugin):
         if request.subresource or not _changes_effect(request):
             return
         # Removing a policy from an object changes the object as much as applying one does.
-        targets = [one for policy in (request.obj, request.old) if policy for one in _targets(request, policy)]
+        targets = [
+            candidate for policy in (request.obj, request.old) if policy for candidate in _targets(request, policy)
+        ]
         for target in dict.fromkeys(targets):
             if lacking := await self._lacking(request, target):
                 where = f' in the namespace "{target.namespace}"' if target.namespace else " in all namespaces"
@@ -85,7 +87,9 @@ class PolicyAuthors(Plugin):
         policies = own.CLUSTER_PROPAGATION_POLICIES
         administrator = await self._may(request, "create", policies.group, policies.plural, "")
         if spec_of(policy).get("resourceSelectors") or request.resource.qualified not in _OVERRIDES:
-            kinds = {kind_name(one.group, one.kind) for one in _targets(request, policy)}  # `validate` checks them
+            kinds = {
+                kind_name(target.group, target.kind) for target in _targets(request, policy)
+            }  # `validate` checks them
         elif await self._may(request, "*", "*", "*", request.namespace):
             kinds = {EVERY_KIND}
         else:
@@ -97,7 +101,11 @@ class PolicyAuthors(Plugin):
         return AuthorRights(request.user.name, frozenset(kinds), administrator)
 
     async def _changeable_kinds(self, request: AdmissionRequest) -> set[str]:
-        served = {(one.group, one.kind) for one in self._served() if one.namespaced or not request.namespace}
+        served = {
+            (resource.group, resource.kind)
+            for resource in self._served()
+            if resource.namespaced or not request.namespace
+        }
         return {
             kind_name(group, kind)
             for group, kind in served
@@ -106,7 +114,10 @@ class PolicyAuthors(Plugin):
 
     async def _lacking(self, request: AdmissionRequest, target: _Target) -> str:
         """Return the permission that the user lacks for the target, or an empty string."""
-        known = next((one for one in self._served() if (one.group, one.kind) == (target.group, target.kind)), None)
+        known = next(
+            (resource for resource in self._served() if (resource.group, resource.kind) == (target.group, target.kind)),
+            None,
+        )
         if known is not None and not known.namespaced:
             if request.namespace:
                 return ""  # a namespaced policy never selects a cluster-scoped object
@@ -159,8 +170,8 @@ def _targets(request: AdmissionRequest, policy: Object) -> Iterator[_Target]:
             yield _Target("", "Service", request.namespace, name)
         return
     selectors = spec.get("resourceSelectors") if kind in _SELECTING else [spec.get("scaleTargetRef")]
-    for one in selectors if isinstance(selectors, list) else ():
-        if isinstance(one, dict):
-            namespace = request.namespace or str(one.get("namespace") or "")
-            group = group_of(str(one.get("apiVersion") or ""))
-            yield _Target(group, str(one.get("kind") or ""), namespace, str(one.get("name") or ""))
+    for selector in selectors if isinstance(selectors, list) else ():
+        if isinstance(selector, dict):
+            namespace = request.namespace or str(selector.get("namespace") or "")
+            group = group_of(str(selector.get("apiVersion") or ""))
+            yield _Target(group, str(selector.get("kind") or ""), namespace, str(selector.get("name") or ""))

@@ -43,8 +43,8 @@ class PropagationWarnings(Plugin):
             if obj.get("type") == "kubernetes.io/service-account-token":
                 return "no token is written to it here either; use kubectl create token"
             return "each cluster manages its own object of this name or with these labels"
-        found = self.reader.get(resources.NAMESPACES, "", request.namespace) if request.namespace else None
-        if found is not None and request.namespace != "default" and _is_local(found):
+        namespace_object = self.reader.get(resources.NAMESPACES, "", request.namespace) if request.namespace else None
+        if namespace_object is not None and request.namespace != "default" and _is_local(namespace_object):
             return f"its namespace has the label {LOCAL}=true"
         return ""
 

@@ -29,17 +29,17 @@ class TemplateQuota(Plugin):
     def _check(self, request: AdmissionRequest, obj: Object, limit: Object) -> None:
         kind, hard = request.resource.qualified, (limit.get("spec") or {}).get("hard") or {}
 
-        def usage(one: Object | None) -> dict[str, Quantity]:
-            counted = one is not None and _counts(one) and scopes_match(limit, kind, one)
-            return quota.constrained(hard, quota.usage_of(kind, one or {})) if counted else {}
+        def usage(template: Object | None) -> dict[str, Quantity]:
+            counted = template is not None and _counts(template) and scopes_match(limit, kind, template)
+            return quota.constrained(hard, quota.usage_of(kind, template or {})) if counted else {}
 
         before = usage(request.old)
         more = {name: amount - before.get(name, quota.ZERO) for name, amount in usage(obj).items()}
         used = {name: quota.ZERO for name, amount in more.items() if amount > quota.ZERO}
-        for one in self.reader.list(request.resource, request.namespace) if used else ():
-            if request.old is None and one["metadata"]["name"] == request.name:
+        for existing in self.reader.list(request.resource, request.namespace) if used else ():
+            if request.old is None and existing["metadata"]["name"] == request.name:
                 return  # the create fails with AlreadyExists
-            for name, amount in quota.constrained(used, usage(one)).items():
+            for name, amount in quota.constrained(used, usage(existing)).items():
                 used[name] = used[name] + amount
         if exceeded := sorted(name for name in used if Quantity.parse(hard[name]) < used[name] + more[name]):
             requested, spent, limited = (

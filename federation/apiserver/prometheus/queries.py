@@ -58,25 +58,25 @@ def merged(page: str, responses: Mapping[str, Any]) -> Any:
     """
     first = next(iter(responses.values()))
     if page == f"label/{LABEL}/values":
-        return sorted(name for name, found in responses.items() if found)
+        return sorted(name for name, data in responses.items() if data)
     if page == "labels":
-        return sorted({LABEL, *(one for found in responses.values() for one in found)})
+        return sorted({LABEL, *(item for data in responses.values() for item in data)})
     if page.startswith("label/"):
-        return sorted({one for found in responses.values() for one in found})
+        return sorted({item for data in responses.values() for item in data})
     if page == "metadata":
-        return {name: reported for found in responses.values() for name, reported in found.items()}
+        return {name: reported for data in responses.values() for name, reported in data.items()}
     if page not in RESULT_KEYS or (isinstance(first, dict) and first.get("resultType") in ("scalar", "string")):
         return first
     location = RESULT_KEYS[page]
     series = [
-        _marked(one, name) for name, found in responses.items() for one in (found[location] if location else found)
+        _marked(sample, name) for name, data in responses.items() for sample in (data[location] if location else data)
     ]
     return {**first, location: series} if location else series
 
 
-def _marked(one: dict[str, Any], member: str) -> dict[str, Any]:
+def _marked(series: dict[str, Any], member: str) -> dict[str, Any]:
     """Add the member's name to a series, a label set, an alert or a rule group."""
     for location in ("metric", "labels"):
-        if location in one:
-            return {**one, location: {**one[location], LABEL: member}}
-    return {**one, "name": f"{member}: {one['name']}"} if "rules" in one else {**one, LABEL: member}
+        if location in series:
+            return {**series, location: {**series[location], LABEL: member}}
+    return {**series, "name": f"{member}: {series['name']}"} if "rules" in series else {**series, LABEL: member}

@@ -41,15 +41,17 @@ class Columns:
         """
         if not self.definitions and foreign:
             self._names = list(foreign)
-            found = table.get("columnDefinitions") or [{"name": one, "type": "string"} for one in foreign]
-            self.definitions = [*found[:_AT], COLUMN, *found[_AT:]]
+            columns = table.get("columnDefinitions") or [
+                {"name": column_name, "type": "string"} for column_name in foreign
+            ]
+            self.definitions = [*columns[:_AT], COLUMN, *columns[_AT:]]
         same = list(foreign) == self._names
         rows: list[Object] = table.get("rows") or []
         for row in rows:
             cells = row.get("cells") or []
             if not same:
                 by_name: dict[str, Any] = dict(zip(foreign, cells, strict=False))
-                cells = [by_name.get(one) for one in self._names]
+                cells = [by_name.get(column_name) for column_name in self._names]
             row["cells"] = [*cells[:_AT], cluster, *cells[_AT:]]
             if name and row["cells"]:
                 row["cells"][0] = name
@@ -59,4 +61,4 @@ class Columns:
 
 
 def column_names(table: Object) -> list[str]:
-    return [str(one.get("name")) for one in table.get("columnDefinitions") or []]
+    return [str(definition.get("name")) for definition in table.get("columnDefinitions") or []]

@@ -30,12 +30,12 @@ def candidates(reader: ObjectReader, pod: Object) -> list[Member]:
     namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
     stored = (*reader.list(own.PROPAGATION_POLICIES, namespace), *reader.list(own.CLUSTER_PROPAGATION_POLICIES))
     policy = policy_for(pod, map(propagation_policy_of, stored))
-    known = {one.name: one for one in map(member_of, reader.list(own.CLUSTERS))}
+    known = {member.name: member for member in map(member_of, reader.list(own.CLUSTERS))}
     policy = restricted(policy, reader.get(resources.NAMESPACES, "", namespace), known)
     if policy.fault:
         raise forbidden("", "pods", name, policy.fault)
     wanted = (pod["metadata"].get("labels") or {}).get(CLUSTER_LABEL)
-    members = [one for one in known.values() if wanted in (None, one.name)]
+    members = [member for member in known.values() if wanted in (None, member.name)]
     request = SelectionRequest("v1", "Pod", f"Pod/{namespace}/{name}", demand=demand_of(pod))
     reasons: dict[str, str] = {}
     for group in policy.affinities:
@@ -61,8 +61,10 @@ def overridden(reader: ObjectReader, pod: Object, member: Member) -> Object:
 def _ranked(reader: ObjectReader, pod: Object, members: Sequence[Member]) -> list[Member]:
     namespace = pod["metadata"]["namespace"]
     referenced, release, workloads = Counter[str](), Counter[str](), Counter[str]()
-    for one in dependencies_of(pod):
-        placement = reader.get(own.PLACEMENTS, namespace, placement_key(Ref("", one.kind, namespace, one.name)).name)
+    for dependency in dependencies_of(pod):
+        placement = reader.get(
+            own.PLACEMENTS, namespace, placement_key(Ref("", dependency.kind, namespace, dependency.name)).name
+        )
         referenced.update(entry["name"] for entry in ((placement or {}).get("spec") or {}).get("clusters") or ())
     for placement in reader.list(own.PLACEMENTS, namespace):
         entries = placement["spec"].get("clusters") or ()
@@ -70,7 +72,10 @@ def _ranked(reader: ObjectReader, pod: Object, members: Sequence[Member]) -> lis
         workloads.update(running)
         if running and _is_same_release(reader, pod, placement):
             release.update(running)
-    return sorted(members, key=lambda one: (-referenced[one.name], -release[one.name], -workloads[one.name], one.name))
+    return sorted(
+        members,
+        key=lambda member: (-referenced[member.name], -release[member.name], -workloads[member.name], member.name),
+    )
 
 
 def _is_same_release(reader: ObjectReader, pod: Object, placement: Object) -> bool:

@@ -24,17 +24,17 @@ def unpack(token: str) -> dict[str, str] | None:
     if len(token) > _LIMIT:
         return None
     try:
-        found = orjson.loads(base64.urlsafe_b64decode(token + "=" * (-len(token) % 4)))
+        decoded = orjson.loads(base64.urlsafe_b64decode(token + "=" * (-len(token) % 4)))
     except (binascii.Error, ValueError):
         return None
-    if not isinstance(found, dict) or not all(isinstance(value, str) for value in found.values()):
+    if not isinstance(decoded, dict) or not all(isinstance(value, str) for value in decoded.values()):
         return None
-    return found
+    return decoded
 
 
 def unpack_continue(token: str) -> dict[str, str]:
     """Unpack a continue token. Raises BadRequest."""
-    found = unpack(token)
-    if not found:
+    positions = unpack(token)
+    if not positions:
         raise BadRequest("invalid continue token: continue key is not valid: it was not issued for this list")
-    return found
+    return positions

@@ -37,19 +37,19 @@ def parse_view_request(route: Route, members: Collection[str]) -> ViewRequest:
     """Parse the request. Raises NotFound for an unknown member and BadRequest for an invalid selector."""
     chosen = set(members)
     if CLUSTER_PARAMETER in route.query:
-        named = [one for one in route.query[CLUSTER_PARAMETER].split(",") if one]
-        for one in named:
-            _require_member(one, members)
+        named = [cluster_name for cluster_name in route.query[CLUSTER_PARAMETER].split(",") if cluster_name]
+        for requested_name in named:
+            _require_member(requested_name, members)
         chosen &= set(named)
     selector = Selector.parse(route.query.get("labelSelector", ""))
-    cluster_requirements = [one for one in selector.requirements if one.key == CLUSTER_LABEL]
-    others = tuple(one for one in selector.requirements if one.key != CLUSTER_LABEL)
-    chosen = {one for one in chosen if _cluster_matches(one, cluster_requirements)}
+    cluster_requirements = [requirement for requirement in selector.requirements if requirement.key == CLUSTER_LABEL]
+    others = tuple(requirement for requirement in selector.requirements if requirement.key != CLUSTER_LABEL)
+    chosen = {cluster_name for cluster_name in chosen if _cluster_matches(cluster_name, cluster_requirements)}
     fields, prefixes = _fields(route.query.get("fieldSelector", ""))
     prefix, name = split(route.name)
-    for one in [*prefixes, *([prefix] if prefix else [])]:
-        _require_member(one, members)
-        chosen &= {one}
+    for requested_name in [*prefixes, *([prefix] if prefix else [])]:
+        _require_member(requested_name, members)
+        chosen &= {requested_name}
     return ViewRequest(tuple(sorted(chosen)), name, str(Selector(others)), fields, route.name)
 
 
@@ -60,7 +60,7 @@ def split(name: str) -> tuple[str, str]:
 
 
 def _cluster_matches(cluster: str, requirements: Sequence[Requirement]) -> bool:
-    return all(one.matches({CLUSTER_LABEL: cluster}) for one in requirements)
+    return all(requirement.matches({CLUSTER_LABEL: cluster}) for requirement in requirements)
 
 
 def _require_member(cluster: str, members: Collection[str]) -> None:

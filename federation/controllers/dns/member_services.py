@@ -71,12 +71,12 @@ class MemberServices:
         if watched is None or watched.view is None:
             return None
         try:
-            found = watched.view.facts(service, source)
+            service_facts = watched.view.facts(service, source)
         except (AttributeError, KeyError, TypeError, ValueError):
             log.exception("cluster %s returned malformed data for Service %s", cluster, service)
             return ServiceFacts((), (), 0)
         current = watched.view is watched.coming and watched.task is not None
-        return found if found is None or current else replace(found, current=False)
+        return service_facts if service_facts is None or current else replace(service_facts, current=False)
 
     def on_change(self, call: Callable[[Key], None]) -> None:
         """Register a callback for each Service whose facts change in any member."""

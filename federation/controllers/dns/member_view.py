@@ -67,19 +67,19 @@ class MemberView:
         return self._nodes_wanted.is_set()
 
     def keys(self) -> list[Key]:
-        routes = [record_key(one["kind"], key_of(one)) for one in (*self._ingresses.list(), *self._routes())]
+        routes = [record_key(obj["kind"], key_of(obj)) for obj in (*self._ingresses.list(), *self._routes())]
         return [*(key_of(service) for service in self._services.list()), *routes]
 
     def _routes(self) -> Iterable[Object]:
-        return (one for one in self._gateways.list(HTTP_ROUTES) if (one["metadata"].get("labels") or {}).get(_LABEL))
+        return (obj for obj in self._gateways.list(HTTP_ROUTES) if (obj["metadata"].get("labels") or {}).get(_LABEL))
 
     def facts(self, key: Key, source: str = AUTO) -> ServiceFacts | None:
         """Return the facts for a Service, Ingress or HTTPRoute, or None if they are not known yet."""
         if not self.synced or self._endpoints is None:
             return None
-        found = route_of(key)
-        if found is not None:
-            return self._route_facts(*found)
+        route = route_of(key)
+        if route is not None:
+            return self._route_facts(*route)
         service = self._services.get(key)
         if service is None:
             return ServiceFacts((), (), 0)
@@ -106,8 +106,8 @@ class MemberView:
                 self._changed(record_key(route["kind"], key_of(route)))
 
     def _ready(self, service: Key) -> int | None:
-        found = self.facts(service) if self._services.get(service) is not None else None
-        return None if found is None else found.ready
+        service_facts = self.facts(service) if self._services.get(service) is not None else None
+        return None if service_facts is None else service_facts.ready
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -158,8 +158,8 @@ class MemberView:
 
         def slices(obj: Object) -> None:
             self._changed(_service_of(obj))
-            for one in (*self._ingresses.list(key_of(obj).namespace), *self._routes()):
-                route_changed(one)
+            for route in (*self._ingresses.list(key_of(obj).namespace), *self._routes()):
+                route_changed(route)
 
         def route_changed(obj: Object) -> None:
             self._changed(record_key(obj["kind"], key_of(obj)))
@@ -187,7 +187,9 @@ def _service_of(obj: Object) -> Key:
 def _address_fields(node: Object) -> object:
     """Return the Node fields that the facts depend on."""
     status, metadata = node.get("status") or {}, node["metadata"]
-    ready = [one.get("status") for one in status.get("conditions") or () if one.get("type") == "Ready"]
+    ready = [
+        condition.get("status") for condition in status.get("conditions") or () if condition.get("type") == "Ready"
+    ]
     return (
         ready,
         status.get("addresses"),

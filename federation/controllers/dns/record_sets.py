@@ -47,7 +47,7 @@ class RecordSets:
     async def remove_finalizer(self, key: Key, stored: Object) -> None:
         """Remove the finalizer, after the records have been removed from the zone."""
         if _has_finalizer(stored):
-            rest = [one for one in stored["metadata"]["finalizers"] if one != FINALIZER]
+            rest = [finalizer for finalizer in stored["metadata"]["finalizers"] if finalizer != FINALIZER]
             patch = {"metadata": {"finalizers": rest, "uid": stored["metadata"]["uid"]}}
             try:
                 await self._client.patch(DNS_RECORD_SETS, key.name, patch, namespace=key.namespace)

@@ -98,9 +98,9 @@ class SyncContext:
 
     async def fetch(self, ref: Ref, resource: Resource) -> ObservedState:
         """Read the object directly from the member. Raises ApiError."""
-        found = await self.writer.look(resource, ref)
+        obj = await self.writer.look(resource, ref)
         self.stale.discard(ref)
-        return found if found is not None else Missing.ABSENT
+        return obj if obj is not None else Missing.ABSENT
 
     def is_cached(self, ref: Ref, resource: Resource) -> bool:
         """Return whether the member's informer for this kind has synced. If not, make the object wait for it."""
@@ -122,10 +122,10 @@ class SyncContext:
 
     def report_applied(self, memory: LastSync, copy: Copy) -> None:
         hash_, status = memory.settled.hash, copy.status_object()
-        found = MemberStatus(
+        member_status = MemberStatus(
             APPLIED, memory.uid, hash_, copy.generation, memory.observed, memory.message, status, step=memory.step
         )
-        self._reporter.report(memory.home, self.name, found)
+        self._reporter.report(memory.home, self.name, member_status)
 
     def report(
         self, ref: Ref, part: ClusterAssignment, state: str, message: str, dropped: Object | None = None
@@ -135,13 +135,13 @@ class SyncContext:
             return  # while tombstones exist, only their progress is reported
         copy = self.served.copy(ref)
         if not isinstance(copy, Copy) or not copy.managed:
-            found = MemberStatus(state, part.uid, message=message, dropped=dropped)
-            self._reporter.report(part.home, self.name, found)
+            member_status = MemberStatus(state, part.uid, message=message, dropped=dropped)
+            self._reporter.report(part.home, self.name, member_status)
             return
         observed = copy.template_generation or None
         status = copy.status_object()
-        found = MemberStatus(state, part.uid, copy.hash, copy.generation, observed, message, status, dropped)
-        self._reporter.report(part.home, self.name, found)
+        member_status = MemberStatus(state, part.uid, copy.hash, copy.generation, observed, message, status, dropped)
+        self._reporter.report(part.home, self.name, member_status)
 
     def report_tombstone(self, part: ClusterAssignment, state: str, uid: str, message: str = "") -> None:
         self._reporter.report(part.home, self.name, MemberStatus(state, uid, message=message))

@@ -64,8 +64,8 @@ class MemberSyncController:
         if running is None or running.sync is None:
             return []
         return [
-            {"type": one.type, "status": "True", "reason": one.reason, "message": one.message}
-            for one in running.sync.conditions
+            {"type": condition.type, "status": "True", "reason": condition.reason, "message": condition.message}
+            for condition in running.sync.conditions
         ]
 
     def _on_change(self, _obj: Object) -> None:

@@ -56,12 +56,12 @@ class Copy:
     """The full object as JSON. Dropped after the first comparison."""
 
     def full_object(self) -> Object | None:
-        found: Object | None = orjson.loads(self.body) if self.body is not None else None
-        return found
+        obj: Object | None = orjson.loads(self.body) if self.body is not None else None
+        return obj
 
     def status_object(self) -> Object | None:
-        found: Object | None = orjson.loads(self.status) if self.status else None
-        return found
+        status: Object | None = orjson.loads(self.status) if self.status else None
+        return status
 
 
 def copy_of(obj: Object) -> Copy:
@@ -102,8 +102,8 @@ def slim(obj: Object, copy: Copy | None = None) -> Object:
 
 def copy_in(kept: Object) -> Copy:
     """Return the Copy from a `slim` object."""
-    found: Copy = kept["copy"]
-    return found
+    copy: Copy = kept["copy"]
+    return copy
 
 
 def own_fields(obj: Object) -> Object | None:
@@ -118,10 +118,10 @@ def own_fields(obj: Object) -> Object | None:
 
 def owns(obj: Object, path: Iterable[str]) -> bool:
     """Return whether the federation applied the field at `path` and still owns it."""
-    found: Object | None = own_fields(obj)
+    fields: Object | None = own_fields(obj)
     for name in path:
-        found = (found or {}).get(f"f:{name}")
-    return found is not None
+        fields = (fields or {}).get(f"f:{name}")
+    return fields is not None
 
 
 def fingerprint_of(obj: Object) -> bytes:
@@ -154,7 +154,7 @@ def item_of(items: list[Any], key: str) -> Any:
     kind, text = key[:2], key[2:]
     if kind == "k:":
         wanted = orjson.loads(text)
-        return next((one for one in items if isinstance(one, dict) and _has(one, wanted)), None)
+        return next((item for item in items if isinstance(item, dict) and _has(item, wanted)), None)
     if kind == "v:":
         value = orjson.loads(text)
         return next((item for item in items if json_equal(item, value)), None)
@@ -192,8 +192,8 @@ def _difference(wanted: Any, live: Any, fields: Object, path: str) -> str:
             below = f"{path}.{name}" if path else name
             if node is None or name not in live:
                 return below
-            if found := _difference(value, live[name], node, below):
-                return found
+            if difference := _difference(value, live[name], node, below):
+                return difference
         return ""
     if isinstance(wanted, list) and isinstance(live, list):
         return _list_difference(wanted, live, fields, path)
@@ -202,10 +202,10 @@ def _difference(wanted: Any, live: Any, fields: Object, path: str) -> str:
 
 def _list_difference(wanted: list[Any], live: list[Any], fields: Object, path: str) -> str:
     for item in wanted:
-        found = _element(item, fields)
-        if found is None:
+        element = _element(item, fields)
+        if element is None:
             return path
-        key, node = found
+        key, node = element
         existing = item_of(live, key)
         if existing is None:
             return f"{path}[{key[2:]}]"

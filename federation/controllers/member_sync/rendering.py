@@ -90,13 +90,13 @@ def _first_change(before: object, after: object, path: str) -> str:
             below = f"{path}.{name}" if path else name
             if name not in before or name not in after:
                 return below
-            if found := _first_change(before[name], after[name], below):
-                return found
+            if change := _first_change(before[name], after[name], below):
+                return change
         return ""
     if isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
-        for index, (one, other) in enumerate(zip(before, after, strict=True)):
-            if found := _first_change(one, other, f"{path}[{index}]"):
-                return found
+        for index, (item, other) in enumerate(zip(before, after, strict=True)):
+            if change := _first_change(item, other, f"{path}[{index}]"):
+                return change
         return ""
     return "" if json_equal(before, after) else path
 

@@ -36,16 +36,16 @@ class MemberStatus:
 
     def entry(self, cluster: str, before: Object | None = None) -> Object:
         """Build the entry that replaces `before`."""
-        found: Object = {"name": cluster, "state": self.state}
+        entry: Object = {"name": cluster, "state": self.state}
         for field in ("uid", "hash", "generation", "observed", "status", "dropped", "step"):
             if value := getattr(self, field):
-                found[field] = value
+                entry[field] = value
         kept = _KEPT_FIELDS.get(self.state, "")
         if before and kept in before and before.get("uid") == self.uid:
-            found.setdefault(kept, before[kept])
+            entry.setdefault(kept, before[kept])
         if self.message:
-            found["message"] = self.message[:MESSAGE_LIMIT]
-        return found
+            entry["message"] = self.message[:MESSAGE_LIMIT]
+        return entry
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class Reporter(Protocol):
     def client(self) -> ApiClient:
         """The client of the federation's API."""
 
-    def report(self, home: Key, cluster: str, found: MemberStatus | None) -> None:
+    def report(self, home: Key, cluster: str, member_status: MemberStatus | None) -> None:
         """Queue a status entry without blocking. None removes the cluster's entry."""
 
     def confirmation_used(self, cluster: str) -> None:

@@ -180,12 +180,12 @@ class ServedKinds:
                     complete = False
                 return []
             return [
-                (Ref(resource.group, resource.kind, *key_of(one)), copy_of(one)) for one in listed.get("items") or ()
+                (Ref(resource.group, resource.kind, *key_of(item)), copy_of(item)) for item in listed.get("items") or ()
             ]
 
         preferred = (next(iter(versions.values())) for versions in self._resources.values())
-        lists = await asyncio.gather(*(list_kind(one) for one in preferred if is_propagated_kind(one)))
-        return [one for found in lists for one in found], complete
+        lists = await asyncio.gather(*(list_kind(resource) for resource in preferred if is_propagated_kind(resource)))
+        return [item for listed_objects in lists for item in listed_objects], complete
 
     async def wait_known(self) -> None:
         await self._discovered.wait()
@@ -216,14 +216,14 @@ class ServedKinds:
     async def _discover(self) -> bool:
         """Refresh discovery and return whether the result is complete."""
         try:
-            found, missing = await served_resources(self._client)
+            served, missing = await served_resources(self._client)
         except ApiError as error:
             log.info("API discovery failed in cluster %s, retrying: %s", self._name, error)
             return False
         resources: dict[Kind, dict[str, Resource]] = {}
-        for one in found:
-            if {"get", "list", "watch", "patch", "delete"} <= one.verbs:
-                resources.setdefault((one.group, one.kind), {})[one.version] = one
+        for resource in served:
+            if {"get", "list", "watch", "patch", "delete"} <= resource.verbs:
+                resources.setdefault((resource.group, resource.kind), {})[resource.version] = resource
         self._missing = frozenset(version.rpartition("/")[0] for version in missing)
         for kind, versions in self._resources.items():
             if kind[0] in self._missing:

@@ -33,7 +33,7 @@ def _map(shape: Shape | None, last: Object, wanted: Object, live: Object) -> Obj
         if below is not _NOTHING:
             patch[name] = below
         if field is not None and _is_set(field, value, live[name]):
-            gone = [one for one in last.get(name) or () if one not in value and one in live[name]]
+            gone = [item for item in last.get(name) or () if item not in value and item in live[name]]
             if gone:
                 patch[f"$deleteFromPrimitiveList/{name}"] = gone
     for name in last:
@@ -59,7 +59,7 @@ def _value(field: Field | None, last: Any, wanted: Any, live: Any) -> Any:
         return patch or _NOTHING
     if isinstance(wanted, list) and isinstance(live, list) and field is not None:
         if _is_set(field, wanted, live):
-            missing = [one for one in wanted if one not in live]
+            missing = [item for item in wanted if item not in live]
             return missing or _NOTHING
         if _is_keyed(field, wanted, live):
             patched = list(_items(field, last if isinstance(last, list) else [], wanted, live))
@@ -95,12 +95,14 @@ def _has_merge_strategy(field: Field) -> bool:
 def _is_set(field: Field, wanted: Any, live: Any) -> bool:
     if not (_has_merge_strategy(field) and not field.merge_key and isinstance(wanted, list) and isinstance(live, list)):
         return False
-    return not any(isinstance(one, (dict, list)) for one in (*wanted, *live))
+    return not any(isinstance(item, (dict, list)) for item in (*wanted, *live))
 
 
 def _is_keyed(field: Field, wanted: list[Any], live: list[Any]) -> bool:
     return (
         _has_merge_strategy(field)
         and bool(field.merge_key)
-        and all(isinstance(one, dict) and isinstance(one.get(field.merge_key), (str, int)) for one in (*wanted, *live))
+        and all(
+            isinstance(item, dict) and isinstance(item.get(field.merge_key), (str, int)) for item in (*wanted, *live)
+        )
     )

@@ -47,5 +47,5 @@ class WaitingObjects:
             self._wake(ref)
 
     def kinds_changed(self) -> None:
-        for needed in [one for one in self._waiting if isinstance(one, ForKind)]:
+        for needed in [condition for condition in self._waiting if isinstance(condition, ForKind)]:
             self.happened(needed)

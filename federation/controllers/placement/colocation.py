@@ -24,7 +24,7 @@ class Colocation:
 
     def of(self, ref: Ref) -> Iterator[Ref]:
         """Yield the objects whose placement may depend on this one."""
-        yield from (one for one in self._with_affinity.get(ref.namespace, ()) if one != ref)
+        yield from (other for other in self._with_affinity.get(ref.namespace, ()) if other != ref)
 
     def evaluate(
         self, ref: Ref, template: Object, policy: PropagationPolicy
@@ -57,10 +57,10 @@ class Colocation:
         for other in self._templates.list(ref.namespace):
             if (other["metadata"].get("labels") or {}).get(key) != value or pod_template(other) is None:
                 continue
-            found = ref_of(other)
-            if found == ref:
+            other_ref = ref_of(other)
+            if other_ref == ref:
                 continue
-            if found in self._decided:
-                yield from self._decided[found]
-            elif (stored := self._store.get(found)) is not None:
-                yield from (one["name"] for one in stored["spec"].get("clusters") or ())
+            if other_ref in self._decided:
+                yield from self._decided[other_ref]
+            elif (stored := self._store.get(other_ref)) is not None:
+                yield from (entry["name"] for entry in stored["spec"].get("clusters") or ())

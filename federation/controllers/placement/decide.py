@@ -90,14 +90,14 @@ def decide(
     if old.uid == uid:
         assigned = with_surge(
             ref,
-            (*old.clusters, *(Assignment(one.cluster, one.replicas) for one in old.evicting)),
+            (*old.clusters, *(Assignment(eviction.cluster, eviction.replicas) for eviction in old.evicting)),
             assigned,
             inputs.reports,
             inputs.rule,
             unconfirmed=inputs.unconfirmed,
             unplaced=plan.unplaced,
         )
-        waiting = {one.cluster: one.replicas or 0 for one in old.evicting}
+        waiting = {eviction.cluster: eviction.replicas or 0 for eviction in old.evicting}
         assigned = with_replacement_replicas(ref, old.clusters, waiting, assigned, inputs.reports)
     wanted, blocking = assigned, frozenset[str]()
     volumes = old.left_volumes if old.uid == uid else ()
@@ -116,8 +116,12 @@ def decide(
         Tombstone(cluster, uid, why, format_time(inputs.now), ORPHAN if cluster in orphaned else BACKGROUND)
         for cluster, why in sorted(dropped.items())
     ]
-    names = {one.cluster for one in assigned} | {one.cluster for one in evicting}
-    kept = [one for one in pending_tombstones(old, inputs) if one.uid != uid or one.cluster not in names]
+    names = {assignment.cluster for assignment in assigned} | {eviction.cluster for eviction in evicting}
+    kept = [
+        tombstone
+        for tombstone in pending_tombstones(old, inputs)
+        if tombstone.uid != uid or tombstone.cluster not in names
+    ]
     record = Record(
         api_version=template["apiVersion"],
         uid=uid,
@@ -132,7 +136,7 @@ def decide(
         clusters=assigned,
         evicting=evicting,
         tombstones=merge_tombstones(kept, tombstones),
-        displaced=tuple(one for one in plan.displaced if one.cluster in inputs.members),
+        displaced=tuple(assignment for assignment in plan.displaced if assignment.cluster in inputs.members),
         passed_over={name: why for name, why in plan.passed_over.items() if name not in inputs.follows},
         unplaced=plan.unplaced,
         fault=plan.fault,
@@ -153,9 +157,13 @@ def _job_transition(
 
     A copy's completions are immutable, so a copy of a different part blocks the new one.
     """
-    copies = {one.cluster: one for one in old_copies_of(old, inputs.members, inputs.reports)}
-    first = frozenset(one.cluster for one in assigned if one.cluster in copies and not copies[one.cluster].fits(one))
-    return tuple(one for one in assigned if one.cluster not in first), first
+    copies = {copy.cluster: copy for copy in old_copies_of(old, inputs.members, inputs.reports)}
+    first = frozenset(
+        assignment.cluster
+        for assignment in assigned
+        if assignment.cluster in copies and not copies[assignment.cluster].fits(assignment)
+    )
+    return tuple(assignment for assignment in assigned if assignment.cluster not in first), first
 
 
 def _with_current_parallelism(
@@ -163,10 +171,12 @@ def _with_current_parallelism(
 ) -> tuple[Assignment, ...]:
     """Return the parts of a Job after a change to its parallelism. A duplicated Job has the new value already."""
     completions = template["spec"].get("completions")
-    whole = all((one.replicas, one.completions) == (replicas_of(template), completions) for one in assigned)
+    whole = all(
+        (assignment.replicas, assignment.completions) == (replicas_of(template), completions) for assignment in assigned
+    )
     if whole and (completions is not None or policy.division.mode != DIVIDED):
         return assigned
-    finished = {name for name, one in inputs.reports.items() if is_complete(template, one)}
+    finished = {name for name, report in inputs.reports.items() if is_complete(template, report)}
     changed = old.generation != template["metadata"].get("generation")
     return with_parallelism(template, assigned, finished, changed=changed)
 
@@ -175,10 +185,10 @@ def _stateful_set_transition(
     old: Record, assigned: tuple[Assignment, ...], inputs: TransitionInput
 ) -> tuple[tuple[Assignment, ...], frozenset[str]]:
     """Return a StatefulSet's current assignments, and the clusters whose copies must be deleted first."""
-    going = {one.cluster for one in pending_tombstones(old, inputs) if one.propagation != ORPHAN}
+    going = {tombstone.cluster for tombstone in pending_tombstones(old, inputs) if tombstone.propagation != ORPHAN}
     now = without_running_ordinals(old, going, assigned, inputs.reports, inputs.unreachable)
-    holders = {one.cluster for one in old.clusters} | {one.cluster for one in old.evicting}
-    return now, frozenset(holders - {one.cluster for one in assigned} - set(inputs.unreachable))
+    holders = {assignment.cluster for assignment in old.clusters} | {eviction.cluster for eviction in old.evicting}
+    return now, frozenset(holders - {assignment.cluster for assignment in assigned} - set(inputs.unreachable))
 
 
 def _is_kept(old: Record, template: Object) -> bool:
@@ -188,7 +198,9 @@ def _is_kept(old: Record, template: Object) -> bool:
 
 def tombstone_all(record: Record, why: str, now: dt.datetime, propagation: str = BACKGROUND) -> Record:
     """Turn every copy into a tombstone. Existing tombstones are kept."""
-    names = {one.cluster: None for one in record.clusters} | {one.cluster: None for one in record.evicting}
+    names = {assignment.cluster: None for assignment in record.clusters} | {
+        eviction.cluster: None for eviction in record.evicting
+    }
     new = [Tombstone(name, record.uid, why, format_time(now), propagation) for name in names]
     return replace(
         record,
@@ -213,18 +225,22 @@ def _pending_tombstones(
     record: Record, members: Collection[str], reports: Mapping[str, Report]
 ) -> tuple[Tombstone, ...]:
     return tuple(
-        one
-        for one in record.tombstones
-        if one.cluster in members and not is_tombstone_complete(one, reports.get(one.cluster))
+        tombstone
+        for tombstone in record.tombstones
+        if tombstone.cluster in members and not is_tombstone_complete(tombstone, reports.get(tombstone.cluster))
     )
 
 
 def old_copies_of(record: Record, members: Collection[str], reports: Mapping[str, Report]) -> tuple[OldCopy, ...]:
     """Return the remaining copies of Job parts that were removed from clusters."""
-    going = (one for one in _pending_tombstones(record, members, reports) if one.uid == record.uid)
+    going = (tombstone for tombstone in _pending_tombstones(record, members, reports) if tombstone.uid == record.uid)
     return (
-        *(OldCopy(one.cluster, one.completions) for one in record.evicting if one.cluster in members),
-        *(OldCopy(one.cluster, None, going=True) for one in going),
+        *(
+            OldCopy(eviction.cluster, eviction.completions)
+            for eviction in record.evicting
+            if eviction.cluster in members
+        ),
+        *(OldCopy(tombstone.cluster, None, going=True) for tombstone in going),
     )
 
 
@@ -234,20 +250,22 @@ def is_tombstone_complete(tombstone: Tombstone, report: Report | None) -> bool:
 
 def merge_tombstones(old: Collection[Tombstone], new: Collection[Tombstone]) -> tuple[Tombstone, ...]:
     """Merge tombstones to one per cluster and UID. The older wins, unless a user deletion replaces an orphaning."""
-    found = {(one.cluster, one.uid): one for one in old}
-    for one in new:
-        known = found.get((one.cluster, one.uid))
-        if known is None or (known.propagation == ORPHAN and one.why == DELETED):
-            found[one.cluster, one.uid] = one
-    return tuple(found.values())
+    merged = {(earlier.cluster, earlier.uid): earlier for earlier in old}
+    for tombstone in new:
+        known = merged.get((tombstone.cluster, tombstone.uid))
+        if known is None or (known.propagation == ORPHAN and tombstone.why == DELETED):
+            merged[tombstone.cluster, tombstone.uid] = tombstone
+    return tuple(merged.values())
 
 
 def _compute_assignments(plan: Plan, inputs: TransitionInput) -> tuple[Assignment, ...]:
-    found = {one.cluster: one for one in plan.assignments if one.cluster in inputs.members}
+    by_cluster = {
+        assignment.cluster: assignment for assignment in plan.assignments if assignment.cluster in inputs.members
+    }
     for cluster, why in inputs.follows.items():
         if cluster in inputs.members:
-            found.setdefault(cluster, Assignment(cluster, why=why))
-    return tuple(found[name] for name in sorted(found))
+            by_cluster.setdefault(cluster, Assignment(cluster, why=why))
+    return tuple(by_cluster[name] for name in sorted(by_cluster))
 
 
 def _is_report_current(report: Report, template: Object, *, suspended: bool) -> bool:
@@ -265,7 +283,7 @@ def _orphaned_clusters(old: Record, template: Object, plan: Plan, inputs: Transi
     """
     if not inputs.policy_gone or old.delete_with_policy or old.labels_hash not in ("", labels_hash(template)):
         return ()
-    not_meant = {one.cluster for one in plan.evictions if one.reason == select.NOT_SELECTED}
+    not_meant = {eviction.cluster for eviction in plan.evictions if eviction.reason == select.NOT_SELECTED}
     return not_meant & {had.cluster for had in old.clusters}
 
 
@@ -285,9 +303,9 @@ def _departures(
 
     `blocking` lists clusters whose copies must be deleted before any replacement starts.
     """
-    reasons = {one.cluster: one.reason for one in plan.evictions}
-    names = {one.cluster for one in assigned}
-    known = {one.cluster: one for one in old.evicting if one.cluster not in names}
+    reasons = {eviction.cluster: eviction.reason for eviction in plan.evictions}
+    names = {assignment.cluster for assignment in assigned}
+    known = {eviction.cluster: eviction for eviction in old.evicting if eviction.cluster not in names}
     for had in old.clusters:
         if had.cluster not in names:
             reason = reasons.get(had.cluster, select.NOT_SELECTED)
@@ -305,30 +323,30 @@ def _departures(
     }
     replaced = bool(assigned) and not plan.unplaced and are_ready(ref, assigned, trusted, inputs.rule)
     waits = pod_template(template) is not None and not replaced
-    as_scaled = [replace(one, least=None) for one in assigned if one.least is not None]
+    as_scaled = [replace(assignment, least=None) for assignment in assigned if assignment.least is not None]
     scaled = bool(as_scaled) and not plan.unplaced and are_ready(ref, as_scaled, trusted, inputs.rule)
     evicting, dropped, again = [], {}, None
-    for cluster, one in sorted(known.items()):
+    for cluster, departure in sorted(known.items()):
         if cluster not in inputs.members:
             continue
-        evicted = one.reason in _EVICTED
+        evicted = departure.reason in _EVICTED
         grace = policy.failover.grace_period_seconds
         if scaled:
             grace = AUTOSCALER_SETTLE_SECONDS if grace is None else min(grace, AUTOSCALER_SETTLE_SECONDS)
-        left = None if grace is None else grace - (inputs.now - parse_time(one.since)).total_seconds()
+        left = None if grace is None else grace - (inputs.now - parse_time(departure.since)).total_seconds()
         if cluster in inputs.leaving:
-            evicting.append(one)  # the leave procedure cleans up
+            evicting.append(departure)  # the leave procedure cleans up
         elif cluster in orphaned:
             dropped[cluster] = NOT_SELECTED  # the orphaned copy keeps running and needs no replacement
         elif (inputs.isolated and waits) or (evicted and policy.failover.purge == NEVER):
-            evicting.append(one)  # an isolated federation cannot assess member health
+            evicting.append(departure)  # an isolated federation cannot assess member health
         elif (
             waits
             and cluster not in blocking
             and (left is None or left > 0)
             and not (evicted and policy.failover.purge == DIRECTLY)
         ):
-            evicting.append(one)
+            evicting.append(departure)
             again = min((seconds for seconds in (again, left) if seconds is not None), default=None)
         else:
             dropped[cluster] = EVICTED if evicted else NOT_SELECTED

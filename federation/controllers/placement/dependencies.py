@@ -40,11 +40,11 @@ class Dependencies:
             self._of.pop(ref, None)
             new_needed = frozenset()
         changed = []
-        for one in new_needed | old_needed:
-            before = old_clusters if one in old_needed else _NOTHING
-            after = new_clusters if one in new_needed else _NOTHING
-            if self._count(one, ref, before, after):
-                changed.append(one)
+        for dependency in new_needed | old_needed:
+            before = old_clusters if dependency in old_needed else _NOTHING
+            after = new_clusters if dependency in new_needed else _NOTHING
+            if self._count(dependency, ref, before, after):
+                changed.append(dependency)
         return changed
 
     def needed_by(self, ref: Ref) -> frozenset[Ref]:
@@ -53,14 +53,14 @@ class Dependencies:
 
     def clusters(self, ref: Ref) -> Iterator[str]:
         """Yield the clusters where other objects need this one."""
-        found = self._needed.get(ref)
-        if found is not None:
-            yield from found.by_cluster
+        needed = self._needed.get(ref)
+        if needed is not None:
+            yield from needed.by_cluster
 
     def dependents(self, ref: Ref) -> Iterator[Ref]:
-        found = self._needed.get(ref)
-        if found is not None:
-            yield from found.dependents
+        needed = self._needed.get(ref)
+        if needed is not None:
+            yield from needed.dependents
 
     def _count(self, needed: Ref, by: Ref, before: frozenset[str], after: frozenset[str]) -> bool:
         entry = self._needed.setdefault(needed, _Dependents({}, {}))

@@ -54,17 +54,19 @@ class EffectivePolicies:
         metadata = template["metadata"]
         if before is None or before.uid != metadata.get("uid"):
             return self._index.policy_for(template)
-        found = self._index.policy_for(template, before.policy)
+        selected = self._index.policy_for(template, before.policy)
         changed = ref in self._changed or before.generation != metadata.get("generation")
-        if found.lazy_spec is None or changed:
-            return found
-        return self._as_placed(before) or found
+        if selected.lazy_spec is None or changed:
+            return selected
+        return self._as_placed(before) or selected
 
     def strongest_overwrites(self, templates: Iterable[Object]) -> bool:
         """Return whether the highest-ranking policy of these objects overwrites conflicting objects in members."""
-        found = [policy for policy in map(self._index.policy_for, templates) if policy.key]
+        policies = [policy for policy in map(self._index.policy_for, templates) if policy.key]
         decisive = min(
-            found, key=lambda one: (-one.priority, not one.namespace, one.created, one.name), default=DEFAULT_POLICY
+            policies,
+            key=lambda policy: (-policy.priority, not policy.namespace, policy.created, policy.name),
+            default=DEFAULT_POLICY,
         )
         return decisive.overwrite
 

@@ -63,9 +63,9 @@ class Fleet:
 
     def isolated(self) -> bool:
         """Return whether the federation is isolated. If so, affected objects are replanned when that ends."""
-        found = self._isolated()
-        self.planned_while_isolated = self.planned_while_isolated or found
-        return found
+        isolated = self._isolated()
+        self.planned_while_isolated = self.planned_while_isolated or isolated
+        return isolated
 
     def on_limits(self, listener: Callable[[Ref], None]) -> None:
         """Register a callback for each workload whose replica limit in a member changes."""
@@ -77,11 +77,11 @@ class Fleet:
         if not known:
             return {}
         now = self._clock()
-        for name in [name for name, one in known.items() if one.until is not None and one.until < now]:
+        for name in [name for name, limit in known.items() if limit.until is not None and limit.until < now]:
             del known[name]
         if not known:
             del self._limits[ref]
-        return {name: one.replicas for name, one in known.items()}
+        return {name: limit.replicas for name, limit in known.items()}
 
     def note_limit(self, ref: Ref, name: str, replicas: int) -> None:
         """Record that a member can run at most this many replicas of a workload, for `LIMIT_HOLDS`."""
@@ -121,10 +121,12 @@ class Fleet:
         """
         if not self._capacity_unknown_since:
             return None
-        ready = (one for one in self.members.values() if one.ready)
-        selected = [one for one in ready if any(group.matches(one) for group in policy.affinities)]
+        ready = (member for member in self.members.values() if member.ready)
+        selected = [member for member in ready if any(group.matches(member) for group in policy.affinities)]
         ends = [
-            self._capacity_unknown_since[one.name] + CAPACITY_WAIT for one in selected if one.capacity.nodes is None
+            self._capacity_unknown_since[member.name] + CAPACITY_WAIT
+            for member in selected
+            if member.capacity.nodes is None
         ]
         if not ends or len(ends) == len(selected):
             return None
@@ -137,16 +139,16 @@ class Fleet:
         """
         if self.isolated():
             return frozenset(), None
-        found, again = set(), None
+        names, again = set(), None
         for name in held:
             left = self._seconds_left(name, policy)
             if left is None:
                 continue
             if left <= 0:
-                found.add(name)
+                names.add(name)
             else:
                 again = left if again is None else min(again, left)
-        return frozenset(found), again
+        return frozenset(names), again
 
     def _seconds_left(self, name: str, policy: PropagationPolicy) -> float | None:
         """Return the seconds until the toleration expires, or None if none applies or it is unlimited."""
@@ -191,7 +193,7 @@ class Fleet:
         for taint in member.taints:
             if taint.get("effect") != "NoExecute":
                 continue
-            known = next((since for one, since in before if one == taint), now)
+            known = next((since for known_taint, since in before if known_taint == taint), now)
             noted.append((taint, parse_time(taint["timeAdded"]) if taint.get("timeAdded") else known))
         if noted:
             self._tainted_since[member.name] = noted
@@ -229,17 +231,24 @@ class Fleet:
 
 def tolerated_seconds(tolerations: Sequence[Object], taint: Object) -> int | None:
     """Return the shortest tolerationSeconds for a NoExecute taint, or None if it is untolerated or unlimited."""
-    fitting = [one["tolerationSeconds"] for one in tolerations if tolerates(one, taint) and "tolerationSeconds" in one]
+    fitting = [
+        toleration["tolerationSeconds"]
+        for toleration in tolerations
+        if tolerates(toleration, taint) and "tolerationSeconds" in toleration
+    ]
     return min(fitting, default=None)
 
 
 def with_kind(members: Mapping[str, Member], ref: Ref, api_version: str, going_to: Collection[str]) -> list[Member]:
     """Return the members, treating those that will receive the kind's CRD as already serving the kind."""
     return [
-        replace(one, kinds={**(one.kinds or {}), api_version: frozenset({*one.kinds.get(api_version, ()), ref.kind})})
-        if name in going_to and one.kinds is not None and not one.serves(api_version, ref.kind)
-        else one
-        for name, one in members.items()
+        replace(
+            member,
+            kinds={**(member.kinds or {}), api_version: frozenset({*member.kinds.get(api_version, ()), ref.kind})},
+        )
+        if name in going_to and member.kinds is not None and not member.serves(api_version, ref.kind)
+        else member
+        for name, member in members.items()
     ]
 
 

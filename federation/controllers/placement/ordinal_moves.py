@@ -20,7 +20,9 @@ RECHECK_SECONDS = 2.0
 
 def has_ordinal_ranges(assigned: Collection[Assignment]) -> bool:
     """Return whether each cluster has its own ordinal range, as opposed to duplicated or autoscaled replicas."""
-    return bool(assigned) and all(one.replicas is not None and one.ordinal_start is not None for one in assigned)
+    return bool(assigned) and all(
+        assignment.replicas is not None and assignment.ordinal_start is not None for assignment in assigned
+    )
 
 
 def without_running_ordinals(
@@ -37,16 +39,19 @@ def without_running_ordinals(
         going: clusters whose copies are being deleted.
         unreachable: clusters that cannot be contacted and are not waited for.
     """
-    evicting = [Assignment(one.cluster, one.replicas, ordinal_start=one.ordinal_start) for one in before.evicting]
+    evicting = [
+        Assignment(eviction.cluster, eviction.replicas, ordinal_start=eviction.ordinal_start)
+        for eviction in before.evicting
+    ]
     had, wanted = _ranges([*before.clusters, *evicting]), _ranges(assigned)
-    kept = {name: _common(one, wanted.get(name, range(0))) for name, one in had.items()}
-    ending = {name for name, one in had.items() if max(len(one), _pods(reports, name)) > len(kept[name])}
+    kept = {name: _common(ordinals, wanted.get(name, range(0))) for name, ordinals in had.items()}
+    ending = {name for name, ordinals in had.items() if max(len(ordinals), _pods(reports, name)) > len(kept[name])}
     if not (ending | set(going)) - set(unreachable):
         return assigned
     return tuple(
-        replace(one, replicas=len(kept[one.cluster]), ordinal_start=kept[one.cluster].start)
-        for one in assigned
-        if one.cluster in kept
+        replace(assignment, replicas=len(kept[assignment.cluster]), ordinal_start=kept[assignment.cluster].start)
+        for assignment in assigned
+        if assignment.cluster in kept
     )
 
 
@@ -59,34 +64,34 @@ def left_volumes(
         return ()
     wanted, first = _ranges(planned), (spec.get("ordinals") or {}).get("start") or 0
     every = range(first, first + replicas_of(template))
-    found = {one.cluster: one for one in before.left_volumes if one.cluster in members}
+    by_cluster = {left.cluster: left for left in before.left_volumes if left.cluster in members}
     for name, had in _ranges(before.clusters).items():
         here = wanted.get(name, range(0))
         moved = [ordinal for ordinal in had if ordinal in every and ordinal not in here]
         if not moved or name not in members:
             continue
-        known = found.get(name)
+        known = by_cluster.get(name)
         start = min(moved[0], known.start) if known else moved[0]
         end = max(moved[-1] + 1, known.start + known.replicas) if known else moved[-1] + 1
-        found[name] = LeftVolumes(name, start, end - start, now)
+        by_cluster[name] = LeftVolumes(name, start, end - start, now)
     return tuple(
-        one
-        for name, one in sorted(found.items())
-        if not (one.start in (here := wanted.get(name, range(0))) and one.start + one.replicas - 1 in here)
+        left
+        for name, left in sorted(by_cluster.items())
+        if not (left.start in (here := wanted.get(name, range(0))) and left.start + left.replicas - 1 in here)
     )
 
 
 def _ranges(assignments: Collection[Assignment]) -> dict[str, range]:
     return {
-        one.cluster: range(one.ordinal_start, one.ordinal_start + (one.replicas or 0))
-        for one in assignments
-        if one.ordinal_start is not None
+        assignment.cluster: range(assignment.ordinal_start, assignment.ordinal_start + (assignment.replicas or 0))
+        for assignment in assignments
+        if assignment.ordinal_start is not None
     }
 
 
-def _common(one: range, other: range) -> range:
-    start = max(one.start, other.start)
-    return range(start, max(start, min(one.stop, other.stop)))
+def _common(first: range, other: range) -> range:
+    start = max(first.start, other.start)
+    return range(start, max(start, min(first.stop, other.stop)))
 
 
 def _pods(reports: Mapping[str, Report], cluster: str) -> int:

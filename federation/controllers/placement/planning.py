@@ -72,9 +72,9 @@ class Planning:
 
     def decide(self, info: TemplateInfo) -> Decision:
         """Return the next Placement, and the seconds until it may change even without an event."""
-        found, again = self._plan(info)
+        result, again = self._plan(info)
         stored = info.stored
-        unconfirmed, until = self.fleet.unconfirmed(one.cluster for one in found.assignments)
+        unconfirmed, until = self.fleet.unconfirmed(assignment.cluster for assignment in result.assignments)
         inputs = TransitionInput(
             now=self.now(),
             members=self.fleet.members,
@@ -82,7 +82,7 @@ class Planning:
             isolated=bool(stored and stored.evicting) and self.fleet.isolated(),
             reports=info.reports,
             unconfirmed=unconfirmed,
-            unreachable=frozenset(name for name, one in self.fleet.members.items() if not one.reachable),
+            unreachable=frozenset(name for name, member in self.fleet.members.items() if not member.reachable),
             follows=self._clusters_of_dependents(info.ref),
             overrides_hash=self.index.overrides_hash(info.template),
             rebalanced=rebalance_request(info.template),
@@ -92,9 +92,9 @@ class Planning:
         policy = info.policy
         if not policy.overwrite and not policy.key and self._strongest_overwrites(info.ref):
             policy = replace(policy, overwrite=True)
-        decision = decide(info.ref, info.template, stored, found, policy, inputs)
-        moves = bool(decision.record.evicting) or any(one.surge for one in decision.record.clusters)
-        unplaced_retry = UNPLACED_RETRY_SECONDS if found.unplaced else None
+        decision = decide(info.ref, info.template, stored, result, policy, inputs)
+        moves = bool(decision.record.evicting) or any(assignment.surge for assignment in decision.record.clusters)
+        unplaced_retry = UNPLACED_RETRY_SECONDS if result.unplaced else None
         record = replace(decision.record, defaults_version=_defaults_version(info))
         again = _earliest(again, decision.again, until if moves else None, unplaced_retry)
         return replace(decision, record=record, again=again)
@@ -109,10 +109,10 @@ class Planning:
             held = as_autoscaled(held, info.reports, self._autoscaler_decisions(ref))
         elif is_divided(template):
             held = with_running_replicas(held, info.reports)
-        lost, again = self.fleet.lost(policy, [one.cluster for one in held])
+        lost, again = self.fleet.lost(policy, [assignment.cluster for assignment in held])
         running = before.beyond if before is not None else {}
         # A cluster without nodes has a limit of 0 even while evicting. Otherwise replicas would bounce back to it.
-        idle, later = self.fleet.idle({one.cluster for one in held} | running.keys())
+        idle, later = self.fleet.idle({assignment.cluster for assignment in held} | running.keys())
         unready, soon = self.unready_pods.evaluate(info)
         together, apart = self.colocation.evaluate(ref, template, policy)
         plan_input = PlanInput(
@@ -125,33 +125,33 @@ class Planning:
             apart=apart,
             displaced=before.displaced if before is not None else (),
             fresh=before is not None and rebalance_request(template) not in ("", before.rebalanced),
-            finished=frozenset(name for name, one in info.reports.items() if is_complete(template, one)),
+            finished=frozenset(name for name, report in info.reports.items() if is_complete(template, report)),
             old_copies=old_copies_of(before, self.fleet.members, info.reports) if before is not None else (),
             autoscaled=autoscaled,
             unable=self._dropping_fields(info),
             role=self.roles.of(info) if _defaults_version(info) else NO_ROLE,
             nodes_overridden=change_nodes(self.index.overrides_for(template)),
         )
-        found = without_disallowed(self._run_planner(info, plan_input), policy, self.fleet.members)
-        self.colocation.decided(ref, frozenset(one.cluster for one in found.assignments))
-        return found, _earliest(again, soon, later)
+        result = without_disallowed(self._run_planner(info, plan_input), policy, self.fleet.members)
+        self.colocation.decided(ref, frozenset(assignment.cluster for assignment in result.assignments))
+        return result, _earliest(again, soon, later)
 
     def _dropping_fields(self, info: TemplateInfo) -> dict[str, str]:
         """Return the members that cannot run a workload because they do not support some of its fields."""
         stored = self.store.get(info.ref)
         if stored is None or not has_dropped_fields(stored) or pod_template(info.template) is None:
             return {}
-        versions = {name: one.version for name, one in self.fleet.members.items()}
+        versions = {name: member.version for name, member in self.fleet.members.items()}
         return members_dropping_fields(stored, info.template, self.index.overrides_hash(info.template), versions)
 
     def _autoscaler_decisions(self, ref: Ref) -> dict[str, int]:
         """Return the latest autoscaler decision for a workload in each cluster that has one."""
-        stored = (self.store.get(one) for one in self.related.autoscalers_of(ref))
+        stored = (self.store.get(autoscaler) for autoscaler in self.related.autoscalers_of(ref))
         return {
             name: count
-            for one in stored
-            if one is not None
-            for name, count in autoscaler_decisions(reports_of(one)).items()
+            for placement in stored
+            if placement is not None
+            for name, count in autoscaler_decisions(reports_of(placement)).items()
         }
 
     def _run_planner(self, info: TemplateInfo, plan_input: PlanInput) -> Plan:
@@ -159,9 +159,9 @@ class Planning:
         members = self._members(info)
         if not uses_capacity(info.template, info.policy):
             return plan(info.template, members, info.policy, plan_input)
-        found = plan(info.template, self.reservations.less(members, self.clock()), info.policy, plan_input)
-        self.reservations.reserve(info.ref, plan_input.held, found.assignments, found.demand, plan_input.running)
-        return found
+        result = plan(info.template, self.reservations.less(members, self.clock()), info.policy, plan_input)
+        self.reservations.reserve(info.ref, plan_input.held, result.assignments, result.demand, plan_input.running)
+        return result
 
     def _members(self, info: TemplateInfo) -> Iterable[Member]:
         """Return the members, treating those about to receive a custom resource's CRD as already serving it."""
@@ -169,7 +169,7 @@ class Planning:
         if definition is None:
             return self.fleet.members.values()
         stored = self.store.get(definition)
-        going_to = frozenset(one["name"] for one in stored["spec"].get("clusters") or ()) if stored else frozenset()
+        going_to = frozenset(entry["name"] for entry in stored["spec"].get("clusters") or ()) if stored else frozenset()
         return with_kind(self.fleet.members, info.ref, info.template["apiVersion"], going_to)
 
     def _clusters_of_dependents(self, ref: Ref) -> dict[str, str]:
@@ -187,8 +187,8 @@ class Planning:
         """Return whether a dependency without its own policy inherits Overwrite from its dependents' top policy."""
         if (ref.group, ref.kind) in (NAMESPACE, DEFINITION):
             return False
-        dependents = (self.template(one) for one in self.dependencies.dependents(ref))
-        return self.policies.strongest_overwrites(one for one in dependents if one is not None)
+        dependents = (self.template(dependent) for dependent in self.dependencies.dependents(ref))
+        return self.policies.strongest_overwrites(dependent for dependent in dependents if dependent is not None)
 
 
 def _defaults_version(info: TemplateInfo) -> int:

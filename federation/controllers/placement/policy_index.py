@@ -75,12 +75,12 @@ class _PolicyStore(Generic[P]):
     def _remove(self, policy: Object) -> None:
         metadata = policy["metadata"]
         namespace, name = metadata.get("namespace") or "", metadata["name"]
-        found = self.by_namespace.get(namespace, {}).pop(name, None)
+        removed = self.by_namespace.get(namespace, {}).pop(name, None)
         if not self.by_namespace.get(namespace):
             self.by_namespace.pop(namespace, None)
         self.digests.pop((namespace, name), None)
-        if found is not None:
-            self._on_change(found)
+        if removed is not None:
+            self._on_change(removed)
 
 
 class PolicyIndex:
@@ -99,7 +99,7 @@ class PolicyIndex:
     @property
     def is_current(self) -> bool:
         """Whether all policy watches are connected."""
-        return all(one.is_watching for one in self._informers.all())
+        return all(informer.is_watching for informer in self._informers.all())
 
     def listen(self, listener: Callable[[Policy], None]) -> None:
         self._listeners.append(listener)
@@ -119,10 +119,13 @@ class PolicyIndex:
 
     def overrides_hash(self, template: Object) -> str:
         """Return a hash of the override policies that apply to the object, or an empty string if none do."""
-        found = self.overrides_for(template)
-        if not found:
+        policies = self.overrides_for(template)
+        if not policies:
             return ""
-        digests = [[one.namespace, one.name, self._overrides.digests[one.namespace, one.name]] for one in found]
+        digests = [
+            [policy.namespace, policy.name, self._overrides.digests[policy.namespace, policy.name]]
+            for policy in policies
+        ]
         return hashlib.blake2b(orjson.dumps(digests), digest_size=16).hexdigest()
 
     def _notify(self, policy: Policy) -> None:

@@ -40,18 +40,18 @@ class RelatedObjects:
 
         Without the template, only the namespace and CRD are returned.
         """
-        found = set()
+        refs = set()
         if ref.namespace not in ("", "default"):
-            found.add(Ref(*NAMESPACE, "", ref.namespace))
+            refs.add(Ref(*NAMESPACE, "", ref.namespace))
         definition = self.definition_of(ref)
         if definition is not None:
-            found.add(definition)
+            refs.add(definition)
         if template is not None and policy is not None and policy.propagate_dependencies:
-            found.update(
-                Ref(group_of(one.api_version), one.kind, one.namespace, one.name)
-                for one in self._references(ref, template)
+            refs.update(
+                Ref(group_of(reference.api_version), reference.kind, reference.namespace, reference.name)
+                for reference in self._references(ref, template)
             )
-        return frozenset(found)
+        return frozenset(refs)
 
     def _references(self, ref: Ref, template: Object) -> Iterator[Reference]:
         rule = self._rules.of(ref.group, ref.kind)
@@ -69,13 +69,15 @@ class RelatedObjects:
         """Yield the custom resources that this CRD defines."""
         for (group, kind), ref in self._definitions.items():
             if ref == definition:
-                yield from (ref_of(one) for one in self._templates.list_kind(group, kind))
+                yield from (ref_of(obj) for obj in self._templates.list_kind(group, kind))
 
     def is_autoscaled(self, ref: Ref) -> bool:
         return ref in self._scaled
 
     def autoscalers_of(self, ref: Ref) -> list[Ref]:
-        return [one for one, target in self._targets.items() if target == ref] if ref in self._scaled else []
+        return (
+            [autoscaler for autoscaler, target in self._targets.items() if target == ref] if ref in self._scaled else []
+        )
 
     def scaled_by(self, autoscaler: Ref) -> Ref | None:
         """Return an autoscaler's target, or None if the object is not an autoscaler."""
@@ -86,8 +88,8 @@ class RelatedObjects:
         template = self._templates.get(ref)
         pod = pod_template(template) if template is not None else None
         name = ((pod or {}).get("spec") or {}).get("priorityClassName")
-        found = self._templates.get(Ref("scheduling.k8s.io", "PriorityClass", "", name)) if name else None
-        value = (found or {}).get("value")
+        priority_class = self._templates.get(Ref("scheduling.k8s.io", "PriorityClass", "", name)) if name else None
+        value = (priority_class or {}).get("value")
         return value if isinstance(value, int) else 0
 
     def why_needed(self, ref: Ref, dependents: Iterator[Ref]) -> str:
@@ -100,12 +102,12 @@ class RelatedObjects:
 
     def selected_by(self, policy: PropagationPolicy | OverridePolicy) -> Iterator[Ref]:
         if isinstance(policy, OverridePolicy) and not policy.selectors:
-            yield from (ref_of(one) for one in self._templates.list(policy.namespace))
+            yield from (ref_of(obj) for obj in self._templates.list(policy.namespace))
         for selector in policy.selectors:
             namespace = policy.namespace or selector.namespace
-            for one in self._templates.list_kind(group_of(selector.api_version), selector.kind, namespace):
-                if selector.specificity(one) is not None:
-                    yield ref_of(one)
+            for template in self._templates.list_kind(group_of(selector.api_version), selector.kind, namespace):
+                if selector.specificity(template) is not None:
+                    yield ref_of(template)
 
     def _on_template_change(self, ref: Ref, _change: Change) -> None:
         match ref.group, ref.kind:
@@ -117,7 +119,7 @@ class RelatedObjects:
                 pass
 
     def _index_definition(self, ref: Ref) -> None:
-        for kind in [kind for kind, one in self._definitions.items() if one == ref]:
+        for kind in [kind for kind, definition_ref in self._definitions.items() if definition_ref == ref]:
             del self._definitions[kind]
         definition = self._templates.get(ref)
         if definition is not None:
@@ -135,9 +137,9 @@ class RelatedObjects:
             self._scaled[before] -= 1
             if not self._scaled[before]:
                 del self._scaled[before]
-        for one in (target, before):
-            if one is not None:
-                self.on_scaling(one)
+        for scaled in (target, before):
+            if scaled is not None:
+                self.on_scaling(scaled)
 
 
 def _target_of(autoscaler: Object) -> Ref:

@@ -26,16 +26,16 @@ def replicas_to_keep(
         return None
     if before.uid != metadata.get("uid") or before.generation != metadata.get("generation"):
         return None
-    if any(one.replicas is not None for one in before.clusters):
+    if any(assignment.replicas is not None for assignment in before.clusters):
         return None
-    if all(one.initial is not None for one in before.clusters):
-        if all(one.scaled is None for one in before.clusters):
+    if all(assignment.initial is not None for assignment in before.clusters):
+        if all(assignment.scaled is None for assignment in before.clusters):
             return None
     else:  # placed by a release that did not record autoscaler decisions
-        reported = [reports.get(one.cluster, NO_REPORT) for one in before.clusters]
-        if any(one.state != APPLIED or one.status is None for one in reported):
+        reported = [reports.get(assignment.cluster, NO_REPORT) for assignment in before.clusters]
+        if any(report.state != APPLIED or report.status is None for report in reported):
             return None
-    counts = [one.replicas or 0 for one in with_running_replicas(before.clusters, reports)]
+    counts = [assignment.replicas or 0 for assignment in with_running_replicas(before.clusters, reports)]
     running = sum(counts) if with_annotations(policy, template).division.mode == DIVIDED else max(counts)
     return running if running and running != replicas_of(template) else None
 
@@ -43,10 +43,10 @@ def replicas_to_keep(
 def with_running_replicas(held: tuple[Assignment, ...], reports: Mapping[str, Report]) -> tuple[Assignment, ...]:
     """Return the assignments with the replica counts that the members' autoscalers had set."""
     return tuple(
-        one
-        if one.replicas is not None
-        else replace(one, replicas=_effective_replicas(one, reports), initial=None, scaled=None)
-        for one in held
+        assignment
+        if assignment.replicas is not None
+        else replace(assignment, replicas=_effective_replicas(assignment, reports), initial=None, scaled=None)
+        for assignment in held
     )
 
 
@@ -60,15 +60,15 @@ def as_autoscaled(
     """
     return tuple(
         replace(
-            one,
+            assignment,
             replicas=None,
             surge=0,
-            initial=one.initial
-            or (one.running if one.running is not None else _effective_replicas(one, reports))
+            initial=assignment.initial
+            or (assignment.running if assignment.running is not None else _effective_replicas(assignment, reports))
             or None,
-            scaled=scaled.get(one.cluster, one.scaled),
+            scaled=scaled.get(assignment.cluster, assignment.scaled),
         )
-        for one in held
+        for assignment in held
     )
 
 
@@ -83,16 +83,16 @@ def autoscaler_decisions(reports: Mapping[str, Report]) -> dict[str, int]:
     }
 
 
-def autoscaled_replicas(one: Assignment, reports: Mapping[str, Report]) -> int:
+def autoscaled_replicas(assignment: Assignment, reports: Mapping[str, Report]) -> int:
     """Return the current replicas of a workload that the cluster autoscales."""
-    value = (reports.get(one.cluster, NO_REPORT).status or {}).get("replicas")
-    return value if isinstance(value, int) else _desired_replicas(one)
+    value = (reports.get(assignment.cluster, NO_REPORT).status or {}).get("replicas")
+    return value if isinstance(value, int) else _desired_replicas(assignment)
 
 
-def _effective_replicas(one: Assignment, reports: Mapping[str, Report]) -> int:
+def _effective_replicas(assignment: Assignment, reports: Mapping[str, Report]) -> int:
     """Return the greater of the autoscaler's decision and the current replica count."""
-    return max(_desired_replicas(one), autoscaled_replicas(one, reports))
+    return max(_desired_replicas(assignment), autoscaled_replicas(assignment, reports))
 
 
-def _desired_replicas(one: Assignment) -> int:
-    return one.scaled or one.initial or 0
+def _desired_replicas(assignment: Assignment) -> int:
+    return assignment.scaled or assignment.initial or 0

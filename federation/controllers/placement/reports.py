@@ -39,18 +39,18 @@ NO_REPORT = Report()
 
 
 def reports_of(placement: Object) -> dict[str, Report]:
-    found = (placement.get("status") or {}).get("clusters") or ()
+    entries = (placement.get("status") or {}).get("clusters") or ()
     return {
-        one["name"]: Report(
-            one.get("state") or "",
-            one.get("uid") or "",
-            one.get("message") or "",
-            one.get("status"),
-            one.get("observed"),
-            one.get("generation") or 0,
-            one.get("step"),
+        entry["name"]: Report(
+            entry.get("state") or "",
+            entry.get("uid") or "",
+            entry.get("message") or "",
+            entry.get("status"),
+            entry.get("observed"),
+            entry.get("generation") or 0,
+            entry.get("step"),
         )
-        for one in found
+        for entry in entries
     }
 
 
@@ -58,7 +58,9 @@ def are_ready(
     ref: Ref, assignments: Iterable[Assignment], reports: Mapping[str, Report], rule: KindRule = NO_RULE
 ) -> bool:
     """Return whether every cluster reports its assignment as ready. True if there are no assignments."""
-    return all(is_ready(ref, one, reports.get(one.cluster, NO_REPORT), rule) for one in assignments)
+    return all(
+        is_ready(ref, assignment, reports.get(assignment.cluster, NO_REPORT), rule) for assignment in assignments
+    )
 
 
 def is_ready(ref: Ref, assignment: Assignment, report: Report, rule: KindRule = NO_RULE) -> bool:
@@ -102,8 +104,12 @@ def is_complete(template: Object, report: Report) -> bool:
 def pods_refused(report: Report) -> int | None:
     """Return the Pod count if the member rejects new Pods, for example because of a quota. Otherwise None."""
     status = report.status or {}
-    for one in status.get("conditions") or ():
-        if one.get("type") == "ReplicaFailure" and one.get("status") == "True" and one.get("reason") == "FailedCreate":
+    for condition in status.get("conditions") or ():
+        if (
+            condition.get("type") == "ReplicaFailure"
+            and condition.get("status") == "True"
+            and condition.get("reason") == "FailedCreate"
+        ):
             return _number(status, "replicas")
     return None
 

@@ -48,10 +48,10 @@ class Reservations:
 
         `beyond` has the replicas that each cluster still runs in excess of its previous assignment.
         """
-        had = {one.cluster: one.replicas or 0 for one in before}
+        had = {assignment.cluster: assignment.replicas or 0 for assignment in before}
         for cluster, more in beyond.items():
             had[cluster] = had.get(cluster, 0) + more
-        gets = {one.cluster: one.replicas or 0 for one in after}
+        gets = {assignment.cluster: assignment.replicas or 0 for assignment in after}
         for cluster in had.keys() | gets.keys():
             reservations = self._by_cluster.setdefault(cluster, {})
             known = reservations.get(ref)
@@ -80,8 +80,12 @@ class Reservations:
         reservations = self._by_cluster.get(member.name)
         if not reservations:
             return member
-        for ref in [ref for ref, one in reservations.items() if one.kept is not None and now - one.kept > SEEN_AFTER]:
+        for ref in [
+            ref
+            for ref, reservation in reservations.items()
+            if reservation.kept is not None and now - reservation.kept > SEEN_AFTER
+        ]:
             del reservations[ref]
-        for one in reservations.values():
-            member = member.less(one.target - one.seen, one.demand)
+        for active in reservations.values():
+            member = member.less(active.target - active.seen, active.demand)
         return member

@@ -33,29 +33,40 @@ def with_surge(
     Pods in `unconfirmed` clusters do not count as replacements yet. `unplaced` is the number of unassigned replicas.
     StatefulSets and Jobs have no surge, because their Pods are unique and their parts do not move.
     """
-    if (ref.group, ref.kind) in (JOB, STATEFUL_SET) or any(one.replicas is None for one in assigned):
+    if (ref.group, ref.kind) in (JOB, STATEFUL_SET) or any(assignment.replicas is None for assignment in assigned):
         return assigned
-    had = {one.cluster: one for one in before}
+    had = {assignment.cluster: assignment for assignment in before}
     ready, existing = {}, {}
-    for one in assigned:
-        report = reports.get(one.cluster, NO_REPORT)
-        ready[one.cluster] = ready_replicas(ref, had.get(one.cluster, one), report, rule)
-        existing[one.cluster] = max(ready[one.cluster], ready_replicas(ref, Assignment(one.cluster), report, rule))
+    for current in assigned:
+        report = reports.get(current.cluster, NO_REPORT)
+        ready[current.cluster] = ready_replicas(ref, had.get(current.cluster, current), report, rule)
+        existing[current.cluster] = max(
+            ready[current.cluster], ready_replicas(ref, Assignment(current.cluster), report, rule)
+        )
     lacking = unplaced + sum(
-        max(0, (one.replicas or 0) - (one.cluster not in unconfirmed) * ready[one.cluster]) for one in assigned
+        max(0, (assignment.replicas or 0) - (assignment.cluster not in unconfirmed) * ready[assignment.cluster])
+        for assignment in assigned
     )
-    left, found = lacking, []
-    for one in assigned:
-        more = max(0, ready[one.cluster] - (one.replicas or 0))
-        if one.cluster in unconfirmed:
-            found.append(replace(one, surge=min(lacking, more)))  # these Pods may not exist, so they cover no shortfall
+    left, updated = lacking, []
+    for current in assigned:
+        more = max(0, ready[current.cluster] - (current.replicas or 0))
+        if current.cluster in unconfirmed:
+            updated.append(
+                replace(current, surge=min(lacking, more))
+            )  # these Pods may not exist, so they cover no shortfall
             continue
-        found.append(replace(one, surge=min(left, more)))
+        updated.append(replace(current, surge=min(left, more)))
         left -= min(left, more)
     # Replicas that a cluster was already scaling down may or may not still exist, so they cover no shortfall either.
     return tuple(
-        replace(one, surge=max(one.surge, min(left + one.surge, existing[one.cluster] - (one.replicas or 0))))
-        for one in found
+        replace(
+            assignment,
+            surge=max(
+                assignment.surge,
+                min(left + assignment.surge, existing[assignment.cluster] - (assignment.replicas or 0)),
+            ),
+        )
+        for assignment in updated
     )
 
 
@@ -72,29 +83,29 @@ def with_replacement_replicas(
     Each autoscaler sees only its own cluster and would react only after the other copies are gone. It takes over again
     afterwards. `evicting` has the replicas of the clusters that are already evicting.
     """
-    names = {one.cluster for one in assigned}
-    if not assigned or any(one.replicas is not None or one.initial is None for one in assigned):
+    names = {assignment.cluster for assignment in assigned}
+    if not assigned or any(assignment.replicas is not None or assignment.initial is None for assignment in assigned):
         return assigned
-    going = [one for one in before if one.cluster not in names]
+    going = [assignment for assignment in before if assignment.cluster not in names]
     waiting = {name: count for name, count in evicting.items() if name not in names}
     if not going and not waiting:
-        return tuple(replace(one, least=None) for one in assigned)
-    known = {one.cluster: one for one in before}
-    total = sum(max(autoscaled_replicas(one, reports), one.least or 0) for one in going)
-    if not any(one.least for one in before if one.cluster in names):
+        return tuple(replace(assignment, least=None) for assignment in assigned)
+    known = {assignment.cluster: assignment for assignment in before}
+    total = sum(max(autoscaled_replicas(assignment, reports), assignment.least or 0) for assignment in going)
+    if not any(assignment.least for assignment in before if assignment.cluster in names):
         total += sum(waiting.values())  # not accounted for yet
     more = divide_proportionally(total, dict.fromkeys(names, 1), key=str(ref))
-    found = []
-    for one in assigned:
-        had, least = known.get(one.cluster), None
-        existing = had is not None or one.cluster in evicting
+    updated = []
+    for current in assigned:
+        had, least = known.get(current.cluster), None
+        existing = had is not None or current.cluster in evicting
         if had is not None:
             least = had.least
-        if more[one.cluster]:
+        if more[current.cluster]:
             # The initial count may not have reached the cluster yet.
-            begins = 0 if one.scaled else (had or one).initial or 0
-            least = least or (max(autoscaled_replicas(had or one, reports), begins) if existing else 0)
-            least = max(least + more[one.cluster], 0 if one.scaled else one.initial or 0)
-        initial = one.initial if existing else max(one.initial or 0, least or 0)
-        found.append(replace(one, least=least, initial=initial))
-    return tuple(found)
+            begins = 0 if current.scaled else (had or current).initial or 0
+            least = least or (max(autoscaled_replicas(had or current, reports), begins) if existing else 0)
+            least = max(least + more[current.cluster], 0 if current.scaled else current.initial or 0)
+        initial = current.initial if existing else max(current.initial or 0, least or 0)
+        updated.append(replace(current, least=least, initial=initial))
+    return tuple(updated)

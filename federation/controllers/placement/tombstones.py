@@ -79,10 +79,10 @@ class Tombstones:
         before = record_of(stored)
         after = before
         if before.clusters or before.evicting:
-            found = await self._read_live(ref, before)
-            if found is TemplateState.EXISTS:
+            live = await self._read_live(ref, before)
+            if live is TemplateState.EXISTS:
                 return before, RECHECK_SECONDS
-            why = NOT_SELECTED if found is TemplateState.NOT_PROPAGATED else self._deletion_reason(ref)
+            why = NOT_SELECTED if live is TemplateState.NOT_PROPAGATED else self._deletion_reason(ref)
             after = tombstone_all(before, why, self._clock())
         record = await self._store_or_delete(ref, stored, before, after)
         if record is not None and record.tombstones and self.is_namespace_terminating(ref):
@@ -98,20 +98,20 @@ class Tombstones:
         if resource is None:
             return TemplateState.GONE  # the kind was removed with all its objects
         try:
-            found = await self._client.get(resource, ref.name, namespace=ref.namespace)
+            live = await self._client.get(resource, ref.name, namespace=ref.namespace)
         except NotFound:
             return TemplateState.GONE
-        found = {**found, "apiVersion": resource.api_version, "kind": resource.kind}
+        live = {**live, "apiVersion": resource.api_version, "kind": resource.kind}
         namespace = self.namespace_of(ref)
-        if not is_propagated(found) or (ref.namespace not in ("", "default") and namespace is None):
+        if not is_propagated(live) or (ref.namespace not in ("", "default") and namespace is None):
             return TemplateState.NOT_PROPAGATED
-        return TemplateState.GONE if found["metadata"]["uid"] != before.uid else TemplateState.EXISTS
+        return TemplateState.GONE if live["metadata"]["uid"] != before.uid else TemplateState.EXISTS
 
     async def _find_kind(self, ref: Ref) -> Resource | None:
-        found, missing = await preferred_resources(self._client)
-        if any(one.rpartition("/")[0] == ref.group for one in missing):
+        served, missing = await preferred_resources(self._client)
+        if any(group_version.rpartition("/")[0] == ref.group for group_version in missing):
             raise ServiceUnavailable(f"cannot determine whether {ref} exists: its API group is unavailable")
-        return next((one for one in found if (one.group, one.kind) == (ref.group, ref.kind)), None)
+        return next((resource for resource in served if (resource.group, resource.kind) == (ref.group, ref.kind)), None)
 
     async def _store_or_delete(self, ref: Ref, stored: Object, before: Record, after: Record) -> Record | None:
         """Store the Placement without completed tombstones, or delete it if nothing remains."""
@@ -129,8 +129,8 @@ class Tombstones:
     async def _move(self, ref: Ref, stored: Object, record: Record) -> tuple[Record | None, float | None]:
         """Move tombstones that block a namespace's deletion to a ClusterPlacement."""
         now = self._clock()
-        waited = min((now - parse_time(one.since)).total_seconds() for one in record.tombstones)
-        answering = any(self._is_ready(one.cluster) for one in record.tombstones)
+        waited = min((now - parse_time(tombstone.since)).total_seconds() for tombstone in record.tombstones)
+        answering = any(self._is_ready(tombstone.cluster) for tombstone in record.tombstones)
         if answering and waited < NAMESPACE_WAIT_SECONDS:
             return record, NAMESPACE_WAIT_SECONDS - waited
         moved = self._store.outliving(ref)
@@ -164,7 +164,7 @@ class Tombstones:
             return record, None
         if FOREGROUND_FINALIZER in finalizers:
             record = await self._finalize_deletion(ref, stored, FOREGROUND)
-            if record is None or not any(self._reachable(one.cluster) for one in record.tombstones):
+            if record is None or not any(self._reachable(tombstone.cluster) for tombstone in record.tombstones):
                 await self._remove_finalizer(ref, template, FOREGROUND_FINALIZER)
             return record, None
         return (record_of(stored) if stored is not None else None), None
@@ -172,7 +172,7 @@ class Tombstones:
     async def _release_dependents(self, owner: Ref, uid: str) -> None:
         """Remove an owner from the ownerReferences of its dependents, so that they are not garbage collected."""
         for dependent in list(self._templates.list(owner.namespace)):
-            kept = [one for one in owners_of(dependent) if one["uid"] != uid]
+            kept = [reference for reference in owners_of(dependent) if reference["uid"] != uid]
             if len(kept) == len(owners_of(dependent)):
                 continue
             ref = ref_of(dependent)
@@ -201,7 +201,7 @@ class Tombstones:
         if resource is None:
             return
         metadata = template["metadata"]
-        left = [one for one in metadata.get("finalizers") or () if one != finalizer]
+        left = [entry for entry in metadata.get("finalizers") or () if entry != finalizer]
         change = {"metadata": {"finalizers": left, "resourceVersion": metadata["resourceVersion"]}}
         try:
             await self._client.patch(resource, ref.name, change, namespace=ref.namespace)

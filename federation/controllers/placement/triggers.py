@@ -77,8 +77,8 @@ class Triggers:
         before = self._restrictions.pop(name, UNRESTRICTED)
         if restriction != UNRESTRICTED:
             self._restrictions[name] = restriction
-        for one in self._templates.list(name) if restriction != before else ():
-            self._enqueue_slow(ref_of(one))
+        for template in self._templates.list(name) if restriction != before else ():
+            self._enqueue_slow(ref_of(template))
 
     def kind_changed(self, kind: tuple[str, str]) -> None:
         """Enqueue all templates of a kind whose effective KindRule changed."""
@@ -92,17 +92,17 @@ class Triggers:
         if ending == (ref.name not in self._namespaces):
             return
         (self._namespaces.discard if ending else self._namespaces.add)(ref.name)
-        for one in self._templates.list(ref.name):
-            self._enqueue_slow(ref_of(one))
+        for template in self._templates.list(ref.name):
+            self._enqueue_slow(ref_of(template))
         for placement in self._store.placements.list(ref.name):
             self._enqueue_slow(ref_of_template(placement))
 
     def policy_changed(self, policy: Policy) -> None:
         for ref in self._related.selected_by(policy):
             self._enqueue_slow(ref)
-            for one in self._dependencies.needed_by(ref):
-                if (one.group, one.kind) not in (NAMESPACE, DEFINITION):
-                    self._enqueue_slow(one)
+            for dependency in self._dependencies.needed_by(ref):
+                if (dependency.group, dependency.kind) not in (NAMESPACE, DEFINITION):
+                    self._enqueue_slow(dependency)
 
     def _placement_added(self, placement: Object) -> None:
         ref = ref_of_template(placement)
@@ -125,13 +125,13 @@ class Triggers:
                 self._enqueue_slow(ref)
             if old["spec"].get("clusters") != spec.get("clusters"):
                 self._definition_placed(ref)
-                for one in self._colocation(ref):
-                    self._enqueue_slow(one)
+                for related in self._colocation(ref):
+                    self._enqueue_slow(related)
 
     def _definition_placed(self, ref: Ref) -> None:
         if (ref.group, ref.kind) == DEFINITION:
-            for one in self._related.defined_by(ref):
-                self._enqueue_slow(one)
+            for related in self._related.defined_by(ref):
+                self._enqueue_slow(related)
 
     # Member clusters.
 
@@ -144,13 +144,15 @@ class Triggers:
         ):
             self.everything()
         else:
-            for one in _differing_kinds(old, new):
-                for template in self._templates.list_kind(*one):
+            for kind in _differing_kinds(old, new):
+                for template in self._templates.list_kind(*kind):
                     self._enqueue_slow(ref_of(template))
             if old.phase != new.phase:
                 self._phase_changed(new)
             if old.capacity != new.capacity:
-                waiting = [ref_of_template(one) for one in self._store.all() if one["spec"].get("unplaced")]
+                waiting = [
+                    ref_of_template(placement) for placement in self._store.all() if placement["spec"].get("unplaced")
+                ]
                 for ref in sorted(waiting, key=self._related.priority_of, reverse=True):
                     self._enqueue_slow(ref)
             if old.capacity.nodes is None and new.capacity.nodes is not None:
@@ -164,8 +166,8 @@ class Triggers:
             return
         for placement in self._store.all():
             spec = placement["spec"]
-            given = next((one for one in spec.get("clusters") or () if one["name"] == member.name), None)
-            owes = any(one["cluster"] == member.name for one in spec.get("tombstones") or ())
+            given = next((entry for entry in spec.get("clusters") or () if entry["name"] == member.name), None)
+            owes = any(tombstone["cluster"] == member.name for tombstone in spec.get("tombstones") or ())
             if member.phase == READY:
                 concerns = given is None or _is_moving(spec)
             else:
@@ -175,7 +177,7 @@ class Triggers:
 
     def holders_of(self, phase: str, fleet: Fleet) -> None:
         """Enqueue all objects on members in this phase."""
-        names = {one.name for one in fleet.members.values() if one.phase == phase}
+        names = {member.name for member in fleet.members.values() if member.phase == phase}
         for placement in self._store.all() if names else ():
             if names & clusters_of(placement):
                 self._enqueue_slow(ref_of_template(placement))
@@ -194,7 +196,7 @@ def _may_move(spec: Object, given: Object) -> bool:
 
 def _is_moving(spec: Object) -> bool:
     """Return whether a copy or replica is being kept until its replacement is ready."""
-    return bool(spec.get("evicting")) or any(one.get("surge") for one in spec.get("clusters") or ())
+    return bool(spec.get("evicting")) or any(entry.get("surge") for entry in spec.get("clusters") or ())
 
 
 def _has_nodes(member: Member) -> bool:

@@ -32,7 +32,7 @@ class UnreadyPods:
         """Return whether member reports can change the object's placement."""
         if ref_of_template(placement) in self._since:
             return True
-        return any(pods_refused(one) is not None for one in reports_of(placement).values())
+        return any(pods_refused(report) is not None for report in reports_of(placement).values())
 
     def forget(self, ref: Ref) -> None:
         self._since.pop(ref, None)
@@ -44,10 +44,10 @@ class UnreadyPods:
         """
         ref, reports = info.ref, info.reports
         held = info.before.clusters if info.before is not None else ()
-        for one in held:
-            rejected = pods_refused(reports.get(one.cluster, NO_REPORT))
-            if rejected is not None and one.replicas is not None and rejected < one.replicas:
-                self._fleet.note_limit(ref, one.cluster, rejected)
+        for current in held:
+            rejected = pods_refused(reports.get(current.cluster, NO_REPORT))
+            if rejected is not None and current.replicas is not None and rejected < current.replicas:
+                self._fleet.note_limit(ref, current.cluster, rejected)
         tolerated = info.policy.failover.unready_seconds
         if tolerated is None or pod_template(info.template) is None:
             self.forget(ref)
@@ -57,9 +57,10 @@ class UnreadyPods:
         now, since = self._clock(), self._since.setdefault(ref, {})
         given_up = self._until.setdefault(ref, {})
         unready_pods = {
-            one.cluster
-            for one in held
-            if self._is_ready(one.cluster) and _is_unready(ref, one, reports.get(one.cluster, NO_REPORT), info.rule)
+            assignment.cluster
+            for assignment in held
+            if self._is_ready(assignment.cluster)
+            and _is_unready(ref, assignment, reports.get(assignment.cluster, NO_REPORT), info.rule)
         }
         for name in [name for name in since if name not in unready_pods]:
             del since[name]

@@ -150,12 +150,12 @@ class StatusController:
 
 def reports_of(placement: Object, template: Object, lost: Collection[str] = ()) -> list[Reported]:
     """Return the reports of all assigned and evicting clusters. `lost` names the unreachable ones."""
-    entries = {one["name"]: one for one in (placement.get("status") or {}).get("clusters") or ()}
+    entries = {item["name"]: item for item in (placement.get("status") or {}).get("clusters") or ()}
     metadata = template["metadata"]
     reports, outdated = [], outdated_clusters(placement)
     spec = placement["spec"]
-    planned = [(one["name"], False) for one in spec.get("clusters") or ()]
-    for name, staying in (*planned, *((one["name"], True) for one in spec.get("evicting") or ())):
+    planned = [(item["name"], False) for item in spec.get("clusters") or ()]
+    for name, staying in (*planned, *((item["name"], True) for item in spec.get("evicting") or ())):
         entry = entries.get(name, {})
         same_uid = entry.get("uid", "") == metadata["uid"]
         current = same_uid and entry.get("state") == APPLIED and entry.get("observed") == metadata.get("generation")
@@ -172,7 +172,10 @@ def reports_of(placement: Object, template: Object, lost: Collection[str] = ()) 
 def _is_lost(cluster: Object) -> bool:
     """Return whether the cluster is unreachable. No cluster is while the federation is isolated."""
     status = cluster.get("status") or {}
-    isolated = any(one["type"] == "Isolated" and one["status"] == "True" for one in status.get("conditions") or ())
+    isolated = any(
+        condition["type"] == "Isolated" and condition["status"] == "True"
+        for condition in status.get("conditions") or ()
+    )
     return status.get("phase") == UNREACHABLE and not isolated
 
 

@@ -53,7 +53,8 @@ class RevisionHistory:
         self._queue: WorkQueue[Ref] = WorkQueue(base_backoff=FIRST_BACKOFF, max_backoff=30.0)
         self._written = WrittenVersions()
         self._informers = {
-            one: Informer(client, one, label_selector=f"{SHADOW}=true") for one in (REPLICA_SETS, CONTROLLER_REVISIONS)
+            resource: Informer(client, resource, label_selector=f"{SHADOW}=true")
+            for resource in (REPLICA_SETS, CONTROLLER_REVISIONS)
         }
         for informer in self._informers.values():
             informer.add_index("owner", lambda record: map(str, _owners(record)))
@@ -83,26 +84,26 @@ class RevisionHistory:
         resource = REPLICA_SETS if ref.kind == DEPLOYMENTS.kind else CONTROLLER_REVISIONS
         owner, records = self._workload(ref), []
         uid = owner["metadata"]["uid"] if owner and not owner["metadata"].get("deletionTimestamp") else None
-        for one in self._informers[resource].by_index("owner", str(ref)):
-            if one["metadata"]["ownerReferences"][0]["uid"] == uid:
-                records.append(one)
+        for record in self._informers[resource].by_index("owner", str(ref)):
+            if record["metadata"]["ownerReferences"][0]["uid"] == uid:
+                records.append(record)
             else:
-                await self._delete(resource, one)
+                await self._delete(resource, record)
         if owner is None or uid is None:
             self._written.forget(str(ref))
             return None
         wanted = shadow_of(owner) if resource is REPLICA_SETS else controller_revision_of(owner)
-        old = sorted((one for one in records if _name(one) != _name(wanted)), key=_number)
-        current = next((one for one in records if _name(one) == _name(wanted)), None)
+        old = sorted((candidate for candidate in records if _name(candidate) != _name(wanted)), key=_number)
+        current = next((candidate for candidate in records if _name(candidate) == _name(wanted)), None)
         if old and owner["spec"].get("paused") and (current is None or _number(current) < _number(old[-1])):
             return None  # changes to a paused Deployment become one revision when it is resumed
         await self._record(ref, resource, owner, wanted, current, old)
         surplus = max(0, len(old) - owner["spec"].get("revisionHistoryLimit", DEFAULT_LIMIT))
-        for one in old[:surplus]:
-            await self._delete(resource, one)
+        for record in old[:surplus]:
+            await self._delete(resource, record)
         if resource is REPLICA_SETS:
-            for one in old[surplus:]:
-                await self._retire(ref, owner, one)
+            for record in old[surplus:]:
+                await self._retire(ref, owner, record)
         return None
 
     async def _record(
@@ -130,7 +131,7 @@ class RevisionHistory:
 
     async def _retire(self, ref: Ref, owner: Object, shadow: Object) -> None:
         """Empty an old shadow. An undo restores its annotations, so those for the federation are kept current."""
-        own, now = (one["metadata"].get("annotations") or {} for one in (shadow, owner))
+        own, now = (obj["metadata"].get("annotations") or {} for obj in (shadow, owner))
         annotations = {key: value for key, value in own.items() if not key.startswith(_INSTRUCTIONS)}
         annotations |= {key: value for key, value in now.items() if key.startswith(_INSTRUCTIONS)}
         shadow = await self._update(ref, REPLICA_SETS, shadow, annotations, {"spec": {"replicas": 0}})
@@ -197,4 +198,4 @@ def _number(record: Object) -> int:
 def _owners(record: Object) -> list[Ref]:
     metadata = record["metadata"]
     owners = metadata.get("ownerReferences") or ()
-    return [Ref("apps", one["kind"], metadata["namespace"], one["name"]) for one in owners[:1]]
+    return [Ref("apps", owner["kind"], metadata["namespace"], owner["name"]) for owner in owners[:1]]

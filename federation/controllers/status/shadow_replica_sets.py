@@ -57,5 +57,5 @@ def status_for(deployment: Object, shadow: Object) -> Object:
     ready = max(0, min(updated, (status.get("readyReplicas") or 0) - old))
     available = max(0, min(updated, (status.get("availableReplicas") or 0) - old))
     counts = dict(zip(_COUNTS, (updated, updated, ready, available), strict=True))
-    found: Object = {name: count for name, count in counts.items() if count or name == "replicas"}
-    return {**found, "observedGeneration": shadow["metadata"].get("generation") or 1}
+    new_status: Object = {name: count for name, count in counts.items() if count or name == "replicas"}
+    return {**new_status, "observedGeneration": shadow["metadata"].get("generation") or 1}

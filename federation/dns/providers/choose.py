@@ -90,12 +90,12 @@ def _key_file(options: ProviderOptions) -> Path:
 def split_server(text: str) -> tuple[str, int]:
     """Parse `192.0.2.1`, `192.0.2.1:53`, `2001:db8::1` or `[2001:db8::1]:53`. Raises OptionsError."""
     try:
-        found = read_secondary(text)
-        if found.name:
+        secondary = read_secondary(text)
+        if secondary.name:
             raise ValueError(f"{text!r} has a name in front of the address")
     except ValueError as error:
         raise OptionsError(f"invalid DNS server: {error}") from error
-    return found.address, found.port
+    return secondary.address, secondary.port
 
 
 def _key_loader(path: Path) -> Callable[[], TsigSecret]:
@@ -105,10 +105,10 @@ def _key_loader(path: Path) -> Callable[[], TsigSecret]:
     def read() -> TsigSecret:
         nonlocal known
         try:
-            found = path.stat()
+            info = path.stat()
         except OSError as error:
             raise KeyFileError(f"cannot read the TSIG key file {path}: {error.strerror}") from None
-        version = (found.st_mtime_ns, found.st_ino)
+        version = (info.st_mtime_ns, info.st_ino)
         if known is None or known[0] != version:
             known = (version, _first_key(path))
         return known[1]

@@ -31,8 +31,8 @@ _ESCAPE = re.compile(r"\\([0-7]{3})")
 
 
 _UNCHECKABLE_NETWORKS = [
-    ipaddress.ip_network(one)
-    for one in (
+    ipaddress.ip_network(cidr)
+    for cidr in (
         "0.0.0.0/8",
         "10.0.0.0/8",
         "100.64.0.0/10",
@@ -61,7 +61,7 @@ def is_checkable(value: str) -> bool:
 def uncheckable_addresses(group: Group) -> list[str]:
     """Return the addresses that a policy wants health-checked but Route 53 cannot check."""
     requested = [record for record in group.values() if record.check is not None and record.type != "CNAME"]
-    return sorted({one.value for record in requested for one in record.targets if not is_checkable(one.value)})
+    return sorted({target.value for record in requested for target in record.targets if not is_checkable(target.value)})
 
 
 def expressible(group: Group) -> Group:
@@ -71,61 +71,62 @@ def expressible(group: Group) -> Group:
 
 def _expressible(record: RecordSet) -> RecordSet:
     plain = record._replace(stale=False)
-    if not any(is_checkable(one.value) for one in (*record.targets, *record.standby)):
+    if not any(is_checkable(target.value) for target in (*record.targets, *record.standby)):
         plain = plain._replace(check=None)
     match _kind(record):
         case "weighted":
             targets = [
-                one._replace(weight=min(one.weight or 0, MAX_WEIGHT), networks=(), places=()) for one in record.targets
+                target._replace(weight=min(target.weight or 0, MAX_WEIGHT), networks=(), places=())
+                for target in record.targets
             ]
             return plain._replace(targets=tuple(targets), standby=())
         case "failover":
             second = record.standby[0].cluster
-            standby = [Target(one.value, one.cluster) for one in record.standby if one.cluster == second]
+            standby = [Target(target.value, target.cluster) for target in record.standby if target.cluster == second]
             first = record.targets[0].cluster
-            targets = [Target(one.value, one.cluster) for one in record.targets if one.cluster == first]
+            targets = [Target(target.value, target.cluster) for target in record.targets if target.cluster == first]
             return plain._replace(targets=tuple(targets), standby=tuple(standby))
         case "geo":
-            targets = [Target(one.value, places=tuple(sorted(one.places))) for one in record.targets]
+            targets = [Target(target.value, places=tuple(sorted(target.places))) for target in record.targets]
             return plain._replace(targets=tuple(targets), standby=(), check=None)
         case _:
-            values = dict.fromkeys(one.value for one in record.targets)
+            values = dict.fromkeys(target.value for target in record.targets)
             return plain._replace(targets=tuple(map(Target, values)), standby=(), check=None)
 
 
 def _kind(record: RecordSet) -> str:
     if record.type == "CNAME":
         return "simple"
-    if record.standby and record.check is not None and any(is_checkable(one.value) for one in record.targets):
+    if record.standby and record.check is not None and any(is_checkable(target.value) for target in record.targets):
         return "failover"
-    if any(one.weight is not None for one in record.targets):
+    if any(target.weight is not None for target in record.targets):
         return "weighted"
-    return "geo" if any(one.places for one in record.targets) else "simple"
+    return "geo" if any(target.places for target in record.targets) else "simple"
 
 
 def clusters_to_check(group: Group) -> dict[str, tuple[str, HealthCheck]]:
     """Return the address and health check for each cluster of an expressible group. One check covers a cluster."""
-    found: dict[str, tuple[str, HealthCheck]] = {}
+    by_cluster: dict[str, tuple[str, HealthCheck]] = {}
     for record in group.values():
         for target in (*record.targets, *record.standby) if record.check is not None else ():
             if record.check is not None and is_checkable(target.value):
-                found.setdefault(target.cluster, (target.value, record.check))
-    return found
+                by_cluster.setdefault(target.cluster, (target.value, record.check))
+    return by_cluster
 
 
 def sets_of(group: Group, checks: CheckIds) -> list[Set]:
     """Convert an expressible group to record sets."""
-    return [one for rtype in sorted(group) for one in _sets(group[rtype], checks)]
+    return [record_set for rtype in sorted(group) for record_set in _sets(group[rtype], checks)]
 
 
 def _sets(record: RecordSet, checks: CheckIds) -> list[Set]:
     match _kind(record):
         case "weighted":
-            found = []
+            record_sets = []
             for cluster, targets in _targets_by_cluster(record.targets).items():
                 more: Set = {"SetIdentifier": cluster, "Weight": targets[0].weight}
-                found.append(_set(record, targets, more, checks.get(cluster) if record.check else None))
-            return found
+                record_sets.append(_set(record, targets, more, checks.get(cluster) if record.check else None))
+            return record_sets
         case "failover":
             sides = (("PRIMARY", record.targets), ("SECONDARY", record.standby))
             return [
@@ -148,29 +149,29 @@ def _geo_sets(record: RecordSet) -> list[Set]:
     for target in record.targets:
         for place in target.places:
             by_network.setdefault(place, []).append(target)
-    anywhere = [one for one in record.targets if not one.places] or list(record.targets)
-    found = [_set(record, anywhere, {"SetIdentifier": ELSEWHERE, "GeoLocation": {"CountryCode": "*"}}, None)]
+    anywhere = [candidate for candidate in record.targets if not candidate.places] or list(record.targets)
+    record_sets = [_set(record, anywhere, {"SetIdentifier": ELSEWHERE, "GeoLocation": {"CountryCode": "*"}}, None)]
     for place, targets in sorted(by_network.items()):
         kind, _, code = place.partition("/")
         location = {"ContinentCode": code} if kind == "continent" else {"CountryCode": code}
-        found.append(_set(record, targets, {"SetIdentifier": place, "GeoLocation": location}, None))
-    return found
+        record_sets.append(_set(record, targets, {"SetIdentifier": place, "GeoLocation": location}, None))
+    return record_sets
 
 
 def _set(record: RecordSet, targets: Sequence[Target], more: Set, check: str | None) -> Set:
     dot = "." if record.type == "CNAME" else ""
-    values = [{"Value": f"{one.value}{dot}"} for one in targets]
-    found = {"Name": f"{record.name}.", "Type": record.type, "TTL": record.ttl, "ResourceRecords": values, **more}
-    if "SetIdentifier" in found:
-        found["SetIdentifier"] = found["SetIdentifier"][:_MAX_IDENTIFIER]
-    return {**found, "HealthCheckId": check} if check else found
+    values = [{"Value": f"{target.value}{dot}"} for target in targets]
+    record_set = {"Name": f"{record.name}.", "Type": record.type, "TTL": record.ttl, "ResourceRecords": values, **more}
+    if "SetIdentifier" in record_set:
+        record_set["SetIdentifier"] = record_set["SetIdentifier"][:_MAX_IDENTIFIER]
+    return {**record_set, "HealthCheckId": check} if check else record_set
 
 
 def _targets_by_cluster(targets: Iterable[Target]) -> dict[str, list[Target]]:
-    found: dict[str, list[Target]] = {}
+    by_cluster: dict[str, list[Target]] = {}
     for target in targets:
-        found.setdefault(target.cluster, []).append(target)
-    return found
+        by_cluster.setdefault(target.cluster, []).append(target)
+    return by_cluster
 
 
 def group_of(sets: Iterable[Set], checks: Mapping[str, HealthCheck]) -> Group:
@@ -180,10 +181,10 @@ def group_of(sets: Iterable[Set], checks: Mapping[str, HealthCheck]) -> Group:
     A set in a form that the federation does not write, such as an alias, is represented by a descriptive value.
     """
     by_type: dict[str, list[Set]] = {}
-    for one in sets:
-        if one["Type"] in MANAGED:
-            by_type.setdefault(one["Type"], []).append(one)
-    return {rtype: _record(rtype, found, checks) for rtype, found in by_type.items()}
+    for record_set in sets:
+        if record_set["Type"] in MANAGED:
+            by_type.setdefault(record_set["Type"], []).append(record_set)
+    return {rtype: _record(rtype, record_sets, checks) for rtype, record_sets in by_type.items()}
 
 
 def _record(rtype: str, sets: Sequence[Set], checks: Mapping[str, HealthCheck]) -> RecordSet:
@@ -191,26 +192,28 @@ def _record(rtype: str, sets: Sequence[Set], checks: Mapping[str, HealthCheck]) 
     targets: list[Target] = []
     standby: list[Target] = []
     places: dict[str, list[str]] = {}
-    found = [checks.get(one["HealthCheckId"]) for one in sets if one.get("HealthCheckId")]
-    check = found[0] if found and None not in found else None  # a deleted check must be recreated
-    for one in sets:
-        values = [each["Value"].rstrip(".") for each in one.get("ResourceRecords") or ()]
-        if "AliasTarget" in one:
-            values = [f"alias of {one['AliasTarget'].get('DNSName', '')}"]
-        identifier = one.get("SetIdentifier", "")
-        if "GeoLocation" in one:
-            location = one["GeoLocation"]
+    health_checks = [checks.get(entry["HealthCheckId"]) for entry in sets if entry.get("HealthCheckId")]
+    check = (
+        health_checks[0] if health_checks and None not in health_checks else None
+    )  # a deleted check must be recreated
+    for record_set in sets:
+        values = [record["Value"].rstrip(".") for record in record_set.get("ResourceRecords") or ()]
+        if "AliasTarget" in record_set:
+            values = [f"alias of {record_set['AliasTarget'].get('DNSName', '')}"]
+        identifier = record_set.get("SetIdentifier", "")
+        if "GeoLocation" in record_set:
+            location = record_set["GeoLocation"]
             for value in values:
                 known = places.setdefault(value, [])
                 if "ContinentCode" in location:
                     known.append(f"continent/{location['ContinentCode']}")
                 elif location.get("CountryCode") != "*":
                     known.append(f"country/{location['CountryCode']}")
-        elif one.get("Failover") == "SECONDARY":
+        elif record_set.get("Failover") == "SECONDARY":
             standby += [Target(value, identifier) for value in values]
         else:
-            targets += [Target(value, identifier, one.get("Weight")) for value in values]
-    targets += [Target(value, places=tuple(sorted(found))) for value, found in places.items()]
+            targets += [Target(value, identifier, record_set.get("Weight")) for value in values]
+    targets += [Target(value, places=tuple(sorted(locations))) for value, locations in places.items()]
     return RecordSet(name, rtype, ttl, tuple(targets), standby=tuple(standby), check=check)
 
 
@@ -222,4 +225,4 @@ def name_of(record_set: Set) -> str:
 
 def texts(record_set: Set) -> list[str]:
     """Return the values of a TXT set."""
-    return [each["Value"].strip('"') for each in record_set.get("ResourceRecords") or ()]
+    return [record["Value"].strip('"') for record in record_set.get("ResourceRecords") or ()]

@@ -35,7 +35,7 @@ def pack(home: Home, config: FederationConfig, target: Path) -> int:
         partial.touch(mode=0o600)
         with partial.open("wb") as file:
             with tarfile.open(fileobj=file, mode="w:gz", compresslevel=1, dereference=True) as archive:
-                for name in (CONFIG, *KEYS, *(one for one in OPTIONAL_KEYS if (home.path / one).exists())):
+                for name in (CONFIG, *KEYS, *(key for key in OPTIONAL_KEYS if (home.path / key).exists())):
                     archive.add(home.path / name, name)
                 archive.add(origin, ORIGIN)
                 archive.add(store, STORE)

@@ -63,10 +63,10 @@ async def read_mark(member: ApiClient) -> Mark | None:
         namespace = await member.get(resources.NAMESPACES, SYSTEM_NAMESPACE)
     except (NotFound, Forbidden):
         return None
-    found = namespace["metadata"].get("annotations") or {}
-    sequence = found.get(SEQUENCE) or ""
+    annotations = namespace["metadata"].get("annotations") or {}
+    sequence = annotations.get(SEQUENCE) or ""
     number = int(sequence) if sequence.isascii() and sequence.isdecimal() else 0
-    return Mark(found.get(ID) or "", found.get(NAME) or "", found.get(CLUSTER_UID) or "", number)
+    return Mark(annotations.get(ID) or "", annotations.get(NAME) or "", annotations.get(CLUSTER_UID) or "", number)
 
 
 async def write_mark(member: ApiClient, mark: Mark) -> None:
@@ -87,8 +87,10 @@ def is_behind(cluster: Object, mark: Mark | None) -> bool:
 def hold_of(cluster: Object) -> Object | None:
     """Return the Cluster's condition that reports that nothing is written to the member, if it has one."""
     conditions = (cluster.get("status") or {}).get("conditions") or ()
-    held = (one for one in conditions if one["type"] == HOLD_CONDITION)
-    return next((one for one in held if one.get("reason") in (STORE_IS_OLDER, OTHER_FEDERATION)), None)
+    held = (condition for condition in conditions if condition["type"] == HOLD_CONDITION)
+    return next(
+        (condition for condition in held if condition.get("reason") in (STORE_IS_OLDER, OTHER_FEDERATION)), None
+    )
 
 
 async def set_sequence(federation: ApiClient, cluster: Object, sequence: int) -> Object:

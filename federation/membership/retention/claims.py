@@ -56,9 +56,9 @@ class MemberClaims:
             references = metadata.get("ownerReferences") or []
             # A claim that only a Pod owns is an ephemeral volume, which is meant to end with the Pod.
             kept = [
-                one
-                for one in references
-                if one["kind"] == "Pod" or not await self._leads(one, metadata["namespace"], leads_to_owner)
+                reference
+                for reference in references
+                if reference["kind"] == "Pod" or not await self._leads(reference, metadata["namespace"], leads_to_owner)
             ]
             if kept != references:
                 patch = retain_patch(claim, reason)
@@ -70,8 +70,8 @@ class MemberClaims:
         uid = reference["uid"]
         if uid not in known:
             known[uid] = False
-            found = await self._read_owner(reference, namespace) if depth < MAX_OWNER_DEPTH else {}
-            for above in found.get("ownerReferences") or ():
+            owner = await self._read_owner(reference, namespace) if depth < MAX_OWNER_DEPTH else {}
+            for above in owner.get("ownerReferences") or ():
                 known[uid] = known[uid] or await self._leads(above, namespace, known, depth + 1)
         return known[uid]
 
@@ -81,24 +81,26 @@ class MemberClaims:
         resource = resources.by_kind(*wanted)
         if resource is None:
             served, _ = await served_resources(self._member)
-            resource = next((one for one in served if (one.api_version, one.kind) == wanted), None)
+            resource = next(
+                (candidate for candidate in served if (candidate.api_version, candidate.kind) == wanted), None
+            )
         if resource is None:
             return {}
         try:
-            found = await self._member.get(resource, reference["name"], namespace=namespace * resource.namespaced)
+            owner = await self._member.get(resource, reference["name"], namespace=namespace * resource.namespaced)
         except NotFound:
             return {}
-        metadata: Object = found["metadata"]
+        metadata: Object = owner["metadata"]
         return metadata
 
     async def _of(self, stateful_set: Object) -> list[tuple[int, Object]]:
-        found = await self._list(stateful_set["metadata"]["namespace"])
-        return [(ordinal, one) for one in found if (ordinal := ordinal_of_claim(one, stateful_set)) is not None]
+        claims = await self._list(stateful_set["metadata"]["namespace"])
+        return [(ordinal, claim) for claim in claims if (ordinal := ordinal_of_claim(claim, stateful_set)) is not None]
 
     async def _list(self, namespace: str) -> list[Object]:
         """List the claims that have no template of their own and are not being deleted."""
-        found = (await self._member.list(CLAIMS, namespace=namespace, metadata_only=True)).get("items") or ()
-        return [one for one in found if not is_managed(one) and not one["metadata"].get("deletionTimestamp")]
+        claims = (await self._member.list(CLAIMS, namespace=namespace, metadata_only=True)).get("items") or ()
+        return [claim for claim in claims if not is_managed(claim) and not claim["metadata"].get("deletionTimestamp")]
 
     async def _patch(self, claim: Object, patch: Object) -> None:
         with contextlib.suppress(NotFound):

@@ -42,15 +42,15 @@ def keeps_namespace(resource: Resource, obj: Object, *, requested: bool) -> bool
 
 async def namespace_content(member: ApiClient, name: str, *, requested: bool) -> str:
     """Return why the Namespace must be kept, or an empty string. Raises ApiError."""
-    found, missing = await preferred_resources(member)
+    served, missing = await preferred_resources(member)
     slots = asyncio.Semaphore(CONCURRENCY)
 
     async def search(resource: Resource) -> str:
         async with slots:
             return await _first(member, resource, name, lambda obj: keeps_namespace(resource, obj, requested=requested))
 
-    kinds = [one for one in found if one.namespaced and {"list", "delete"} <= one.verbs]
-    reasons = await asyncio.gather(*(search(one) for one in kinds if one.kind not in _DERIVED_KINDS))
+    kinds = [resource for resource in served if resource.namespaced and {"list", "delete"} <= resource.verbs]
+    reasons = await asyncio.gather(*(search(resource) for resource in kinds if resource.kind not in _DERIVED_KINDS))
     unknown = f"its objects in {', '.join(missing)} cannot be listed" if missing and not requested else ""
     return next(filter(None, reasons), unknown)
 
@@ -58,7 +58,7 @@ async def namespace_content(member: ApiClient, name: str, *, requested: bool) ->
 async def definition_content(member: ApiClient, definition: Object, *, requested: bool) -> str:
     """Return why the CustomResourceDefinition must be kept, or an empty string. Raises ApiError."""
     spec = definition["spec"]
-    version = next((one["name"] for one in spec["versions"] if one.get("served")), None)
+    version = next((entry["name"] for entry in spec["versions"] if entry.get("served")), None)
     if version is None:
         return "its objects cannot be listed, because no version is served"
     names = spec["names"]

@@ -42,10 +42,10 @@ def with_claims_retained(rendered: Object, template: Object) -> Object:
 def recorded_policy(copy: Object) -> Object:
     """Return the content of a copy's annotation, or nothing if it is missing or invalid."""
     try:
-        found = json.loads((copy["metadata"].get("annotations") or {}).get(POLICY) or "{}")
+        policy = json.loads((copy["metadata"].get("annotations") or {}).get(POLICY) or "{}")
     except ValueError:
         return {}
-    return found if isinstance(found, dict) else {}
+    return policy if isinstance(policy, dict) else {}
 
 
 def users_policy(copy: Object) -> Object:
@@ -60,7 +60,11 @@ def scaled_away(copy: Object, template: Object) -> set[int]:
         return set()
     match recorded.get("ordinals"):
         case [int(start), int(stop)]:
-            return {one for one in ordinals_of(copy) if start <= one < stop and one not in ordinals_of(template)}
+            return {
+                ordinal
+                for ordinal in ordinals_of(copy)
+                if start <= ordinal < stop and ordinal not in ordinals_of(template)
+            }
         case _:
             return set()
 
@@ -71,8 +75,8 @@ def ordinal_of_claim(claim: Object, stateful_set: Object) -> int | None:
     selected = (spec.get("selector") or {}).get("matchLabels") or {}
     if not selected.items() <= (metadata.get("labels") or {}).items():
         return None
-    for one in spec.get("volumeClaimTemplates") or ():
-        prefix = re.escape(f"{one['metadata']['name']}-{stateful_set['metadata']['name']}-")
-        if found := re.fullmatch(f"{prefix}([0-9]+)", metadata["name"]):
-            return int(found[1])
+    for template in spec.get("volumeClaimTemplates") or ():
+        prefix = re.escape(f"{template['metadata']['name']}-{stateful_set['metadata']['name']}-")
+        if match := re.fullmatch(f"{prefix}([0-9]+)", metadata["name"]):
+            return int(match[1])
     return None

@@ -64,19 +64,19 @@ class Comparison:
     def recorded(self) -> dict[str, Object]:
         """The entries that the store's Placement has for this template."""
         spec = self.placement["spec"] if self.placement is not None and self.template is not None else {}
-        return {one["name"]: one for one in spec.get("clusters") or ()}
+        return {entry["name"]: entry for entry in spec.get("clusters") or ()}
 
     @cached_property
     def running(self) -> dict[str, Object]:
         """The entries that describe what runs. The store is trusted for the members that were not read."""
-        found = {name: one for name, one in self.recorded.items() if name not in self.surroundings.held}
+        entries = {name: recorded for name, recorded in self.recorded.items() if name not in self.surroundings.held}
         for name, live in self.copies.items():
             entry = shares.entry_of(name, self._applied[name], live, self.paths, summed=self._is_summed)
             known = self.recorded.get(name)
             is_same = known is not None and shares.counts_of(known) == shares.counts_of(entry)
             is_same = is_same and (known or {}).get("ordinalStart", 0) == entry.get("ordinalStart", 0)
-            found[name] = known if known is not None and is_same else entry
-        return found
+            entries[name] = known if known is not None and is_same else entry
+        return entries
 
     @cached_property
     def _applied(self) -> dict[str, Object]:
@@ -91,10 +91,10 @@ class Comparison:
     def _ignored(self, cluster: str) -> list[Path]:
         """Return the paths at which a copy may differ from the template, because they hold the member's share."""
         applied = self._applied[cluster]
-        found = list(shares.budget_paths(applied)) if len(self.running) > 1 else []
+        paths = list(shares.budget_paths(applied)) if len(self.running) > 1 else []
         if self._is_summed or "initialReplicas" in self.running[cluster]:
-            found += [*shares.counted_paths(applied, self.paths).values(), shares.ORDINALS]
-        return found
+            paths += [*shares.counted_paths(applied, self.paths).values(), shares.ORDINALS]
+        return paths
 
     def _pair(self, template: Object, cluster: str) -> tuple[Object, Object]:
         """Return what the template would put into the member, and what the member has."""
@@ -120,7 +120,7 @@ class Comparison:
             self.template is None
             and placement is not None
             and all(
-                copy_of(live).template_uid in {one.uid for one in tombstones_of(placement, name)}
+                copy_of(live).template_uid in {tombstone.uid for tombstone in tombstones_of(placement, name)}
                 for name, live in self.copies.items()
             )
         )
@@ -141,13 +141,13 @@ class Comparison:
 
     def _was_applied(self, cluster: str) -> bool:
         entries = ((self.placement or {}).get("status") or {}).get("clusters") or ()
-        return any(one["name"] == cluster and one.get("hash") for one in entries)
+        return any(entry["name"] == cluster and entry.get("hash") for entry in entries)
 
     def _describe(self, template: Object, cluster: str) -> str:
-        stored, running = (shares.counts_of(one.get(cluster) or {}) for one in (self.recorded, self.running))
-        found = [*(changes(stored, running) if self._is_summed else ()), *changes(*self._pair(template, cluster))]
+        stored, running = (shares.counts_of(entries.get(cluster) or {}) for entries in (self.recorded, self.running))
+        differences = [*(changes(stored, running) if self._is_summed else ()), *changes(*self._pair(template, cluster))]
         is_secret = (self.ref.group, self.ref.kind) == ("", "Secret")
-        lines = [path if is_secret else f"{path}: {_shown(old)} -> {_shown(new)}" for path, old, new in found]
+        lines = [path if is_secret else f"{path}: {_shown(old)} -> {_shown(new)}" for path, old, new in differences]
         return "; ".join(lines[:MAX_FIELDS]) + ("; …" if len(lines) > MAX_FIELDS else "")
 
     # Adoption.
@@ -162,21 +162,25 @@ class Comparison:
         has a copy decides. Return None if there is no such cluster.
         """
         candidates = {name: self._template_from(name) for name in sorted(self.copies)}
-        fitting = (one for one in candidates.values() if not any(differs(*self._pair(one, at)) for at in self.copies))
-        found = next(fitting, None) or next((candidates[name] for name in prefer if name in candidates), None)
-        if found is None or not self._is_summed:
-            return found
-        if self.template is not None and (self.running == self.recorded or group_kind(found) == JOB):
-            return found  # the shares of a Job do not add up once a part has finished
-        return shares.with_totals(found, self.paths, self.running.values())
+        fitting = (
+            candidate
+            for candidate in candidates.values()
+            if not any(differs(*self._pair(candidate, at)) for at in self.copies)
+        )
+        chosen = next(fitting, None) or next((candidates[name] for name in prefer if name in candidates), None)
+        if chosen is None or not self._is_summed:
+            return chosen
+        if self.template is not None and (self.running == self.recorded or group_kind(chosen) == JOB):
+            return chosen  # the shares of a Job do not add up once a part has finished
+        return shares.with_totals(chosen, self.paths, self.running.values())
 
     def _template_from(self, cluster: str) -> Object:
         if self.template is not None:
-            found: Object = merged(self.template, *self._pair(self.template, cluster))
-            return found
+            result: Object = merged(self.template, *self._pair(self.template, cluster))
+            return result
         template = comparable(self._applied[cluster])
         if "initialReplicas" in self.running[cluster]:
-            counts = [{"replicas": one.get("initialReplicas") or 0} for one in self.running.values()]
+            counts = [{"replicas": entry.get("initialReplicas") or 0} for entry in self.running.values()]
             return shares.with_totals(template, self.paths, counts)
         return template
 

@@ -38,31 +38,31 @@ def _owned(value: Any, fields: Object) -> Any:
 
 def comparable(applied: Object, ignored: Iterable[Path] = ()) -> Object:
     """Return an applied or rendered object with defaults, without the federation's marks and the `ignored` paths."""
-    found = copy_object(applied)
-    if policy := users_policy(found):
-        found["spec"][POLICY_FIELD] = policy
-    metadata = found["metadata"]
+    normalized = copy_object(applied)
+    if policy := users_policy(normalized):
+        normalized["spec"][POLICY_FIELD] = policy
+    metadata = normalized["metadata"]
     for field, table in (("labels", member_owned.LABELS), ("annotations", member_owned.ANNOTATIONS)):
         prefixes = tuple(name for name, _ in table if name.endswith("/"))
         metadata[field] = {
             key: value for key, value in (metadata.get(field) or {}).items() if not key.startswith(prefixes)
         }
-    if (resource := by_kind(found["apiVersion"], found["kind"])) is not None:
-        apply_defaults(resource, found)
-    found.pop("status", None)
+    if (resource := by_kind(normalized["apiVersion"], normalized["kind"])) is not None:
+        apply_defaults(resource, normalized)
+    normalized.pop("status", None)
     for path in ignored:
-        parent = value_at(found, path[:-1]) if len(path) > 1 else found
+        parent = value_at(normalized, path[:-1]) if len(path) > 1 else normalized
         if isinstance(parent, dict):
             parent.pop(path[-1], None)
-    return found
+    return normalized
 
 
 def changes(before: Any, after: Any, path: str = "") -> Iterator[tuple[str, Any, Any]]:
     """Yield the path and both values of each difference. An absent value and an empty one are equal."""
     if isinstance(before, dict | None) and isinstance(after, dict | None):
-        one, other = before or {}, after or {}
-        for name in sorted(one.keys() | other.keys()):
-            yield from changes(one.get(name), other.get(name), f"{path}.{name}" if path else name)
+        first, other = before or {}, after or {}
+        for name in sorted(first.keys() | other.keys()):
+            yield from changes(first.get(name), other.get(name), f"{path}.{name}" if path else name)
     elif isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
         for index, pair in enumerate(zip(before, after, strict=True)):
             yield from changes(*pair, f"{path}[{index}]")
@@ -80,11 +80,13 @@ def merged(template: Any, rendered: Any, live: Any) -> Any:
         return template
     if isinstance(rendered, dict) and isinstance(live, dict):
         base = template if isinstance(template, dict) else {}
-        found = {
+        result = {
             name: merged(base.get(name, _ABSENT), rendered.get(name, _ABSENT), live.get(name, _ABSENT))
             for name in {**base, **live}
         }
-        return {name: value for name, value in found.items() if value is not _ABSENT}
-    if all(isinstance(one, list) for one in (template, rendered, live)) and len(template) == len(rendered) == len(live):
+        return {name: value for name, value in result.items() if value is not _ABSENT}
+    if all(isinstance(value, list) for value in (template, rendered, live)) and len(template) == len(rendered) == len(
+        live
+    ):
         return [merged(*three) for three in zip(template, rendered, live, strict=True)]
     return live

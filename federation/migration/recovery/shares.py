@@ -64,8 +64,8 @@ def entry_of(cluster: str, applied: Object, live: Object, paths: KindPaths, *, s
 
 def counts_of(entry: Object) -> Object:
     """Return the counts that an entry makes its member run."""
-    found = {name: entry[name] for name in ("replicas", "completions", "minReplicas", "hard") if name in entry}
-    return found | ({"replicas": found["replicas"] + (entry.get("surge") or 0)} if "replicas" in found else {})
+    counts = {name: entry[name] for name in ("replicas", "completions", "minReplicas", "hard") if name in entry}
+    return counts | ({"replicas": counts["replicas"] + (entry.get("surge") or 0)} if "replicas" in counts else {})
 
 
 def with_totals(template: Object, paths: KindPaths, entries: Iterable[Object]) -> Object:
@@ -74,20 +74,22 @@ def with_totals(template: Object, paths: KindPaths, entries: Iterable[Object]) -
         return template  # its shares follow demand, and each member has the full object counts
     given = list(entries)
     for field, path in counted_paths(template, paths).items():
-        counts = [one[field] for one in given if field in one]
+        counts = [entry[field] for entry in given if field in entry]
         if counts:
             template = with_value(template, path, _sum_limits(counts) if path == HARD else sum(counts))
-    if starts := [one["ordinalStart"] for one in given if "ordinalStart" in one and one.get("replicas")]:
+    if starts := [entry["ordinalStart"] for entry in given if "ordinalStart" in entry and entry.get("replicas")]:
         spec = {name: value for name, value in template["spec"].items() if name != "ordinals"}
         template = {**template, "spec": spec | ({"ordinals": {"start": min(starts)}} if min(starts) else {})}
     return template
 
 
 def _sum_limits(quotas: list[Object]) -> Object:
-    names = {name: None for one in quotas for name in one}
-    return {name: str(reduce(add, (Quantity.parse(one[name]) for one in quotas if name in one))) for name in names}
+    names = {name: None for quota in quotas for name in quota}
+    return {
+        name: str(reduce(add, (Quantity.parse(quota[name]) for quota in quotas if name in quota))) for name in names
+    }
 
 
 def count_of(template: Object, paths: KindPaths) -> int | None:
-    found: int | None = value_at(template, counted_paths(template, paths)["replicas"])
-    return found
+    count: int | None = value_at(template, counted_paths(template, paths)["replicas"])
+    return count

@@ -22,19 +22,19 @@ def change(obj: Object, path: str, form: str, operations: Sequence[Object]) -> O
 
     Raises ValueError if the string is not such a document or an operation does not apply.
     """
-    found = _found(obj, path)
-    if found is None:
+    location = _found(obj, path)
+    if location is None:
         return obj
-    holder, key = found
+    holder, key = location
     if not isinstance(holder[key], str):
         raise ValueError(f"{path} is not a string")
     document = {"": _read(holder[key], path, form)}
-    for number, one in enumerate(operations, 1):
-        where = f"{form} operation {number} ({one.get('op')} {one.get('path')}) at {path}"
-        if one["path"] and not one["path"].startswith("/"):
+    for number, operation in enumerate(operations, 1):
+        where = f"{form} operation {number} ({operation.get('op')} {operation.get('path')}) at {path}"
+        if operation["path"] and not operation["path"].startswith("/"):
             raise ValueError(f"{where}: a path must be empty or start with /")
         try:
-            document = json_patch.apply(document, [{**one, "path": f"/{one['path']}"}], strict=True)
+            document = json_patch.apply(document, [{**operation, "path": f"/{operation['path']}"}], strict=True)
         except ApiError:
             raise ValueError(f"{where} does not apply to the document") from None
     holder[key] = _serialize(document.get(""), form)

@@ -38,7 +38,7 @@ def divide(
     Lost members keep their share, and the others divide the full amount because they must carry the load.
     """
     weights, without = weights_of(selection, policy)
-    held = {one.cluster: one for one in plan_input.held}
+    held = {assignment.cluster: assignment for assignment in plan_input.held}
     kept = [held[name] for name in sorted(weights) if name in plan_input.lost and name in held]
     able = {name: weight for name, weight in weights.items() if name not in plan_input.lost}
     if workloads.group_kind(template) == workloads.AUTOSCALER:
@@ -46,10 +46,12 @@ def divide(
     elif is_federation_wide(template) and not policy.division.weights:
         shares = member_limits(template, able).items()
         why = "its share of the quota follows demand"
-        assignments, more = [Assignment(name, why=why, hard=tuple(sorted(one.items()))) for name, one in shares], {}
+        assignments, more = [Assignment(name, why=why, hard=tuple(sorted(share.items()))) for name, share in shares], {}
     else:
         assignments, more = _quota(template, able, key), {}
-    return Assigned(tuple(sorted([*assignments, *kept], key=lambda one: one.cluster)), {**without, **more})
+    return Assigned(
+        tuple(sorted([*assignments, *kept], key=lambda assignment: assignment.cluster)), {**without, **more}
+    )
 
 
 def _autoscaler(template: Object, weights: Mapping[str, int], key: str) -> tuple[list[Assignment], dict[str, str]]:

@@ -139,8 +139,8 @@ def _claims(obj: Object) -> Iterable[Object]:
     """Return the object itself if it is a claim, or its volumeClaimTemplates."""
     if obj.get("kind") == "PersistentVolumeClaim":
         return (obj,)
-    found = (obj.get("spec") or {}).get("volumeClaimTemplates") if obj.get("kind") == "StatefulSet" else None
-    return [one for one in found or () if isinstance(one, dict)]
+    templates = (obj.get("spec") or {}).get("volumeClaimTemplates") if obj.get("kind") == "StatefulSet" else None
+    return [template for template in templates or () if isinstance(template, dict)]
 
 
 def _drop_keys(metadata: Object, field: str, names: Iterable[str]) -> None:

@@ -58,20 +58,20 @@ def override(obj: Object, member: Member, policies: Iterable[OverridePolicy]) ->
 
 
 def _apply_overriders(obj: Object, overriders: Object) -> Object:
-    for one in overriders.get("image") or ():
-        _change_images(obj, one)
+    for overrider in overriders.get("image") or ():
+        _change_images(obj, overrider)
     for field in ("command", "args"):
-        for one in overriders.get(field) or ():
-            _change_arguments(obj, field, one)
-    for one in overriders.get("env") or ():
-        _change_environment(obj, one)
+        for overrider in overriders.get(field) or ():
+            _change_arguments(obj, field, overrider)
+    for overrider in overriders.get("env") or ():
+        _change_environment(obj, overrider)
     for field in ("labels", "annotations"):
-        for one in overriders.get(field) or ():
-            _change_map(obj, field, one)
-    for one in overriders.get("field") or ():
+        for overrider in overriders.get(field) or ():
+            _change_map(obj, field, overrider)
+    for overrider in overriders.get("field") or ():
         for form in ("json", "yaml"):
-            if one.get(form):
-                obj = embedded.change(obj, one["path"], form, one[form])
+            if overrider.get(form):
+                obj = embedded.change(obj, overrider["path"], form, overrider[form])
     return _apply_patch(obj, overriders.get("plaintext") or [])
 
 
@@ -112,8 +112,8 @@ def _change_environment(obj: Object, given: Object) -> None:
     wanted = [] if operator == "remove" else [{"name": name, "value": given.get("value") or ""}]
     for container in _containers(obj, given.get("container") or ""):
         before = container.pop("env", None) or []
-        after = [new for one in before for new in (wanted if one["name"] == name else [one])]
-        if operator == "add" and all(one["name"] != name for one in before):
+        after = [new for variable in before for new in (wanted if variable["name"] == name else [variable])]
+        if operator == "add" and all(variable["name"] != name for variable in before):
             after += wanted
         if after:
             container["env"] = copy_object({"env": after})["env"]
@@ -121,20 +121,22 @@ def _change_environment(obj: Object, given: Object) -> None:
 
 def change_nodes(policies: Iterable[OverridePolicy]) -> bool:
     """Return whether the overrides may change which nodes fit the Pod."""
-    patches = (one for policy in policies for rule in policy.rules for one in rule.overriders.get("plaintext") or ())
-    return any(not _NODE_FIELDS.isdisjoint(one["path"].split("/")) for one in patches)
+    patches = (
+        patch for policy in policies for rule in policy.rules for patch in rule.overriders.get("plaintext") or ()
+    )
+    return any(not _NODE_FIELDS.isdisjoint(patch["path"].split("/")) for patch in patches)
 
 
 def _change_map(obj: Object, field: str, given: Object) -> None:
     """Change labels or annotations. `add` always sets a key; `replace` and `remove` affect only existing keys."""
-    found = obj["metadata"].get(field) or {}
+    current = obj["metadata"].get(field) or {}
     for key, value in given["value"].items():
-        if given["operator"] == "add" or (given["operator"] == "replace" and key in found):
-            found[key] = value
+        if given["operator"] == "add" or (given["operator"] == "replace" and key in current):
+            current[key] = value
         elif given["operator"] == "remove":
-            found.pop(key, None)
-    if found:
-        obj["metadata"][field] = found
+            current.pop(key, None)
+    if current:
+        obj["metadata"][field] = current
     else:
         obj["metadata"].pop(field, None)
 

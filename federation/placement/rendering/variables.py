@@ -16,19 +16,19 @@ def expand(value: Any, member: Member) -> Any:
     Paths, operators and map keys stay unchanged. Raises ValueError for a variable that the member has no value for.
     """
     if isinstance(value, list):
-        return [expand(one, member) for one in value]
+        return [expand(item, member) for item in value]
     if isinstance(value, dict):
-        return {key: (_expand_value if key == "value" else expand)(one, member) for key, one in value.items()}
+        return {key: (_expand_value if key == "value" else expand)(item, member) for key, item in value.items()}
     return value
 
 
 def _expand_value(value: Any, member: Member) -> Any:
     if isinstance(value, str):
-        return _VARIABLE.sub(lambda found: found[0][1:] if found[1] else _lookup(found[2], member), value)
+        return _VARIABLE.sub(lambda match: match[0][1:] if match[1] else _lookup(match[2], member), value)
     if isinstance(value, list):
-        return [_expand_value(one, member) for one in value]
+        return [_expand_value(item, member) for item in value]
     if isinstance(value, dict):
-        return {key: _expand_value(one, member) for key, one in value.items()}
+        return {key: _expand_value(item, member) for key, item in value.items()}
     return value
 
 

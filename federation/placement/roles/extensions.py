@@ -23,9 +23,12 @@ def called_services(template: Object) -> frozenset[Ref]:
     """Return the Services of a webhook configuration, an APIService or a CRD's conversion webhook."""
     spec = template.get("spec") or {}
     conversion = (spec.get("conversion") or {}).get("webhook") or {}
-    configurations = (spec, *(one.get("clientConfig") or {} for one in (conversion, *(template.get("webhooks") or ()))))
-    services = (one["service"] for one in configurations if one.get("service"))
-    return frozenset(Ref("", "Service", one["namespace"], one["name"]) for one in services)
+    configurations = (
+        spec,
+        *(caller.get("clientConfig") or {} for caller in (conversion, *(template.get("webhooks") or ()))),
+    )
+    services = (configuration["service"] for configuration in configurations if configuration.get("service"))
+    return frozenset(Ref("", "Service", service["namespace"], service["name"]) for service in services)
 
 
 def selects(service: Object, workload: Object) -> bool:
@@ -42,9 +45,9 @@ def account_of(workload: Object) -> Ref:
 
 def bound_accounts(binding: Object) -> Iterator[Ref]:
     namespace = binding["metadata"].get("namespace") or ""
-    for one in binding.get("subjects") or ():
-        if one["kind"] == "ServiceAccount":
-            yield Ref("", "ServiceAccount", one.get("namespace") or namespace, one["name"])
+    for subject in binding.get("subjects") or ():
+        if subject["kind"] == "ServiceAccount":
+            yield Ref("", "ServiceAccount", subject.get("namespace") or namespace, subject["name"])
 
 
 def bound_role(binding: Object) -> Ref:
@@ -62,4 +65,7 @@ def is_controller_role(role: Object, custom_groups: Collection[str]) -> bool:
         for group in rule.get("apiGroups") or ():
             if group in custom_groups:
                 verbs.setdefault(group, set()).update(rule.get("verbs") or ())
-    return any("*" in one or ("watch" in one and not one.isdisjoint(("update", "patch"))) for one in verbs.values())
+    return any(
+        "*" in granted or ("watch" in granted and not granted.isdisjoint(("update", "patch")))
+        for granted in verbs.values()
+    )

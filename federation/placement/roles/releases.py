@@ -10,15 +10,15 @@ _INSTANCE_LABELS = ("app.kubernetes.io/instance", "release")
 
 def is_hook(template: Object) -> bool:
     annotations = (template.get("metadata") or {}).get("annotations") or {}
-    return any(one in annotations for one in _HOOKS)
+    return any(key in annotations for key in _HOOKS)
 
 
 def release_of(template: Object) -> str:
     """Return the name of the object's release, or an empty string."""
     metadata = template.get("metadata") or {}
     labels = metadata.get("labels") or {}
-    names = ((metadata.get("annotations") or {}).get(RELEASE), *(labels.get(one) for one in _INSTANCE_LABELS))
-    return next((one for one in names if one), "")
+    names = ((metadata.get("annotations") or {}).get(RELEASE), *(labels.get(label) for label in _INSTANCE_LABELS))
+    return next((name for name in names if name), "")
 
 
 def is_same_release(hook: Object, workload: Object) -> bool:

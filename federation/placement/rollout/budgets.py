@@ -83,29 +83,31 @@ def grants_for(
     Clusters with unavailable Pods go first, and a StatefulSet then proceeds from its highest ordinal. An empty grant
     pauses a cluster's update. `reverting` names the clusters that return to their last good revision.
     """
-    counted = [one for one in copies if workload.divided or not one.lost]
-    grants = {one.cluster: grant for one in counted if (grant := entries[one.cluster].grant) is not None}
-    holders = [one for one in counted if one.cluster in grants and not one.skipped]
-    waiting = [one for one in counted if one.cluster in moving and one.cluster not in grants]
-    waiting.sort(key=lambda one: (not one.pods.missing, one.cluster not in reverting, -one.offset, one.cluster))
-    down = workload.unassigned + sum(_unavailable(one, grants.get(one.cluster)) for one in counted)
+    counted = [copy for copy in copies if workload.divided or not copy.lost]
+    grants = {copy.cluster: grant for copy in counted if (grant := entries[copy.cluster].grant) is not None}
+    holders = [copy for copy in counted if copy.cluster in grants and not copy.skipped]
+    waiting = [copy for copy in counted if copy.cluster in moving and copy.cluster not in grants]
+    waiting.sort(key=lambda copy: (not copy.pods.missing, copy.cluster not in reverting, -copy.offset, copy.cluster))
+    down = workload.unassigned + sum(_unavailable(copy, grants.get(copy.cluster)) for copy in counted)
     surging = sum(grant.surge for grant in grants.values())
-    for one in (*holders, *waiting):
-        old, wish = grants.get(one.cluster), _wish(workload, one)
-        down -= _unavailable(one, old)
+    for holder in (*holders, *waiting):
+        old, wish = grants.get(holder.cluster), _wish(workload, holder)
+        down -= _unavailable(holder, old)
         surging -= old.surge if old else 0
         unavailable = max(0, min(wish.unavailable, workload.budget.unavailable - down))
         surge = min(wish.surge, max(workload.budget.surge - surging, old.surge if old else 0))
-        if not unavailable and workload.budget.unavailable and one.pods.missing:
-            others = [(copy, grants[copy.cluster]) for copy in counted if copy.cluster in grants and copy is not one]
-            starts = one.cluster in moving or not one.confirms(entries[one.cluster])
-            unavailable = int(one.cluster in reverting or _may_repair(one, others, starts=starts, new=old is None))
-        if old is not None or ((unavailable or surge) and not one.suspect):
-            grants[one.cluster] = Budget(unavailable, surge)
-        elif workload.kind == STATEFUL_SET and not one.pods.missing:
+        if not unavailable and workload.budget.unavailable and holder.pods.missing:
+            others = [(copy, grants[copy.cluster]) for copy in counted if copy.cluster in grants and copy is not holder]
+            starts = holder.cluster in moving or not holder.confirms(entries[holder.cluster])
+            unavailable = int(
+                holder.cluster in reverting or _may_repair(holder, others, starts=starts, new=old is None)
+            )
+        if old is not None or ((unavailable or surge) and not holder.suspect):
+            grants[holder.cluster] = Budget(unavailable, surge)
+        elif workload.kind == STATEFUL_SET and not holder.pods.missing:
             break
-        down += _unavailable(one, grants.get(one.cluster))
-        surging += surge if one.cluster in grants else 0
+        down += _unavailable(holder, grants.get(holder.cluster))
+        surging += surge if holder.cluster in grants else 0
     return grants
 
 

@@ -30,7 +30,7 @@ def pods_of(kind: tuple[str, str], status: Object | None, wanted: int | None) ->
         fields = ("desiredNumberScheduled", "currentNumberScheduled", "updatedNumberScheduled", "numberAvailable")
         return Pods(*(number(status, field) for field in fields))
     fields = ("replicas", "updatedReplicas", "availableReplicas", "terminatingReplicas")
-    return Pods(number(status, "replicas") if wanted is None else wanted, *(number(status, one) for one in fields))
+    return Pods(number(status, "replicas") if wanted is None else wanted, *(number(status, field) for field in fields))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

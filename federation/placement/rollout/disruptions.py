@@ -45,38 +45,38 @@ def share_budget(
     spec: Object, clusters: Sequence[Guarded], entries: Mapping[str, ClusterRollout], seconds: float
 ) -> tuple[tuple[ClusterRollout, ...], float | None]:
     """Return each cluster's entry, and the seconds until the next turn. `seconds` is the current Unix time."""
-    reachable = [one for one in clusters if not one.lost]
-    desired = desired_healthy(spec, sum(one.expected for one in clusters))
+    reachable = [member for member in clusters if not member.lost]
+    desired = desired_healthy(spec, sum(member.expected for member in clusters))
     wanted, again = _floors(reachable, desired, seconds)
-    current = {one.cluster: _floor_of(entries.get(one.cluster), one) for one in reachable}
-    sure = sum(min(current[one.cluster] or 0, one.healthy) for one in reachable if one.confirmed)
+    current = {member.cluster: _floor_of(entries.get(member.cluster), member) for member in reachable}
+    sure = sum(min(current[member.cluster] or 0, member.healthy) for member in reachable if member.confirmed)
     slack = sure - desired
-    found = {}
-    for one in clusters:
-        entry, floor = entries.get(one.cluster), current.get(one.cluster)
+    updated = {}
+    for cluster in clusters:
+        entry, floor = entries.get(cluster.cluster), current.get(cluster.cluster)
         if floor is None or entry is None:
             # Allow no evictions until the cluster has reported its Pods.
-            closed = _settings(spec, one, desired if _counts_pods(spec) else one.expected)
-            found[one.cluster] = _with_settings(one.cluster, entry, closed)
+            closed = _settings(spec, cluster, desired if _counts_pods(spec) else cluster.expected)
+            updated[cluster.cluster] = _with_settings(cluster.cluster, entry, closed)
             continue
-        goal = wanted[one.cluster]
-        if goal < floor and not one.confirmed:
+        goal = wanted[cluster.cluster]
+        if goal < floor and not cluster.confirmed:
             continue
-        if goal < min(floor, one.healthy):
-            released = max(0, min(slack, min(floor, one.healthy) - goal))
-            goal, slack = min(floor, one.healthy) - released, slack - released
-        found[one.cluster] = _with_settings(one.cluster, entry, _settings(spec, one, goal))
-    return tuple(found.get(one.cluster) or entries[one.cluster] for one in clusters), again
+        if goal < min(floor, cluster.healthy):
+            released = max(0, min(slack, min(floor, cluster.healthy) - goal))
+            goal, slack = min(floor, cluster.healthy) - released, slack - released
+        updated[cluster.cluster] = _with_settings(cluster.cluster, entry, _settings(spec, cluster, goal))
+    return tuple(updated.get(member.cluster) or entries[member.cluster] for member in clusters), again
 
 
 def _floors(clusters: Sequence[Guarded], desired: int, seconds: float) -> tuple[dict[str, int], float | None]:
-    spare = sum(one.healthy for one in clusters) - desired
+    spare = sum(member.healthy for member in clusters) - desired
     if spare <= 0:
         # A Pod that recovers must not be evicted while the whole is still short.
-        return {one.cluster: one.healthy - spare for one in clusters}, None
-    floors, again = {one.cluster: one.healthy for one in clusters}, None
+        return {member.cluster: member.healthy - spare for member in clusters}, None
+    floors, again = {member.cluster: member.healthy for member in clusters}, None
     for cordoned, turn in ((True, DRAINING_TURN), (False, IDLE_TURN)):
-        names = [one.cluster for one in clusters if one.cordoned == cordoned and one.healthy]
+        names = [member.cluster for member in clusters if member.cordoned == cordoned and member.healthy]
         if 0 < spare < len(names):
             first = int(seconds // turn) * spare % len(names)
             names, again = names[first:] + names[:first], turn - seconds % turn
@@ -84,10 +84,14 @@ def _floors(clusters: Sequence[Guarded], desired: int, seconds: float) -> tuple[
         for name in names[:spare]:
             floors[name] -= 1
         spare -= len(names[:spare])
-    for one in sorted(clusters, key=lambda one: not one.cordoned):
-        share = floors[one.cluster] if one.cordoned else -(-spare * floors[one.cluster] // max(1, _left(floors, one)))
-        taken = min(spare, share, floors[one.cluster])
-        floors[one.cluster], spare = floors[one.cluster] - taken, spare - taken
+    for cluster in sorted(clusters, key=lambda member: not member.cordoned):
+        share = (
+            floors[cluster.cluster]
+            if cluster.cordoned
+            else -(-spare * floors[cluster.cluster] // max(1, _left(floors, cluster)))
+        )
+        taken = min(spare, share, floors[cluster.cluster])
+        floors[cluster.cluster], spare = floors[cluster.cluster] - taken, spare - taken
     return floors, again
 
 

@@ -20,15 +20,19 @@ def ordered_ranges(
         pods: the Pod counts of the clusters that can be waited for.
         end: the first ordinal beyond the whole set.
     """
-    found = dict(assigned)
+    ranges = dict(assigned)
     for name, wanted in assigned.items():
         had = before.get(name) or range(wanted.start, wanted.start)
         if wanted and had.start == wanted.start and had.stop < wanted.stop:
-            lower = [other for other, one in assigned.items() if one and one.start < wanted.start and other in pods]
+            lower = [
+                other
+                for other, ordinals in assigned.items()
+                if ordinals and ordinals.start < wanted.start and other in pods
+            ]
             if any(pods[other].available < len(assigned[other]) for other in lower):
-                found[name] = had
+                ranges[name] = had
         elif had and had.stop > end and wanted == range(had.start, end):
-            higher = [other for other, one in before.items() if one.start > had.start and other in pods]
+            higher = [other for other, ordinals in before.items() if ordinals.start > had.start and other in pods]
             if any(pods[other].existing for other in higher if not assigned.get(other)):
-                found[name] = had
-    return found
+                ranges[name] = had
+    return ranges

@@ -61,28 +61,28 @@ class Situation:
 def advance(rollout: Rollout, situation: Situation) -> Rollout:
     """Return the next state. `rollout` has an entry for each copy. Entries of other clusters are left unchanged."""
     copies = situation.copies
-    before = {one.cluster: one for one in rollout.clusters}
-    entries = {one.cluster: settled(situation.workload, one, before[one.cluster]) for one in copies}
+    before = {previous.cluster: previous for previous in rollout.clusters}
+    entries = {copy.cluster: settled(situation.workload, copy, before[copy.cluster]) for copy in copies}
     rollout = _restarted(rollout, situation)
     if rollout.phase not in FAILED_PHASES:
         if any(entry.state != before[name].state for name, entry in entries.items()):
             rollout = replace(rollout, since="")  # each cluster gets the full deadline
         rollout = _through_stages(rollout, situation, entries)
-    goals = {one.cluster: _goal(rollout, situation, one, entries[one.cluster]) for one in copies}
+    goals = {copy.cluster: _goal(rollout, situation, copy, entries[copy.cluster]) for copy in copies}
     entries = take_turns(situation.workload, copies, entries, goals, situation.now)
     if rollout.phase == PROGRESSING:
         rollout, entries = _in_progress(rollout, situation, entries)
-    for one in copies:
-        entry = entries[one.cluster]
+    for current in copies:
+        entry = entries[current.cluster]
         good = replace(entry.good, partition=entry.runs.partition)
-        stage = one.stage.name if situation.stages else ""
-        before[one.cluster] = replace(entry, good=good, stage=stage, traffic=_traffic(rollout, one, entry))
+        stage = current.stage.name if situation.stages else ""
+        before[current.cluster] = replace(entry, good=good, stage=stage, traffic=_traffic(rollout, current, entry))
     return replace(rollout, clusters=tuple(before[name] for name in sorted(before)))
 
 
 def _restarted(rollout: Rollout, situation: Situation) -> Rollout:
     """Begin at the first stage if the template or the list of stages has changed."""
-    names = tuple(one.name for one in situation.stages.ordered) if situation.stages else ()
+    names = tuple(stage.name for stage in situation.stages.ordered) if situation.stages else ()
     unfinished = rollout.stage or rollout.phase != COMPLETE
     if rollout.cause == situation.cause and (names == rollout.stages or not unfinished):
         return replace(rollout, stages=names)
@@ -102,13 +102,13 @@ def _through_stages(rollout: Rollout, situation: Situation, entries: Entries) ->
     """Pass as many stages as possible, and set the phase."""
     if situation.paused:
         return replace(rollout, phase=PAUSED, message="the rollout is paused", since="", ready_since="")
-    changed = [one for one in situation.copies if _is_changed(one, entries[one.cluster])]
+    changed = [copy for copy in situation.copies if _is_changed(copy, entries[copy.cluster])]
     while rollout.stage:
         position = _position(rollout, rollout.stage)
-        reached = [one for one in changed if _position(rollout, one.stage.name) <= position]
-        own = [one for one in reached if one.stage.name == rollout.stage]
-        is_needed = len(reached) < len(changed) or all(one.skipped for one in reached)
-        if own and all(one.skipped for one in own) and is_needed:
+        reached = [copy for copy in changed if _position(rollout, copy.stage.name) <= position]
+        own = [copy for copy in reached if copy.stage.name == rollout.stage]
+        is_needed = len(reached) < len(changed) or all(copy.skipped for copy in reached)
+        if own and all(copy.skipped for copy in own) and is_needed:
             message = f"stage {rollout.stage} waits for {_names(own)}, which cannot be updated now"
             return replace(rollout, phase=PROGRESSING, message=message, since="", ready_since="")
         if own:
@@ -123,8 +123,8 @@ def _through_stages(rollout: Rollout, situation: Situation, entries: Entries) ->
 
 def _was_started(rollout: Rollout, entries: Entries) -> bool:
     """Return whether a cluster of the current stage got the revision and is now being evicted."""
-    evicting = (one for one in rollout.clusters if one.cluster not in entries)
-    return any(one.stage == rollout.stage and one.runs.revision == rollout.target for one in evicting)
+    evicting = (entry for entry in rollout.clusters if entry.cluster not in entries)
+    return any(entry.stage == rollout.stage and entry.runs.revision == rollout.target for entry in evicting)
 
 
 def _is_changed(copy: Copy, entry: ClusterRollout) -> bool:
@@ -137,27 +137,27 @@ def _check_stage(
 ) -> tuple[Rollout, bool]:
     """Return the rollout and whether the stage has passed. `copies` includes the updated clusters of earlier stages."""
     now, token = situation.now, f"{stage.name}/{rollout.number}"
-    outdated = [one for one in copies if entries[one.cluster].runs != one.target]
+    outdated = [copy for copy in copies if entries[copy.cluster].runs != copy.target]
     approved = rollout.approved or situation.approval == token or stage.name in situation.approved_stages
-    if stage.approval and not approved and any(one.stage.name == stage.name for one in outdated):
+    if stage.approval and not approved and any(copy.stage.name == stage.name for copy in outdated):
         message = f"stage {stage.name} needs approval: annotate the object with {APPROVE}={token}"
         return replace(rollout, phase=AWAITING_APPROVAL, message=message), False
     rollout = replace(rollout, approved=True, phase=PROGRESSING, message="")
-    copies, pending = ([one for one in some if not one.skipped] for some in (copies, outdated))
-    for one in copies:
-        if one.failure and one not in pending and one.confirms(entries[one.cluster]):
-            return _failed(rollout, situation, f"{one.cluster}: {one.failure}"), False
-    if waits := [f"{one.blocked_by or one.awaits} in {one.cluster}" for one in copies if _waits(one, pending)]:
+    copies, pending = ([copy for copy in some if not copy.skipped] for some in (copies, outdated))
+    for current in copies:
+        if current.failure and current not in pending and current.confirms(entries[current.cluster]):
+            return _failed(rollout, situation, f"{current.cluster}: {current.failure}"), False
+    if waits := [f"{copy.blocked_by or copy.awaits} in {copy.cluster}" for copy in copies if _waits(copy, pending)]:
         # The other object has its own deadline.
         return replace(rollout, message=f"stage {stage.name} waits for {waits[0]}", since="", ready_since=""), False
-    unready = [one for one in copies if one in pending or entries[one.cluster].state != UPDATED or not one.healthy]
+    unready = [copy for copy in copies if copy in pending or entries[copy.cluster].state != UPDATED or not copy.healthy]
     deadline = situation.stages.deadline_seconds
     if unready:
-        draining = any(entries[one.cluster].state == DRAINING for one in unready)
+        draining = any(entries[copy.cluster].state == DRAINING for copy in unready)
         since = format_time(now) if not rollout.since else rollout.since
         if _seconds_since(since, now) >= deadline and not draining:
-            problem = next((f": {one.problem}" for one in unready if one.problem), "")
-            started = [one for one in unready if one not in pending] or unready
+            problem = next((f": {copy.problem}" for copy in unready if copy.problem), "")
+            started = [copy for copy in unready if copy not in pending] or unready
             why = f"{_names(started)} did not become ready within {deadline} s{problem}"
             return _failed(rollout, situation, why), False
         return replace(rollout, since="" if draining else since, ready_since=""), False
@@ -210,37 +210,43 @@ def _has_started(rollout: Rollout, stage: str) -> bool:
 
 def _in_progress(rollout: Rollout, situation: Situation, entries: Entries) -> tuple[Rollout, Entries]:
     """Describe what the rollout waits for, or complete it."""
-    open_ = [one for one in situation.copies if entries[one.cluster].state != UPDATED]
-    if rollout.stage or any(not one.skipped and not one.absent for one in open_):
+    open_ = [copy for copy in situation.copies if entries[copy.cluster].state != UPDATED]
+    if rollout.stage or any(not copy.skipped and not copy.absent for copy in open_):
         return replace(rollout, message=rollout.message or _describe(rollout, open_, entries)), entries
     message = f"{_names(open_)} will be updated as soon as possible" if open_ else ""
     rollout = replace(rollout, phase=COMPLETE, message=message)
-    if any(one.partition(one.target) and one.pods.wanted and _is_partial(rollout, entries) for one in situation.copies):
+    if any(
+        copy.partition(copy.target) and copy.pods.wanted and _is_partial(rollout, entries) for copy in situation.copies
+    ):
         return replace(rollout, message="the partition keeps the lower ordinals at their revision"), entries
     if open_ and len(open_) == len(situation.copies):
         return rollout, entries  # no cluster has proven the revision
-    done = {name: replace(one, good=one.runs) if one.state == UPDATED else one for name, one in entries.items()}
+    done = {
+        name: replace(entry, good=entry.runs) if entry.state == UPDATED else entry for name, entry in entries.items()
+    }
     return replace(rollout, stable=rollout.target), done
 
 
 def _is_partial(rollout: Rollout, entries: Entries) -> bool:
-    return rollout.target != rollout.stable or any(not one.runs.same_content(one.good) for one in entries.values())
+    return rollout.target != rollout.stable or any(
+        not entry.runs.same_content(entry.good) for entry in entries.values()
+    )
 
 
 def _describe(rollout: Rollout, open_: Sequence[Copy], entries: Entries) -> str:
     parts = []
-    for one in open_:
-        state = entries[one.cluster].state
+    for current in open_:
+        state = entries[current.cluster].state
         if state == WAITING:
             continue
-        pods, text = one.pods, f"{one.cluster} is {state.lower()}"
-        if state not in (DRAINING, STOPPING) and (one.problem or one.failure):
-            text += f" ({one.problem or one.failure})"[:512]
-        elif state == UPDATING and entries[one.cluster].grant is not None and not entries[one.cluster].grant:
-            text = f"{one.cluster} waits because too many Pods are unavailable ({pods.available} available there)"
+        pods, text = current.pods, f"{current.cluster} is {state.lower()}"
+        if state not in (DRAINING, STOPPING) and (current.problem or current.failure):
+            text += f" ({current.problem or current.failure})"[:512]
+        elif state == UPDATING and entries[current.cluster].grant is not None and not entries[current.cluster].grant:
+            text = f"{current.cluster} waits because too many Pods are unavailable ({pods.available} available there)"
         parts.append(text)
-    blocked = next((f"{one.cluster} waits for {one.blocked_by}" for one in open_ if one.blocked_by), "")
-    due = any(_has_started(rollout, one.stage.name) for one in open_)
+    blocked = next((f"{copy.cluster} waits for {copy.blocked_by}" for copy in open_ if copy.blocked_by), "")
+    due = any(_has_started(rollout, copy.stage.name) for copy in open_)
     idle = "too many Pods are unavailable to update another cluster" if due else "Pods are not ready"
     text = ", ".join(parts[:MAX_NAMED]) or blocked or idle
     return f"stage {rollout.stage}: {text}" if rollout.stage else text
@@ -258,4 +264,4 @@ def _traffic(rollout: Rollout, copy: Copy, entry: ClusterRollout) -> int | None:
 
 def _names(copies: Sequence[Copy]) -> str:
     more = f" and {len(copies) - MAX_NAMED} more" if len(copies) > MAX_NAMED else ""
-    return ", ".join(one.cluster for one in copies[:MAX_NAMED]) + more
+    return ", ".join(copy.cluster for copy in copies[:MAX_NAMED]) + more

@@ -35,11 +35,13 @@ NO_RELEASE = Release()
 def release_of(spec: Object, cluster: str) -> Release:
     """Return a cluster's release from a Placement's spec."""
     rollout = spec.get("rollout") or {}
-    entry = next((one for one in rollout.get("clusters") or () if one["name"] == cluster), None)
+    entry = next((candidate for candidate in rollout.get("clusters") or () if candidate["name"] == cluster), None)
     if entry is None:
         return NO_RELEASE
     revision = entry.get("revision") or ""
-    content = next((one.get("content") for one in rollout.get("revisions") or () if one["name"] == revision), "")
+    content = next(
+        (candidate.get("content") for candidate in rollout.get("revisions") or () if candidate["name"] == revision), ""
+    )
     return Release(
         entry.get("step") or 1, revision, content or "", entry.get("patch") or "", entry.get("settings") or ""
     )

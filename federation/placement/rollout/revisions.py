@@ -114,8 +114,8 @@ def _differences(before: Any, after: Any, path: str) -> Iterator[Object]:
             else:
                 yield from _differences(before[name], after[name], below)
     elif isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
-        for index, (one, other) in enumerate(zip(before, after, strict=True)):
-            yield from _differences(one, other, f"{path}/{index}")
+        for index, (item, other) in enumerate(zip(before, after, strict=True)):
+            yield from _differences(item, other, f"{path}/{index}")
     else:
         yield {"op": "replace", "path": path, "value": after}
 
@@ -123,5 +123,5 @@ def _differences(before: Any, after: Any, path: str) -> Iterator[Object]:
 def _without(value: Object, path: Path) -> Object:
     first, rest = path[0], path[1:]
     if not rest:
-        return {name: one for name, one in value.items() if name != first}
+        return {name: item for name, item in value.items() if name != first}
     return {**value, first: _without(value[first], rest)} if isinstance(value.get(first), dict) else value

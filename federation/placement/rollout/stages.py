@@ -45,7 +45,7 @@ class Stages:
 
     def stage_of(self, member: Member) -> Stage:
         """Return the first stage that selects the cluster."""
-        return next(one for one in self.ordered if one.clusters.matches(member))
+        return next(stage for stage in self.ordered if stage.clusters.matches(member))
 
 
 NO_STAGES = Stages()
@@ -55,8 +55,8 @@ def stages_of(given: Object | None) -> Stages:
     """Parse a policy's `spec.rollout`. Raises ValueError."""
     if not given:
         return NO_STAGES
-    stages = tuple(_stage(one) for one in given.get("stages") or ())
-    if len({one.name for one in stages}) < len(stages):
+    stages = tuple(_stage(stage) for stage in given.get("stages") or ())
+    if len({stage.name for stage in stages}) < len(stages):
         raise ValueError("stage names must be unique")
     deadline = given.get("progressDeadlineSeconds") or DEFAULT_DEADLINE
     return Stages(stages, deadline, given.get("onFailure") == "Rollback")

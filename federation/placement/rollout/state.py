@@ -89,7 +89,7 @@ class Rollout:
     """A template generation whose partition is passed on unchanged, because an earlier release placed it so."""
 
     def of(self, cluster: str) -> ClusterRollout | None:
-        return next((one for one in self.clusters if one.cluster == cluster), None)
+        return next((entry for entry in self.clusters if entry.cluster == cluster), None)
 
 
 def rollout_of(given: Object | None) -> Rollout | None:
@@ -97,8 +97,8 @@ def rollout_of(given: Object | None) -> Rollout | None:
     if not given:
         return None
     return Rollout(
-        clusters=tuple(_cluster_of(one) for one in given.get("clusters") or ()),
-        revisions={one["name"]: one.get("content") or "" for one in given.get("revisions") or ()},
+        clusters=tuple(_cluster_of(entry) for entry in given.get("clusters") or ()),
+        revisions={revision["name"]: revision.get("content") or "" for revision in given.get("revisions") or ()},
         target=given.get("target") or "",
         stable=given.get("stable") or "",
         cause=given.get("cause") or "",
@@ -117,7 +117,7 @@ def rollout_of(given: Object | None) -> Rollout | None:
 def stored_form(rollout: Rollout) -> Object:
     """Build a Placement's `spec.rollout`, omitting empty fields."""
     return _without_empty(
-        clusters=[_stored_cluster(one) for one in rollout.clusters],
+        clusters=[_stored_cluster(entry) for entry in rollout.clusters],
         revisions=[_without_empty(name=name, content=text) for name, text in sorted(rollout.revisions.items())],
         target=rollout.target,
         stable=rollout.stable,
@@ -150,17 +150,22 @@ def _cluster_of(given: Object) -> ClusterRollout:
     )
 
 
-def _stored_cluster(one: ClusterRollout) -> Object:
-    found = _stored_version(one.runs) | _without_empty(
-        name=one.cluster, step=one.step, state=one.state, stage=one.stage, since=one.since, settings=one.settings
+def _stored_cluster(entry: ClusterRollout) -> Object:
+    stored = _stored_version(entry.runs) | _without_empty(
+        name=entry.cluster,
+        step=entry.step,
+        state=entry.state,
+        stage=entry.stage,
+        since=entry.since,
+        settings=entry.settings,
     )
-    if one.good != one.runs:
-        found["lastGood"] = _stored_version(one.good)
-    if one.grant is not None:
-        found["grant"] = {"maxUnavailable": one.grant.unavailable, "maxSurge": one.grant.surge}
-    if one.traffic is not None:
-        found["trafficPercent"] = one.traffic
-    return found
+    if entry.good != entry.runs:
+        stored["lastGood"] = _stored_version(entry.good)
+    if entry.grant is not None:
+        stored["grant"] = {"maxUnavailable": entry.grant.unavailable, "maxSurge": entry.grant.surge}
+    if entry.traffic is not None:
+        stored["trafficPercent"] = entry.traffic
+    return stored
 
 
 def _version_of(given: Object) -> Version:

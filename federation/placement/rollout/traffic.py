@@ -10,7 +10,7 @@ from cluster.machinery.objects import Object
 def traffic_of(placement: Object) -> dict[str, int]:
     """Return the percentage of DNS answers for each cluster that the Placement's rollout limits."""
     entries = (placement["spec"].get("rollout") or {}).get("clusters") or ()
-    return {one["name"]: one["trafficPercent"] for one in entries if "trafficPercent" in one}
+    return {entry["name"]: entry["trafficPercent"] for entry in entries if "trafficPercent" in entry}
 
 
 def limits_for(named: Object, service: Callable[[str], Object | None], placements: Iterable[Object]) -> dict[str, int]:
@@ -22,19 +22,19 @@ def limits_for(named: Object, service: Callable[[str], Object | None], placement
         service: returns a Service in its namespace by name.
         placements: the Placements in its namespace that limit traffic.
     """
-    found: dict[str, int] = {}
+    limits: dict[str, int] = {}
     for placement in placements:
         services = [named] if named["kind"] == "Service" else map(service, _backends(named))
-        selectors = [selector for one in services if (selector := ((one or {}).get("spec") or {}).get("selector"))]
+        selectors = [selector for obj in services if (selector := ((obj or {}).get("spec") or {}).get("selector"))]
         if any(selector.items() <= labels.items() for labels in _pod_labels(placement) for selector in selectors):
             for cluster, percent in traffic_of(placement).items():
-                found[cluster] = min(percent, found.get(cluster, percent))
-    return found
+                limits[cluster] = min(percent, limits.get(cluster, percent))
+    return limits
 
 
 def _pod_labels(placement: Object) -> Iterator[Object]:
-    for one in placement["spec"]["rollout"].get("revisions") or ():
-        content = orjson.loads(one.get("content") or "{}")
+    for revision in placement["spec"]["rollout"].get("revisions") or ():
+        content = orjson.loads(revision.get("content") or "{}")
         pod = (content.get("spec") or {}).get("template") or content  # a custom workload, or a Pod template
         yield (pod.get("metadata") or {}).get("labels") or {}
 
@@ -43,7 +43,7 @@ def _backends(route: Object) -> Iterator[str]:
     spec = route.get("spec") or {}
     rules = spec.get("rules") or ()
     if route["kind"] != "Ingress":
-        yield from (one["name"] for rule in rules for one in rule.get("backendRefs") or ())
+        yield from (ref["name"] for rule in rules for ref in rule.get("backendRefs") or ())
         return
     paths = (path for rule in rules for path in (rule.get("http") or {}).get("paths") or ())
     for backend in (spec.get("defaultBackend"), *(path.get("backend") for path in paths)):

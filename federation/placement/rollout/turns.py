@@ -41,29 +41,29 @@ def take_turns(
     workload: Workload, copies: Sequence[Copy], entries: Entries, goals: Mapping[str, Version], now: dt.datetime
 ) -> Entries:
     """Return the entries after starting the updates that the budget allows. `goals` has a version for each cluster."""
-    found = {one.cluster: _without_stale_turn(entries[one.cluster], goals[one.cluster]) for one in copies}
-    moving = [one for one in copies if goals[one.cluster] != found[one.cluster].runs and not one.skipped]
-    running = [one for one in moving if not _is_empty(workload, one)]
-    returning = {name for name, entry in found.items() if goals[name].same_content(entry.good)}
-    if workload.strategy == ROLLING and len(copies) > 1 and any(one.pods.existing for one in copies):
-        grants = grants_for(workload, copies, found, {one.cluster for one in running}, returning)
-        found = {name: replace(entry, grant=grants.get(name, entry.grant)) for name, entry in found.items()}
-        running = [one for one in running if one.cluster in grants]
+    updated = {copy.cluster: _without_stale_turn(entries[copy.cluster], goals[copy.cluster]) for copy in copies}
+    moving = [copy for copy in copies if goals[copy.cluster] != updated[copy.cluster].runs and not copy.skipped]
+    running = [copy for copy in moving if not _is_empty(workload, copy)]
+    returning = {name for name, entry in updated.items() if goals[name].same_content(entry.good)}
+    if workload.strategy == ROLLING and len(copies) > 1 and any(copy.pods.existing for copy in copies):
+        grants = grants_for(workload, copies, updated, {copy.cluster for copy in running}, returning)
+        updated = {name: replace(entry, grant=grants.get(name, entry.grant)) for name, entry in updated.items()}
+        running = [copy for copy in running if copy.cluster in grants]
     else:
-        found = {name: replace(entry, grant=None) for name, entry in found.items()}
-    for one in running:
-        if one.cluster not in returning:
-            found[one.cluster] = _drained(one, found[one.cluster], now)
-    starting = [one for one in running if not drain_seconds_left(one, found[one.cluster], now)]
+        updated = {name: replace(entry, grant=None) for name, entry in updated.items()}
+    for current in running:
+        if current.cluster not in returning:
+            updated[current.cluster] = _drained(current, updated[current.cluster], now)
+    starting = [copy for copy in running if not drain_seconds_left(copy, updated[copy.cluster], now)]
     if workload.strategy == RECREATE and len(copies) > 1:
-        starting = _stop_first(starting, found) if len(starting) == len(running) else []
-    if _may_fill_empty(workload, copies, found, moving):
-        starting += [one for one in moving if _is_empty(workload, one)]
-    for one in starting:
-        entry, goal = found[one.cluster], goals[one.cluster]
-        state = UPDATING if goal == one.target else REVERTING
-        found[one.cluster] = replace(entry, runs=goal, step=entry.step + 1, state=state)
-    return {one.cluster: _with_idle_state(one, found[one.cluster]) for one in copies}
+        starting = _stop_first(starting, updated) if len(starting) == len(running) else []
+    if _may_fill_empty(workload, copies, updated, moving):
+        starting += [copy for copy in moving if _is_empty(workload, copy)]
+    for current in starting:
+        entry, goal = updated[current.cluster], goals[current.cluster]
+        state = UPDATING if goal == current.target else REVERTING
+        updated[current.cluster] = replace(entry, runs=goal, step=entry.step + 1, state=state)
+    return {copy.cluster: _with_idle_state(copy, updated[copy.cluster]) for copy in copies}
 
 
 def drain_seconds_left(copy: Copy, entry: ClusterRollout, now: dt.datetime) -> float:
@@ -89,11 +89,11 @@ def _is_empty(workload: Workload, copy: Copy) -> bool:
 
 def _may_fill_empty(workload: Workload, copies: Sequence[Copy], entries: Entries, moving: Sequence[Copy]) -> bool:
     """Clusters without Pods may get some by failover, so they wait until another cluster has proven the revision."""
-    others = [(one, entries[one.cluster]) for one in copies if not _is_empty(workload, one) and not one.skipped]
-    names = {one.cluster for one in moving}
-    busy = [entry for one, entry in others if one.cluster in names or entry.state == UPDATING]
-    proven = any(entry.state == UPDATED and entry.runs == one.target for one, entry in others)
-    return not busy or proven or workload.strategy == ON_DELETE or not any(one.pods.existing for one in copies)
+    others = [(copy, entries[copy.cluster]) for copy in copies if not _is_empty(workload, copy) and not copy.skipped]
+    names = {copy.cluster for copy in moving}
+    busy = [entry for copy, entry in others if copy.cluster in names or entry.state == UPDATING]
+    proven = any(entry.state == UPDATED and entry.runs == copy.target for copy, entry in others)
+    return not busy or proven or workload.strategy == ON_DELETE or not any(copy.pods.existing for copy in copies)
 
 
 def _drained(copy: Copy, entry: ClusterRollout, now: dt.datetime) -> ClusterRollout:
@@ -104,13 +104,13 @@ def _drained(copy: Copy, entry: ClusterRollout, now: dt.datetime) -> ClusterRoll
 
 def _stop_first(starting: Sequence[Copy], entries: Entries) -> list[Copy]:
     """Stop the Pods in all these clusters, and return the clusters once no Pod is left in any of them."""
-    busy = [one for one in starting if one.pods.existing or one.pods.terminating]
-    if not busy and all(entries[one.cluster].state != STOPPING for one in starting):
+    busy = [copy for copy in starting if copy.pods.existing or copy.pods.terminating]
+    if not busy and all(entries[copy.cluster].state != STOPPING for copy in starting):
         return list(starting)
-    for one in starting:
-        if (entry := entries[one.cluster]).state != STOPPING:
-            entries[one.cluster] = replace(entry, state=STOPPING, step=entry.step + 1)
-    return list(starting) if not busy and all(one.confirms(entries[one.cluster]) for one in starting) else []
+    for current in starting:
+        if (entry := entries[current.cluster]).state != STOPPING:
+            entries[current.cluster] = replace(entry, state=STOPPING, step=entry.step + 1)
+    return list(starting) if not busy and all(copy.confirms(entries[copy.cluster]) for copy in starting) else []
 
 
 def _with_idle_state(copy: Copy, entry: ClusterRollout) -> ClusterRollout:

@@ -136,7 +136,10 @@ def _sum_counts(template: Object, reports: Sequence[Reported], counts: _Counts) 
     existing = [report.status for report in reports if not report.lost]
     late, until_then = counts.undecided
     for name in (*counts.always, *counts.if_any):
-        total = sum(number(one, name) or (number(one, until_then) if name == late else 0) for one in existing)
+        total = sum(
+            number(member_status, name) or (number(member_status, until_then) if name == late else 0)
+            for member_status in existing
+        )
         if total or name in counts.always:
             status[name] = total
     lost = {report.cluster for report in planned if report.lost}
@@ -148,7 +151,11 @@ def _sum_counts(template: Object, reports: Sequence[Reported], counts: _Counts) 
 
 def _revisions(reports: Sequence[Reported]) -> Object:
     """Return StatefulSet revisions: those of the first member that is mid-rollout, or else of the first member."""
-    pairs = [(one.status.get("currentRevision"), one.status.get("updateRevision")) for one in reports if one.status]
+    pairs = [
+        (report.status.get("currentRevision"), report.status.get("updateRevision"))
+        for report in reports
+        if report.status
+    ]
     chosen = next((pair for pair in pairs if pair[0] != pair[1]), pairs[0] if pairs else (None, None))
     return {field: value for field, value in zip(("currentRevision", "updateRevision"), chosen, strict=True) if value}
 
@@ -161,16 +168,16 @@ def _load_balancer(_template: Object, reports: Sequence[Reported]) -> Object:
     """Merge the load balancer addresses of all members, without duplicates, in cluster name order."""
     addresses: list[Any] = []
     for report in reports:
-        for one in ((report.status or {}).get("loadBalancer") or {}).get("ingress") or ():
-            if one not in addresses:
-                addresses.append(one)
+        for entry in ((report.status or {}).get("loadBalancer") or {}).get("ingress") or ():
+            if entry not in addresses:
+                addresses.append(entry)
     return {"loadBalancer": {"ingress": addresses} if addresses else {}}
 
 
 def _claim(_template: Object, reports: Sequence[Reported]) -> Object:
     """Aggregate a claim: Lost if lost anywhere, otherwise Bound if bound anywhere, with the smallest capacity."""
     phases = [(report.status or {}).get("phase") or "Pending" for report in reports]
-    bound = "Bound" in phases and all(one.status for one in reports)  # it stays Pending where no Pod uses it
+    bound = "Bound" in phases and all(report.status for report in reports)  # it stays Pending where no Pod uses it
     status: Object = {"phase": "Lost" if "Lost" in phases else "Bound" if bound else "Pending"}
     modes = [mode for report in reports for mode in (report.status or {}).get("accessModes") or ()]
     if modes:
@@ -220,7 +227,7 @@ def _unknown_kind(template: Object, reports: Sequence[Reported]) -> Object | Non
     generation = (
         {"observedGeneration": observed} if observed is not None and "observedGeneration" in statuses[0] else {}
     )
-    if len(statuses) == len(reports) and all(json_equal(one, bare[0]) for one in bare):
+    if len(statuses) == len(reports) and all(json_equal(status, bare[0]) for status in bare):
         return bare[0] | generation
     listed = ", ".join(report.cluster for report in reports)
     message = f"clusters {listed} report different statuses; the object's Placement has each of them"
@@ -237,7 +244,9 @@ def _aggregate_by_rule(template: Object, reports: Sequence[Reported], rule: Kind
     except RuleError as error:
         without = _unknown_kind(template, reports) or {}
         message = f"KindRule {rule.name}: {error}"[:MESSAGE_LIMIT]
-        conditions = [one for one in without.get("conditions") or () if one.get("type") != _UNDERSTOOD]
+        conditions = [
+            condition for condition in without.get("conditions") or () if condition.get("type") != _UNDERSTOOD
+        ]
         failed = _condition(template, reports, _UNDERSTOOD, "RuleFailed", message)
         return without | {"conditions": [*conditions, failed]}
     observed = observed_generation(template, reports)
@@ -248,11 +257,16 @@ def _aggregate_by_rule(template: Object, reports: Sequence[Reported], rule: Kind
 
 def _condition(template: Object, reports: Sequence[Reported], kind: str, reason: str, message: str) -> Object:
     """Build a False condition with all commonly required fields, without reading the clock."""
-    said = [one for report in reports for one in (report.status or {}).get("conditions") or () if isinstance(one, dict)]
-    times = [one["lastTransitionTime"] for one in said if isinstance(one.get("lastTransitionTime"), str)]
+    reported = [
+        entry
+        for report in reports
+        for entry in (report.status or {}).get("conditions") or ()
+        if isinstance(entry, dict)
+    ]
+    times = [entry["lastTransitionTime"] for entry in reported if isinstance(entry.get("lastTransitionTime"), str)]
     since = max(times, default=(template.get("metadata") or {}).get("creationTimestamp"))
-    found = {"type": kind, "status": "False", "reason": reason, "message": message}
-    return found | ({"lastTransitionTime": since} if since else {})
+    condition = {"type": kind, "status": "False", "reason": reason, "message": message}
+    return condition | ({"lastTransitionTime": since} if since else {})
 
 
 _SPECIAL: Mapping[tuple[str, str], Callable[[Object, Sequence[Reported]], Object]] = {

@@ -22,13 +22,14 @@ def merge_conditions(statuses: Mapping[str, Object | None], lost: Collection[str
         for condition in (statuses[cluster] or {}).get("conditions") or ():
             if isinstance(condition, dict) and isinstance(condition.get("type"), str):
                 by_type.setdefault(condition["type"], {})[cluster] = condition
-    return [_worst(kind, found, sorted(statuses), lost) for kind, found in by_type.items()]
+    return [_worst(kind, by_cluster, sorted(statuses), lost) for kind, by_cluster in by_type.items()]
 
 
 def is_true(status: Object | None, *kinds: str) -> bool:
     """Return whether any of these conditions is True in a status."""
     return any(
-        one.get("type") in kinds and one.get("status") == "True" for one in (status or {}).get("conditions") or ()
+        condition.get("type") in kinds and condition.get("status") == "True"
+        for condition in (status or {}).get("conditions") or ()
     )
 
 
@@ -38,25 +39,26 @@ def number(status: Object | None, field: str) -> int:
     return value if isinstance(value, int) else 0
 
 
-def _worst(kind: str, found: Mapping[str, Object], clusters: Sequence[str], lost: Collection[str]) -> Object:
+def _worst(kind: str, by_cluster: Mapping[str, Object], clusters: Sequence[str], lost: Collection[str]) -> Object:
     bad = kind.endswith(_BAD_WHEN_TRUE)
     order = ["True", "Unknown", "False"] if bad else ["False", "Unknown", "True"]
-    missing = [cluster for cluster in clusters if cluster not in found] if not bad else []
-    message = {cluster: condition.get("status") or "Unknown" for cluster, condition in found.items()}
+    missing = [cluster for cluster in clusters if cluster not in by_cluster] if not bad else []
+    message = {cluster: condition.get("status") or "Unknown" for cluster, condition in by_cluster.items()}
     status = min(
-        [*message.values(), *(["Unknown"] if missing else [])], key=lambda one: order.index(one) if one in order else 1
+        [*message.values(), *(["Unknown"] if missing else [])],
+        key=lambda value: order.index(value) if value in order else 1,
     )
-    deciding = [cluster for cluster in sorted(found) if message[cluster] == status]
+    deciding = [cluster for cluster in sorted(by_cluster) if message[cluster] == status]
     # Prefer the reason of a rollout in progress over that of a finished one.
-    first = min(deciding, key=lambda cluster: found[cluster].get("reason") == _DONE) if deciding else ""
+    first = min(deciding, key=lambda cluster: by_cluster[cluster].get("reason") == _DONE) if deciding else ""
     result: Object = {"type": kind, "status": status}
-    result["reason"] = (found[first].get("reason") if first else None) or "ClustersWithoutStatus"
-    lines = [f"{cluster}: {found[cluster].get('message') or status}" for cluster in deciding]
+    result["reason"] = (by_cluster[first].get("reason") if first else None) or "ClustersWithoutStatus"
+    lines = [f"{cluster}: {by_cluster[cluster].get('message') or status}" for cluster in deciding]
     if status == "Unknown":
         lines += [f"{cluster}: {'unreachable' if cluster in lost else 'not reported yet'}" for cluster in missing]
     result["message"] = "; ".join(lines)[:MESSAGE_LIMIT]
     for field in ("lastUpdateTime", "lastTransitionTime", "lastProbeTime"):
-        times = [found[cluster][field] for cluster in deciding or found if found[cluster].get(field)]
+        times = [by_cluster[cluster][field] for cluster in deciding or by_cluster if by_cluster[cluster].get(field)]
         if times:
             result[field] = max(times)
     return result

@@ -34,8 +34,8 @@ class EventEntry:
 
 def event_entries(placement: Object) -> list[EventEntry]:
     """Return entries for placement, moves and problems, with problems last, where readers look first."""
-    found = [*_placement_events(placement), *_failover_events(placement), *_rollout_events(placement)]
-    return [*found, *_problem_events(placement)]
+    entries = [*_placement_events(placement), *_failover_events(placement), *_rollout_events(placement)]
+    return [*entries, *_problem_events(placement)]
 
 
 def events(placement: Object) -> list[Object]:
@@ -73,11 +73,11 @@ def _placement_events(placement: Object) -> Iterator[EventEntry]:
     by = f" by policy {spec['policy']}" if spec.get("policy") else ""
     clusters = spec.get("clusters") or ()
     if clusters:
-        details = "; ".join(f"{one['name']}: {one.get('why') or 'a copy'}" for one in clusters)
+        details = "; ".join(f"{entry['name']}: {entry.get('why') or 'a copy'}" for entry in clusters)
         yield EventEntry(NORMAL, "Placed", f"Placed in {pluralize(len(clusters), 'cluster')}{by}: {details}", at)
     passed = spec.get("passedOver") or ()
     if passed:
-        details = "; ".join(f"{one['cluster']}: {one.get('why')}" for one in passed)
+        details = "; ".join(f"{entry['cluster']}: {entry.get('why')}" for entry in passed)
         yield EventEntry(NORMAL if clusters else WARNING, "PassedOver", f"Not placed everywhere{by}: {details}", at)
     if not clusters and not spec.get("tombstones"):
         yield EventEntry(WARNING, "NotPlaced", f"Not placed in any cluster{by}", at)
@@ -90,26 +90,30 @@ def _failover_events(placement: Object) -> Iterator[EventEntry]:
     if kept := spec.get("keptReplicas"):
         message = f"Autoscaler deleted: keeping its {kept['replicas']} replicas instead of {kept['before']}"
         yield EventEntry(NORMAL, "ReplicasKept", message, kept["since"])
-    for one in spec.get("clusters") or ():
-        if one.get("surge"):
-            extra = pluralize(one["surge"], "replica")
-            message = f"{one['name']}: keeps {extra} more until those in other clusters are ready"
+    for entry in spec.get("clusters") or ():
+        if entry.get("surge"):
+            extra = pluralize(entry["surge"], "replica")
+            message = f"{entry['name']}: keeps {extra} more until those in other clusters are ready"
             yield EventEntry(NORMAL, "Moving", message, at)
-    for one in spec.get("evicting") or ():
-        message = f"{one['name']}: {one.get('reason')}; its copy stays until its replacement is ready"
-        yield EventEntry(WARNING, "Evicting", message, one.get("since") or at)
-    for one in spec.get("tombstones") or ():
-        message = f"{one['cluster']}: deleting its copy ({one.get('why')}); not confirmed yet"
-        yield EventEntry(NORMAL, "Removing", message, one.get("since") or at)
-    for one in spec.get("leftVolumes") or ():
-        name, first, last = spec["template"]["name"], one["ordinalStart"], one["ordinalStart"] + one["replicas"] - 1
+    for entry in spec.get("evicting") or ():
+        message = f"{entry['name']}: {entry.get('reason')}; its copy stays until its replacement is ready"
+        yield EventEntry(WARNING, "Evicting", message, entry.get("since") or at)
+    for entry in spec.get("tombstones") or ():
+        message = f"{entry['cluster']}: deleting its copy ({entry.get('why')}); not confirmed yet"
+        yield EventEntry(NORMAL, "Removing", message, entry.get("since") or at)
+    for entry in spec.get("leftVolumes") or ():
+        name, first, last = (
+            spec["template"]["name"],
+            entry["ordinalStart"],
+            entry["ordinalStart"] + entry["replicas"] - 1,
+        )
         pods = f"{name}-{first}" if first == last else f"{name}-{first} to {name}-{last}"
-        volumes = "are deleted, per its retention policy" if one.get("deleted") else "stay there"
-        message = f"{one['cluster']}: volumes of {pods} {volumes}; in other clusters these Pods start with empty ones"
-        yield EventEntry(WARNING, "VolumesLeft", message, one["since"])
+        volumes = "are deleted, per its retention policy" if entry.get("deleted") else "stay there"
+        message = f"{entry['cluster']}: volumes of {pods} {volumes}; in other clusters these Pods start with empty ones"
+        yield EventEntry(WARNING, "VolumesLeft", message, entry["since"])
     displaced = spec.get("displaced") or ()
     if displaced:
-        details = ", ".join(f"{one.get('replicas')} to {one['cluster']}" for one in displaced)
+        details = ", ".join(f"{moved.get('replicas')} to {moved['cluster']}" for moved in displaced)
         yield EventEntry(NORMAL, "FailedOver", f"Replicas of lost clusters run elsewhere; to return: {details}", at)
 
 
@@ -123,11 +127,13 @@ def _rollout_events(placement: Object) -> Iterator[EventEntry]:
 def _problem_events(placement: Object) -> Iterator[EventEntry]:
     spec, at = placement["spec"], _last_write_time(placement)
     since = _applied_since(placement) or at
-    for one in (placement.get("status") or {}).get("clusters") or ():
-        if one.get("state") in _BAD_STATES:
-            yield EventEntry(WARNING, one["state"], f"{one['name']}: {one.get('message') or one['state']}", since)
-        elif _waits_for_autoscaler(spec["template"], one):
-            message = f"{one['name']}: no autoscaler controller has responded; the target keeps its replicas"
+    for entry in (placement.get("status") or {}).get("clusters") or ():
+        if entry.get("state") in _BAD_STATES:
+            yield EventEntry(
+                WARNING, entry["state"], f"{entry['name']}: {entry.get('message') or entry['state']}", since
+            )
+        elif _waits_for_autoscaler(spec["template"], entry):
+            message = f"{entry['name']}: no autoscaler controller has responded; the target keeps its replicas"
             yield EventEntry(WARNING, "NoAutoscaler", message, since)
     if spec.get("unplaced"):
         yield EventEntry(
@@ -146,13 +152,13 @@ def _waits_for_autoscaler(template: Object, report: Object) -> bool:
 def _last_write_time(placement: Object) -> str:
     """Return when the spec was last written."""
     metadata = placement["metadata"]
-    times = [one.get("time") for one in metadata.get("managedFields") or () if not one.get("subresource")]
-    found: str = max((time for time in times if time), default=metadata["creationTimestamp"])
-    return found
+    times = [entry.get("time") for entry in metadata.get("managedFields") or () if not entry.get("subresource")]
+    latest: str = max((time for time in times if time), default=metadata["creationTimestamp"])
+    return latest
 
 
 def _applied_since(placement: Object) -> str:
-    for one in (placement.get("status") or {}).get("conditions") or ():
-        if one["type"] == "Applied":
-            return str(one.get("lastTransitionTime") or "")
+    for condition in (placement.get("status") or {}).get("conditions") or ():
+        if condition["type"] == "Applied":
+            return str(condition.get("lastTransitionTime") or "")
     return ""

@@ -19,7 +19,7 @@ def without_extra_replicas(template: Object, placement: Object, status: Object) 
         return status
     if spec.get("policy") and RELEASE not in (template["metadata"].get("annotations") or {}):
         return status  # a policy asked for the copies, and their total is reported
-    extra = sum(one.get("replicas") or 0 for one in spec.get("clusters") or ()) - replicas_of(template)
+    extra = sum(entry.get("replicas") or 0 for entry in spec.get("clusters") or ()) - replicas_of(template)
     if extra <= 0 or spec["template"].get("generation") != template["metadata"].get("generation"):
         return status
     return status | {name: max(0, status[name] - extra) for name in _COUNTS if name in status}

@@ -27,13 +27,17 @@ def aggregate_job(template: Object, statuses: Mapping[str, Object | None]) -> Ob
     if is_finished(template):
         return before
     spec, every = template.get("spec") or {}, list(statuses.values())
-    status: Object = {field: sum(number(one, field) for one in every) for field in ("active", "terminating")}
-    status["ready"] = min(status["active"], sum(number(one, "ready") for one in every))
-    succeeded = sum(number(one, "succeeded") for one in every)
+    status: Object = {
+        field: sum(number(member_status, field) for member_status in every) for field in ("active", "terminating")
+    }
+    status["ready"] = min(status["active"], sum(number(member_status, "ready") for member_status in every))
+    succeeded = sum(number(member_status, "succeeded") for member_status in every)
     status["succeeded"] = max(succeeded, number(before, "succeeded"))
-    status["failed"] = max(sum(number(one, "failed") for one in every), number(before, "failed"))
-    failing = is_true(before, "FailureTarget") or any(is_true(one, "FailureTarget", _FAILED) for one in every)
-    ended = bool(every) and all(is_true(one, _COMPLETE, _FAILED) for one in every)
+    status["failed"] = max(sum(number(member_status, "failed") for member_status in every), number(before, "failed"))
+    failing = is_true(before, "FailureTarget") or any(
+        is_true(member_status, "FailureTarget", _FAILED) for member_status in every
+    )
+    ended = bool(every) and all(is_true(member_status, _COMPLETE, _FAILED) for member_status in every)
     wanted = spec.get("completions")
     lacking = isinstance(wanted, int) and succeeded < wanted and not spec.get("successPolicy")
     started = before.get("startTime") if not spec.get("suspend") else None
@@ -43,7 +47,11 @@ def aggregate_job(template: Object, statuses: Mapping[str, Object | None]) -> Ob
         conditions.append(_terminal_condition(before, statuses, "FailureTarget", _FAILED))
     if ended and (failing or not lacking):
         status["active"] = status["terminating"] = status["ready"] = 0
-        ends = [one["completionTime"] for one in every if one and one.get("completionTime")]
+        ends = [
+            member_status["completionTime"]
+            for member_status in every
+            if member_status and member_status.get("completionTime")
+        ]
         last = max([*ends, *([started] if started else [])], default=template["metadata"].get("creationTimestamp"))
         started = started or last
         if failing:
@@ -53,42 +61,50 @@ def aggregate_job(template: Object, statuses: Mapping[str, Object | None]) -> Ob
                 _terminal_condition(before, statuses, kind, _COMPLETE) for kind in ("SuccessCriteriaMet", _COMPLETE)
             ]
             status["completionTime"] = last
-    found = {field: value for field, value in status.items() if value}
+    aggregated = {field: value for field, value in status.items() if value}
     if started:
-        found["startTime"] = started
+        aggregated["startTime"] = started
     if conditions:
-        found["conditions"] = conditions
-    return found
+        aggregated["conditions"] = conditions
+    return aggregated
 
 
 def _non_terminal_conditions(statuses: Mapping[str, Object | None]) -> list[Object]:
     """Return the non-terminal conditions: Suspended if true everywhere, and others if true anywhere."""
     terminal = {*_INTERIM_CONDITIONS, *_INTERIM_CONDITIONS.values()}
-    found = []
+    conditions = []
     for condition in merge_conditions(statuses):
-        holds = [is_true(one, condition["type"]) for one in statuses.values()]
+        holds = [is_true(status, condition["type"]) for status in statuses.values()]
         if condition["type"] not in terminal and (all(holds) if condition["type"] == "Suspended" else any(holds)):
-            found.append({**condition, "status": "True"})
-    return found
+            conditions.append({**condition, "status": "True"})
+    return conditions
 
 
 def _terminal_condition(before: Object, statuses: Mapping[str, Object | None], kind: str, other: str) -> Object:
     """Return a True terminal condition: the existing one, else the members', else one derived from `other`."""
-    known = [one for one in before.get("conditions") or () if one["type"] == kind and one["status"] == "True"]
+    known = [
+        condition
+        for condition in before.get("conditions") or ()
+        if condition["type"] == kind and condition["status"] == "True"
+    ]
     if known:
         first: Object = known[0]
         return first
-    reporting = {name: one for name, one in statuses.items() if is_true(one, kind, other)}
+    reporting = {name: status for name, status in statuses.items() if is_true(status, kind, other)}
     # The federation stops the other parts of a failed Job with a deadline, which is not the cause.
-    reporting = {name: one for name, one in reporting.items() if not _exceeded_deadline(one)} or reporting
-    message = {one["type"]: one for one in merge_conditions(reporting)}
-    source = message.get(kind) or message.get(other) or {one["type"]: one for one in before["conditions"]}[other]
+    reporting = {name: status for name, status in reporting.items() if not _exceeded_deadline(status)} or reporting
+    message = {condition["type"]: condition for condition in merge_conditions(reporting)}
+    source = (
+        message.get(kind)
+        or message.get(other)
+        or {condition["type"]: condition for condition in before["conditions"]}[other]
+    )
     return {**source, "type": kind, "status": "True"}
 
 
 def _exceeded_deadline(status: Object | None) -> bool:
-    return any(one.get("reason") == "DeadlineExceeded" for one in (status or {}).get("conditions") or ())
+    return any(condition.get("reason") == "DeadlineExceeded" for condition in (status or {}).get("conditions") or ())
 
 
 def _earliest(statuses: Sequence[Object | None], field: str) -> str | None:
-    return min((one[field] for one in statuses if one and one.get(field)), default=None)
+    return min((status[field] for status in statuses if status and status.get(field)), default=None)

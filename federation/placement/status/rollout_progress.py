@@ -18,8 +18,8 @@ _UPDATED_COUNTS = ("updatedReplicas", "updatedNumberScheduled")
 def outdated_clusters(placement: Object) -> set[str]:
     """Return the clusters whose status does not describe the template's revision."""
     rollout = placement["spec"].get("rollout") or {}
-    reports = {one["name"]: one for one in (placement.get("status") or {}).get("clusters") or ()}
-    found = set()
+    reports = {reported["name"]: reported for reported in (placement.get("status") or {}).get("clusters") or ()}
+    outdated = set()
     for entry in rollout.get("clusters") or ():
         report, state = reports.get(entry["name"], {}), entry.get("state")
         seen = number(report.get("status"), "observedGeneration") >= number(report, "generation")
@@ -27,8 +27,8 @@ def outdated_clusters(placement: Object) -> set[str]:
         if entry.get("revision") != rollout.get("target") or not (
             state == UPDATED or (state == UPDATING and confirmed)
         ):
-            found.add(entry["name"])
-    return found
+            outdated.add(entry["name"])
+    return outdated
 
 
 def without_updated_pods(status: Object | None) -> Object | None:
@@ -42,14 +42,14 @@ def with_progress(template: Object, placement: Object, status: Object) -> Object
         return _shared_budget(template, status)
     if not rollout or kind not in ROLLING_KINDS:
         return status
-    unfinished = any(one.get("state") != UPDATED for one in rollout.get("clusters") or ())
+    unfinished = any(entry.get("state") != UPDATED for entry in rollout.get("clusters") or ())
     if kind == STATEFUL_SET and unfinished and status.get("currentRevision") == status.get("updateRevision"):
         name = template["metadata"]["name"]
         current, update = (history_name(name, rollout[field]) for field in ("stable", "target"))
         return status | {"currentRevision": current, "updateRevision": update}
     if kind != DEPLOYMENT or not status.get("conditions"):
         return status
-    conditions = [_as_whole(one, template, placement, status) for one in status["conditions"]]
+    conditions = [_as_whole(condition, template, placement, status) for condition in status["conditions"]]
     return status | {"conditions": conditions}
 
 
@@ -63,8 +63,8 @@ def _shared_budget(template: Object, status: Object) -> Object:
         "message": "",
     }
     conditions = [
-        one | verdict if one.get("reason") in ("SufficientPods", "InsufficientPods") else one
-        for one in status.get("conditions") or ()
+        condition | verdict if condition.get("reason") in ("SufficientPods", "InsufficientPods") else condition
+        for condition in status.get("conditions") or ()
     ]
     whole = {"desiredHealthy": desired, "disruptionsAllowed": allowed}
     return status | whole | ({"conditions": conditions} if conditions else {})
@@ -73,7 +73,7 @@ def _shared_budget(template: Object, status: Object) -> Object:
 def _as_whole(condition: Object, template: Object, placement: Object, status: Object) -> Object:
     rollout, assigned = placement["spec"]["rollout"], placement["spec"].get("clusters") or ()
     if condition["type"] == "Available" and condition["status"] == "True":
-        workload = workload_of(template, sum(one.get("replicas") or 0 for one in assigned))
+        workload = workload_of(template, sum(entry.get("replicas") or 0 for entry in assigned))
         needed = workload.replicas - (workload.budget.unavailable if workload.strategy == ROLLING else 0)
         if number(status, "availableReplicas") < needed:
             message = f"{number(status, 'availableReplicas')} replicas are available, and {needed} are required"

@@ -35,8 +35,8 @@ def is_scheduled(spec: Object) -> bool:
 
 
 def _reason_and_message(spec: Object) -> tuple[str, str]:
-    clusters = [one["name"] for one in spec.get("clusters") or ()]
-    passed = [f"{one['cluster']}: {one.get('why')}" for one in spec.get("passedOver") or ()]
+    clusters = [entry["name"] for entry in spec.get("clusters") or ()]
+    passed = [f"{entry['cluster']}: {entry.get('why')}" for entry in spec.get("passedOver") or ()]
     if spec.get("fault"):
         return "PlacementFault", f"nothing is changed: {spec['fault']}"
     if spec.get("unplaced"):

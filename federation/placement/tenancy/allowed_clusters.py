@@ -88,9 +88,16 @@ def without_disallowed(plan: Plan, policy: PropagationPolicy, members: Mapping[s
     allowed = policy.affinities[0].allowed if policy.affinities else None
     if allowed is None:
         return plan
-    outside = [one for one in plan.assignments if one.cluster in members and not allowed.matches(members[one.cluster])]
+    outside = [
+        assignment
+        for assignment in plan.assignments
+        if assignment.cluster in members and not allowed.matches(members[assignment.cluster])
+    ]
     return replace(
         plan,
-        assignments=tuple(one for one in plan.assignments if one not in outside),
-        evictions=(*plan.evictions, *(Eviction(one.cluster, one.replicas, NOT_SELECTED) for one in outside)),
+        assignments=tuple(assignment for assignment in plan.assignments if assignment not in outside),
+        evictions=(
+            *plan.evictions,
+            *(Eviction(assignment.cluster, assignment.replicas, NOT_SELECTED) for assignment in outside),
+        ),
     )

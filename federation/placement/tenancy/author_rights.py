@@ -31,8 +31,8 @@ class AuthorRights:
     """Whether the author may write ClusterPropagationPolicies."""
 
     def text(self) -> str:
-        found = {"user": self.user, "kinds": sorted(self.kinds or ()), "administrator": self.administrator}
-        return json.dumps(found, separators=(",", ":"))
+        fields = {"user": self.user, "kinds": sorted(self.kinds or ()), "administrator": self.administrator}
+        return json.dumps(fields, separators=(",", ":"))
 
     def covers(self, template: Object, *, namespaced: bool, overrides: bool) -> bool:
         """Return whether a policy with these rights may affect an object that it selects."""

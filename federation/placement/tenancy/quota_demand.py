@@ -29,7 +29,7 @@ def member_quotas(
     `others` are the templates in its namespace, each with its Placement.
     """
     total, shares = amounts_of(template["spec"].get("hard")), shares_of(template)
-    placed = {one["name"] for one in placement["spec"].get("clusters") or ()} & set(reachable)
+    placed = {item["name"] for item in placement["spec"].get("clusters") or ()} & set(reachable)
     demands = {cluster: _Demand() for cluster in placed}
     for other, where in others:
         reports = _reports(where)
@@ -37,17 +37,17 @@ def member_quotas(
             if entry["name"] in demands:
                 _add(demands[entry["name"]], template, other, entry, reports.get(entry["name"]) or {})
     reports = _reports(placement)
-    found = {}
+    quotas = {}
     for cluster, demand in demands.items():
         status = (reports.get(cluster) or {}).get("status") or {}
         share = {name: shares.get(cluster, {}).get(name, 0) for name in total}
         enforced, used = amounts_of(status.get("hard")), amounts_of(status.get("used"))
-        found[cluster] = MemberQuota(share, enforced, used, demand.waiting, demand.expected)
-    return found
+        quotas[cluster] = MemberQuota(share, enforced, used, demand.waiting, demand.expected)
+    return quotas
 
 
 def _reports(placement: Object) -> dict[str, Object]:
-    return {one["name"]: one for one in (placement.get("status") or {}).get("clusters") or ()}
+    return {entry["name"]: entry for entry in (placement.get("status") or {}).get("clusters") or ()}
 
 
 def _add(demand: _Demand, limit: Object, template: Object, entry: Object, report: Object) -> None:
@@ -65,7 +65,7 @@ def _add(demand: _Demand, limit: Object, template: Object, entry: Object, report
         return
     missing = min(MAX_PODS, _missing_pods(template, entry, report.get("status") or {}))
     claims = template["spec"].get("volumeClaimTemplates") or ()
-    demand.waiting += [*usage, *(one for claim in claims for one in _usage(limit, _CLAIMS, claim))] * missing
+    demand.waiting += [*usage, *(amounts for claim in claims for amounts in _usage(limit, _CLAIMS, claim))] * missing
 
 
 def _usage(limit: Object, resource: str, obj: Object) -> Iterator[Amounts]:

@@ -60,27 +60,29 @@ def is_shared(resource: str) -> bool:
 
 def amounts_of(given: Mapping[str, object] | None) -> Amounts:
     """Parse the shared resources. Invalid quantities, which only a faulty member reports, are omitted."""
-    found = {}
+    amounts = {}
     for name, text in (given or {}).items():
         try:
             if is_shared(name):
-                found[name] = Quantity.parse(str(text)).milli
+                amounts[name] = Quantity.parse(str(text)).milli
         except QuantityError:
             continue
-    return found
+    return amounts
 
 
 def shares_of(template: Object) -> dict[str, Amounts]:
     """Return the recorded shares. An unreadable annotation counts as absent, and is then rewritten."""
     try:
-        return {name: amounts_of(one) for name, one in json.loads(_annotations(template).get(SHARES) or "{}").items()}
+        return {
+            name: amounts_of(share) for name, share in json.loads(_annotations(template).get(SHARES) or "{}").items()
+        }
     except (ValueError, AttributeError, RecursionError):
         return {}
 
 
 def shares_text(shares: Mapping[str, Amounts]) -> str:
-    found = {cluster: {name: _text(amount) for name, amount in one.items()} for cluster, one in shares.items()}
-    return json.dumps(found, separators=(",", ":"), sort_keys=True)
+    texts = {cluster: {name: _text(amount) for name, amount in share.items()} for cluster, share in shares.items()}
+    return json.dumps(texts, separators=(",", ":"), sort_keys=True)
 
 
 def member_limits(template: Object, clusters: Iterable[str]) -> dict[str, dict[str, str]]:
@@ -119,18 +121,18 @@ def next_shares(total: Amounts, members: Mapping[str, MemberQuota]) -> dict[str,
     confirmation.
     """
     needed = _needed(total, members)
-    shares = {cluster: dict(one.share) for cluster, one in members.items()}
-    confirmed = sorted(cluster for cluster, one in members.items() if one.is_confirmed)
+    shares = {cluster: dict(member.share) for cluster, member in members.items()}
+    confirmed = sorted(cluster for cluster, member in members.items() if member.is_confirmed)
     for name, limit in total.items():
         target = _target(name, limit, needed, members)
         held = {
-            cluster: max(one.share[name], one.enforced.get(name, 0), one.used.get(name, 0))
-            for cluster, one in members.items()
+            cluster: max(member.share[name], member.enforced.get(name, 0), member.used.get(name, 0))
+            for cluster, member in members.items()
         }
         free = max(0, limit - sum(held.values()))
         # A member that has not reported may already use any amount.
-        known = all(name in one.used for one in members.values())
-        for cluster in sorted(confirmed, key=lambda one: not members[one].waiting):
+        known = all(name in member.used for member in members.values())
+        for cluster in sorted(confirmed, key=lambda candidate: not members[candidate].waiting):
             more = min(free, max(0, target[cluster] - held[cluster])) if known else 0
             shares[cluster][name] = min(target[cluster], held[cluster]) + more
             free -= more
@@ -139,10 +141,13 @@ def next_shares(total: Amounts, members: Mapping[str, MemberQuota]) -> dict[str,
 
 def _needed(total: Amounts, members: Mapping[str, MemberQuota]) -> dict[str, Amounts]:
     """Return each member's usage plus whole Pods, which are dealt to the members in turn while they fit."""
-    needed = {cluster: {name: one.used.get(name, 0) for name in total} for cluster, one in members.items()}
-    free = {name: limit - sum(one[name] for one in needed.values()) for name, limit in total.items()}
+    needed = {cluster: {name: member.used.get(name, 0) for name in total} for cluster, member in members.items()}
+    free = {name: limit - sum(amounts[name] for amounts in needed.values()) for name, limit in total.items()}
     clusters = sorted(members)
-    for queues in ([members[one].waiting for one in clusters], [members[one].expected for one in clusters]):
+    for queues in (
+        [members[candidate].waiting for candidate in clusters],
+        [members[candidate].expected for candidate in clusters],
+    ):
         for turn in itertools.zip_longest(*queues):
             for cluster, usage in zip(clusters, turn, strict=True):
                 wanted = {name: amount for name, amount in (usage or {}).items() if name in total and amount}
@@ -155,16 +160,16 @@ def _needed(total: Amounts, members: Mapping[str, MemberQuota]) -> dict[str, Amo
 
 def _target(name: str, limit: int, needed: Mapping[str, Amounts], members: Mapping[str, MemberQuota]) -> dict[str, int]:
     """Return the best division of one resource: what each member needs, and an equal part of the rest."""
-    target = {cluster: one[name] for cluster, one in needed.items()}
+    target = {cluster: amounts[name] for cluster, amounts in needed.items()}
     rest = limit - sum(target.values())
     if rest < 0:
         # Usage exceeds the quota. Shrink the shares so that members do not replace all Pods that end.
         total = sum(target.values())
         return {cluster: _whole(name, amount * limit // total) for cluster, amount in target.items()}
     # A Pod can need more than its template says, for example by the defaults of a LimitRange.
-    unknown = [cluster for cluster, one in members.items() if any(name not in usage for usage in one.waiting)]
+    unknown = [cluster for cluster, member in members.items() if any(name not in usage for usage in member.waiting)]
     takers = sorted(unknown or members)
-    current = {cluster: one.share[name] for cluster, one in members.items()}
+    current = {cluster: member.share[name] for cluster, member in members.items()}
     fair = _whole(name, rest // len(takers)) if takers else 0
     enough = all(
         current[cluster] >= amount + (_whole(name, fair // 2) if cluster in takers else 0)

@@ -21,11 +21,11 @@ class FieldSupport:
         if key in self._supported or not self._api.applies:
             return []
         try:
-            found = dropped_fields(obj, await self._api.apply(resource, obj, dry_run=True))
+            fields = dropped_fields(obj, await self._api.apply(resource, obj, dry_run=True))
         except ApiError as error:
-            found = undeclared_fields(error.message)
-            if not found:
+            fields = undeclared_fields(error.message)
+            if not fields:
                 raise
-        if not found:
+        if not fields:
             self._supported.put(key, None)
-        return found
+        return fields

@@ -15,16 +15,18 @@ MAX_LISTED = 3
 
 def newer_copies(copies: Iterable[tuple[Ref, Copy]], sources: SourceReader) -> list[tuple[Ref, Copy]]:
     """Return the copies that were written from templates, or generations of them, that the store does not have."""
-    return [one for one in copies if one[1].owned and not one[1].deleting and _is_newer_than_store(*one, sources)]
+    return [
+        entry for entry in copies if entry[1].owned and not entry[1].deleting and _is_newer_than_store(*entry, sources)
+    ]
 
 
 def hold_message(cluster: str, newer: Sequence[Ref] = ()) -> str:
-    found = "may have changed since the federation's records were made"
+    reason = "may have changed since the federation's records were made"
     if newer:
         shown = ", ".join(str(ref) for ref in newer[:MAX_LISTED]) + (", …" if len(newer) > MAX_LISTED else "")
-        found = f"has {pluralize(len(newer), 'object')} newer than the federation's records ({shown})"
+        reason = f"has {pluralize(len(newer), 'object')} newer than the federation's records ({shown})"
     return (
-        f"cluster {cluster} {found}: the store may have been restored. Nothing is written there until you review the "
+        f"cluster {cluster} {reason}: the store may have been restored. Nothing is written there until you review the "
         "differences with `federate recover`"
     )
 
@@ -41,7 +43,7 @@ def relink_patch(copy_uid: str, template_uid: str) -> Object:
 
 def _is_newer_than_store(ref: Ref, copy: Copy, sources: SourceReader) -> bool:
     """Return whether the copy has a template UID that no Placement references, or a newer template generation."""
-    if copy.template_uid not in {uid for one in sources.placements_of(ref) for uid in _uids(one)}:
+    if copy.template_uid not in {uid for placement in sources.placements_of(ref) for uid in _uids(placement)}:
         return True
     template = sources.template(ref)
     if template is None or template["metadata"].get("uid") != copy.template_uid:
@@ -52,5 +54,5 @@ def _is_newer_than_store(ref: Ref, copy: Copy, sources: SourceReader) -> bool:
 def _uids(placement: Object) -> Iterable[str]:
     spec = placement["spec"]
     yield spec["template"].get("uid") or ""
-    for one in spec.get("tombstones") or ():
-        yield one.get("uid") or ""
+    for tombstone in spec.get("tombstones") or ():
+        yield tombstone.get("uid") or ""

@@ -20,16 +20,16 @@ class _Links:
     def put(self, source: Ref, targets: Iterable[Ref]) -> frozenset[Ref]:
         """Replace the references of a template. Return its old and new targets."""
         old, new = self.targets.pop(source, frozenset()), frozenset(targets)
-        for one in old - new:
-            known = self._sources[one.namespace]
-            known[one].discard(source)
-            if not known[one]:
-                del known[one]
+        for target in old - new:
+            known = self._sources[target.namespace]
+            known[target].discard(source)
+            if not known[target]:
+                del known[target]
             if not known:
-                del self._sources[one.namespace]
-        for one in new:
+                del self._sources[target.namespace]
+        for target in new:
             self.targets[source] = new
-            self._sources.setdefault(one.namespace, {}).setdefault(one, set()).add(source)
+            self._sources.setdefault(target.namespace, {}).setdefault(target, set()).add(source)
         return old | new
 
     def into(self, namespace: str) -> dict[Ref, set[Ref]]:
@@ -50,7 +50,7 @@ class ExtensionIndex:
     def callers_into(self, namespace: str) -> Iterator[Ref]:
         """Yield the webhook configurations and APIServices that call a Service in the namespace."""
         for callers in self._calls.into(namespace).values():
-            yield from (one for one in callers if (one.group, one.kind) in CALLERS)
+            yield from (caller for caller in callers if (caller.group, caller.kind) in CALLERS)
 
     def uses_api(self, workload: Object) -> bool:
         """Return whether the workload's ServiceAccount is bound to a role."""
@@ -60,11 +60,13 @@ class ExtensionIndex:
     def is_operator(self, workload: Object) -> bool:
         """Return whether an API server calls the workload, or the workload reconciles custom resources or Ingresses."""
         account = extensions.account_of(workload)
-        if any(extensions.selects(one, workload) for one in self._existing(self._calls.into(account.namespace))):
+        if any(
+            extensions.selects(service, workload) for service in self._existing(self._calls.into(account.namespace))
+        ):
             return True
         bindings = self._existing(self._bindings.into(account.namespace).get(account, ()))
         roles = self._existing(map(extensions.bound_role, bindings))
-        return any(extensions.is_controller_role(one, self._groups) for one in roles)
+        return any(extensions.is_controller_role(role, self._groups) for role in roles)
 
     def _existing(self, refs: Iterable[Ref]) -> Iterator[Object]:
         return filter(None, map(self._templates.get, refs))
@@ -85,8 +87,8 @@ class ExtensionIndex:
                     affected |= accounts
         elif ref in self._calls.into(ref.namespace):
             affected.add(ref)
-        for one in affected:
-            self.on_change(one)
+        for affected_ref in affected:
+            self.on_change(affected_ref)
 
     def _index_group(self, definition: Ref, *, exists: bool) -> bool:
         """Return whether the CRD is the first or was the last of its API group."""

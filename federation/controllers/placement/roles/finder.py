@@ -57,7 +57,11 @@ class RoleFinder:
 
     def of(self, info: TemplateInfo) -> Role:
         ref, template, kind = info.ref, info.template, group_kind(info.template)
-        held = frozenset(one.cluster for one in info.before.clusters) if info.before is not None else frozenset[str]()
+        held = (
+            frozenset(assignment.cluster for assignment in info.before.clusters)
+            if info.before is not None
+            else frozenset[str]()
+        )
         if kind in extensions.CALLERS:
             return self._of_caller(template)
         if kind == CLAIM:
@@ -79,13 +83,19 @@ class RoleFinder:
 
     def _of_caller(self, template: Object) -> Role:
         """Keep a webhook configuration or APIService to the clusters where each of its Services has a workload."""
-        found = []
+        cluster_sets = []
         for ref in extensions.called_services(template):
             service = self._templates.get(ref)
-            backends = [one for one in self._servers(ref.namespace) if service and extensions.selects(service, one)]
+            backends = [
+                server for server in self._servers(ref.namespace) if service and extensions.selects(service, server)
+            ]
             if backends:
-                found.append(frozenset[str]().union(*map(self._clusters_of, backends)))
-        return Role(None, frozenset.intersection(*found), "its Service has no Pods there") if found else NO_ROLE
+                cluster_sets.append(frozenset[str]().union(*map(self._clusters_of, backends)))
+        return (
+            Role(None, frozenset.intersection(*cluster_sets), "its Service has no Pods there")
+            if cluster_sets
+            else NO_ROLE
+        )
 
     def _of_hook(self, template: Object, held: frozenset[str], group: str) -> Role:
         """A hook that uses the API prepares each cluster of its release. Any other runs once, beside the release."""
@@ -93,8 +103,8 @@ class RoleFinder:
         if held and (is_finished(template) or not in_each):
             return Role(Runs.IN_EACH, held, "it has finished") if len(held) > 1 and in_each else NO_ROLE
         workloads = self._servers(template["metadata"]["namespace"])
-        placed = [self._clusters_of(one) for one in workloads if releases.is_same_release(template, one)]
-        placed = [one for one in placed if one]
+        placed = [self._clusters_of(workload) for workload in workloads if releases.is_same_release(template, workload)]
+        placed = [clusters for clusters in placed if clusters]
         anywhere = held.union(*placed) if placed else None
         if in_each:
             return Role(Runs.IN_EACH, anywhere, "its release has no workload there")
@@ -103,9 +113,9 @@ class RoleFinder:
 
     def _clusters_of_claims(self, template: Object) -> frozenset[str]:
         """Return the clusters where other workloads use all the claims that this one mounts."""
-        claims = (one for one in dependencies_of(template) if one.kind == CLAIM[1])
-        used = [frozenset(self._dependencies.clusters(Ref(*CLAIM, one.namespace, one.name))) for one in claims]
-        used = [one for one in used if one]
+        claims = (dependency for dependency in dependencies_of(template) if dependency.kind == CLAIM[1])
+        used = [frozenset(self._dependencies.clusters(Ref(*CLAIM, claim.namespace, claim.name))) for claim in claims]
+        used = [clusters for clusters in used if clusters]
         return frozenset.intersection(*used) if used else frozenset()
 
     def _servers(self, namespace: str) -> Iterator[Object]:
@@ -120,9 +130,9 @@ class RoleFinder:
     # Events.
 
     def _extension_changed(self, target: Ref) -> None:
-        for one in self._templates.list_kind(*DEPLOYMENT, target.namespace):
-            if target.kind == "Service" or extensions.account_of(one) == target:
-                self._enqueue(ref_of(one))
+        for deployment in self._templates.list_kind(*DEPLOYMENT, target.namespace):
+            if target.kind == "Service" or extensions.account_of(deployment) == target:
+                self._enqueue(ref_of(deployment))
         self._enqueue_callers(target.namespace)
 
     def _template_changed(self, ref: Ref, change: Change) -> None:
@@ -140,9 +150,9 @@ class RoleFinder:
             self._enqueue_callers(placement["metadata"]["namespace"])
 
     def _enqueue_callers(self, namespace: str) -> None:
-        for one in self._index.callers_into(namespace):
-            self._enqueue(one)
+        for caller in self._index.callers_into(namespace):
+            self._enqueue(caller)
 
 
 def _running(entries: Iterable[Object]) -> frozenset[str]:
-    return frozenset(one["name"] for one in entries if one.get("replicas") != 0 or one.get("surge"))
+    return frozenset(entry["name"] for entry in entries if entry.get("replicas") != 0 or entry.get("surge"))

@@ -55,8 +55,12 @@ class Configuration:
 
     def staging_policy(self, ref: Ref) -> PropagationPolicy | None:
         """Return the policy of the first workload with stages that uses a ConfigMap or Secret."""
-        stored = ((one, self.store.get(one)) for one in self.dependencies.dependents(ref))
-        staged = sorted(one for one, found in stored if found and (found["spec"].get("rollout") or {}).get("stages"))
+        stored = ((dependent, self.store.get(dependent)) for dependent in self.dependencies.dependents(ref))
+        staged = sorted(
+            placement
+            for placement, dependent in stored
+            if dependent and (dependent["spec"].get("rollout") or {}).get("stages")
+        )
         first = next(self._related(staged), None)
         return self.policies.of(first.ref, first.template, first.record) if first is not None else None
 
@@ -67,7 +71,9 @@ class Configuration:
         Only workloads under the same `policy` are waited for, because those of another may have another order.
         """
         for user in users:
-            given = next((one for one in user.record.clusters if one.cluster == copy.cluster), None)
+            given = next(
+                (assignment for assignment in user.record.clusters if assignment.cluster == copy.cluster), None
+            )
             entry = user.rollout.of(copy.cluster)
             if given is None or entry is None:
                 continue
@@ -94,38 +100,38 @@ class Configuration:
 
 def _configuration_of(template: Object) -> list[Ref]:
     """Return the ConfigMaps and Secrets that a template refers to."""
-    found = (Ref("", one.kind, one.namespace, one.name) for one in dependencies_of(template))
-    return [one for one in found if (one.group, one.kind) in SNAPSHOT_KINDS]
+    refs = (Ref("", dependency.kind, dependency.namespace, dependency.name) for dependency in dependencies_of(template))
+    return [ref for ref in refs if (ref.group, ref.kind) in SNAPSHOT_KINDS]
 
 
 def cause_of(own: str, related: Sequence[Related]) -> str:
     """Return a rollout's cause. A change to a related object restarts it, which retries a failure that they shared."""
-    return f"{own}.{digest_of([_own_cause(one) for one in related])}" if related else own
+    return f"{own}.{digest_of([_own_cause(item) for item in related])}" if related else own
 
 
-def _own_cause(one: Related) -> str:
-    return one.rollout.cause.partition(".")[0]
+def _own_cause(item: Related) -> str:
+    return item.rollout.cause.partition(".")[0]
 
 
 def outdated_clusters(used: Sequence[Related]) -> dict[str, str]:
     """Return the clusters that lack the current revision of one of these objects, each with the object's title."""
-    found: dict[str, str] = {}
-    for one in used:
-        revision = revision_name(one.template["metadata"]["uid"], content_of(one.template))
-        failed = ", whose rollout failed," if one.rollout.phase in FAILED_PHASES else ""
-        for entry in one.rollout.clusters:
-            step = confirmed_step(one.reports.get(entry.cluster, NO_REPORT), None)
+    reasons: dict[str, str] = {}
+    for dependency in used:
+        revision = revision_name(dependency.template["metadata"]["uid"], content_of(dependency.template))
+        failed = ", whose rollout failed," if dependency.rollout.phase in FAILED_PHASES else ""
+        for entry in dependency.rollout.clusters:
+            step = confirmed_step(dependency.reports.get(entry.cluster, NO_REPORT), None)
             if entry.runs.revision != revision or (entry.state != UPDATED and step not in (None, entry.step)):
-                found.setdefault(entry.cluster, one.title + failed)
-    return found
+                reasons.setdefault(entry.cluster, dependency.title + failed)
+    return reasons
 
 
 def approved_stages(users: Sequence[Related], policy: str) -> frozenset[str]:
     """Return the stages in which an approved workload under this policy waits to be updated."""
     return frozenset(
-        one.rollout.stage
-        for one in users
-        if one.record.policy == policy
-        and one.rollout.approved
-        and any(entry.stage == one.rollout.stage and entry.state == WAITING for entry in one.rollout.clusters)
+        user.rollout.stage
+        for user in users
+        if user.record.policy == policy
+        and user.rollout.approved
+        and any(entry.stage == user.rollout.stage and entry.state == WAITING for entry in user.rollout.clusters)
     )

@@ -48,14 +48,18 @@ class DisruptionBudgets:
         if not limited or info.policy.division.mode != DIVIDED or len(record.clusters) < 2:
             return None, None
         workloads = list(self._workloads(info.ref.namespace, spec))
-        members = (self.fleet.members[one.cluster] for one in record.clusters if overrides)
-        if not workloads or any(override(info.template, one, overrides).obj.get("spec") != spec for one in members):
+        members = (self.fleet.members[assignment.cluster] for assignment in record.clusters if overrides)
+        if not workloads or any(
+            override(info.template, member, overrides).obj.get("spec") != spec for member in members
+        ):
             return None, None
-        assigned = {one.cluster for workload in workloads for one in workload.clusters if one.replicas}
+        assigned = {
+            assignment.cluster for workload in workloads for assignment in workload.clusters if assignment.replicas
+        }
         old = info.before.rollout if info.before is not None else None
-        entries = {one.cluster: one for one in old.clusters} if old is not None else {}
+        entries = {assignment.cluster: assignment for assignment in old.clusters} if old is not None else {}
         guarded = []
-        for name in (one.cluster for one in record.clusters):
+        for name in (assignment.cluster for assignment in record.clusters):
             report = info.reports.get(name, NO_REPORT)
             status = report.status if report.uid == record.uid else None
             reachable = self.fleet.members[name].reachable
@@ -88,4 +92,6 @@ class DisruptionBudgets:
 def is_duplicated(template: Object, record: Record) -> bool:
     """Return whether several clusters each run all replicas of a workload."""
     total = replicas_of(template)
-    return bool(total) and len(record.clusters) > 1 and all(one.replicas == total for one in record.clusters)
+    return (
+        bool(total) and len(record.clusters) > 1 and all(assignment.replicas == total for assignment in record.clusters)
+    )

@@ -52,8 +52,8 @@ class Observer:
     def copy(self, given: Assignment, entry: ClusterRollout, revision: str, content: Object) -> Copy:
         kind, member = group_kind(self.template), self.members[given.cluster]
         report = self.report(given.cluster)
-        found = self.version(given, revision, content)
-        target, replicas = found or (entry.runs if entry.runs.revision == revision else Version(revision), None)
+        known_version = self.version(given, revision, content)
+        target, replicas = known_version or (entry.runs if entry.runs.revision == revision else Version(revision), None)
         pods = _pods(kind, given, report, replicas) if kind in ROLLING_KINDS else Pods()
         copy = Copy(
             cluster=given.cluster,
@@ -72,7 +72,7 @@ class Observer:
             absent=report.state in (CONFLICT, FAILED) and report.status is None,
             problem=report.message if report.state in (CONFLICT, FAILED) else "",
             failure="the Deployment exceeded its progress deadline" if _reason(report) == DEADLINE_EXCEEDED else "",
-            blocked_by="" if found else "a valid override",
+            blocked_by="" if known_version else "a valid override",
         )
         if target.partition and copy.partition(target) >= max(1, pods.wanted):
             # All its ordinals are below the partition.
@@ -108,4 +108,6 @@ def _pods(kind: tuple[str, str], given: Assignment, report: Report, replicas: in
 
 def _reason(report: Report) -> str:
     conditions = (report.status or {}).get("conditions") or ()
-    return next((one.get("reason") or "" for one in conditions if one.get("type") == "Progressing"), "")
+    return next(
+        (condition.get("reason") or "" for condition in conditions if condition.get("type") == "Progressing"), ""
+    )

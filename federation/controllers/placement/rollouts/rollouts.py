@@ -68,23 +68,25 @@ class Rollouts:
         rollout, again = self._next(info, template, decision.record)
         if rollout is not None and (info.ref.group, info.ref.kind) in SNAPSHOT_KINDS:
             await self.snapshots.keep(info.ref, template)
-        waits = [one for one in (again, decision.again) if one is not None]
+        waits = [delay for delay in (again, decision.again) if delay is not None]
         return Decision(replace(decision.record, rollout=rollout), min(waits, default=None))
 
     async def prune(self, ref: Ref, before: Record | None, after: Record | None) -> None:
         """Delete the snapshots that a ConfigMap's or Secret's Placement no longer needs."""
-        old, new = (one.rollout.revisions.keys() if one and one.rollout else set[str]() for one in (before, after))
+        old, new = (
+            record.rollout.revisions.keys() if record and record.rollout else set[str]() for record in (before, after)
+        )
         if (ref.group, ref.kind) in SNAPSHOT_KINDS and old != new:
             await self.snapshots.prune(ref, old, new)
 
     def affected(self, ref: Ref, before: Record | None, after: Record) -> Iterator[Ref]:
         """Yield the objects whose rollouts depend on what has changed in this one's Placement."""
-        old, new = (one.rollout or Rollout() if one else Rollout() for one in (before, after))
+        old, new = (record.rollout or Rollout() if record else Rollout() for record in (before, after))
         if (old.stages, old.cause, old.approved) != (new.stages, new.cause, new.approved) and (
             old.stages or new.stages
         ):
             needed = self.configuration.dependencies.needed_by(ref)
-            yield from (one for one in needed if (one.group, one.kind) in SNAPSHOT_KINDS)
+            yield from (dependency for dependency in needed if (dependency.group, dependency.kind) in SNAPSHOT_KINDS)
             if (ref.group, ref.kind) in SNAPSHOT_KINDS:
                 yield from self.configuration.dependencies.dependents(ref)
         if (ref.group, ref.kind) in DIVIDED_KINDS | ROLLING_KINDS and (not before or before.clusters != after.clusters):
@@ -109,7 +111,7 @@ class Rollouts:
         self, info: TemplateInfo, template: Object, record: Record, policy: PropagationPolicy
     ) -> tuple[Rollout, float | None]:
         overrides = self.index.overrides_for(template) if record.overrides_hash else ()
-        unconfirmed, _ = self.fleet.unconfirmed(one.cluster for one in record.clusters)
+        unconfirmed, _ = self.fleet.unconfirmed(assignment.cluster for assignment in record.clusters)
         update = Update(Observer(info, template, record, self.fleet.members, overrides, policy.rollout, unconfirmed))
         approved = frozenset[str]()
         if (info.ref.group, info.ref.kind) in SNAPSHOT_KINDS:
@@ -117,30 +119,37 @@ class Rollouts:
             cause, approved = cause_of(update.own_cause, users), approved_stages(users, policy.key)
             restarts = update.old is not None and update.old.cause != cause
             update.copies = [
-                self.configuration.gated_by_users(one, users, policy.key, restarts=restarts) for one in update.copies
+                self.configuration.gated_by_users(copy, users, policy.key, restarts=restarts) for copy in update.copies
             ]
         else:
             used = self.configuration.used_by(template)
             cause, outdated = cause_of(update.own_cause, used), outdated_clusters(used)
             update.copies = [
-                replace(one, blocked_by=one.blocked_by or outdated.get(one.cluster, "")) for one in update.copies
+                replace(copy, blocked_by=copy.blocked_by or outdated.get(copy.cluster, "")) for copy in update.copies
             ]
         rollout = update.advanced(self.now(), cause, approved)
         if rollout.phase == AWAITING_APPROVAL:
             return rollout, APPROVAL_SECONDS
-        if rollout.phase in (PROGRESSING, SOAKING) and (rollout.stage or any(one.blocked_by for one in update.copies)):
+        if rollout.phase in (PROGRESSING, SOAKING) and (
+            rollout.stage or any(copy.blocked_by for copy in update.copies)
+        ):
             return rollout, TIMER_SECONDS
-        assigned = {one.cluster for one in record.clusters}
-        outdated_copies = any(one.state != UPDATED for one in rollout.clusters if one.cluster in assigned)
+        assigned = {assignment.cluster for assignment in record.clusters}
+        outdated_copies = any(entry.state != UPDATED for entry in rollout.clusters if entry.cluster in assigned)
         return rollout, RECHECK_SECONDS if outdated_copies or update.holds_ordinals else None
 
 
 def _job_limits(info: TemplateInfo, record: Record, old: Rollout | None) -> Rollout | None:
     completions = info.template["spec"].get("completions")
-    if is_duplicated(info.template, record) and all(one.completions == completions for one in record.clusters):
+    if is_duplicated(info.template, record) and all(
+        assignment.completions == completions for assignment in record.clusters
+    ):
         return None
-    reports = {name: one for name, one in info.reports.items() if one.uid == record.uid}
-    statuses = {one.cluster: reports[one.cluster].status if one.cluster in reports else None for one in record.clusters}
+    reports = {name: report for name, report in info.reports.items() if report.uid == record.uid}
+    statuses = {
+        assignment.cluster: reports[assignment.cluster].status if assignment.cluster in reports else None
+        for assignment in record.clusters
+    }
     entries = failure_limits(info.template, statuses, old.clusters if old is not None else ())
     return Rollout(clusters=entries) if entries else None
 
@@ -149,11 +158,11 @@ def follows_reports(placement: Object) -> bool:
     """Return whether the members' reports can change a Placement's rollout."""
     spec, ref = placement["spec"], ref_of_template(placement)
     if (ref.group, ref.kind) == JOB:
-        statuses = [one.get("status") or {} for one in (placement.get("status") or {}).get("clusters") or ()]
-        idle = any(not one.get("replicas") for one in spec.get("clusters") or ())
-        return idle or any(one.get("failed") or is_finished({"status": one}) for one in statuses)
+        statuses = [entry.get("status") or {} for entry in (placement.get("status") or {}).get("clusters") or ()]
+        idle = any(not entry.get("replicas") for entry in spec.get("clusters") or ())
+        return idle or any(status.get("failed") or is_finished({"status": status}) for status in statuses)
     entries = (spec.get("rollout") or {}).get("clusters") or ()
-    return any(one.get("state") != UPDATED or "settings" in one for one in entries)
+    return any(entry.get("state") != UPDATED or "settings" in entry for entry in entries)
 
 
 def held_templates(template: Object, record: Record | None) -> Iterable[Object]:

@@ -30,7 +30,7 @@ class Snapshots:
     async def prune(self, ref: Ref, before: Collection[str], used: Collection[str]) -> None:
         """Delete the snapshots of all revisions that are not `used`. The cache may lack those of `before`."""
         cached = self._templates.list_stored(ref.group, ref.kind, ref.namespace)
-        names = {one["metadata"]["name"] for one in cached if snapshot_source(one) == ref.name}
+        names = {snapshot["metadata"]["name"] for snapshot in cached if snapshot_source(snapshot) == ref.name}
         names = {name for name in names if name.startswith(snapshot_name(""))} | set(map(snapshot_name, before))
         for name in sorted(names - set(map(snapshot_name, used))):
             try:

@@ -46,11 +46,13 @@ class Update:
         text = "" if self._kind in SNAPSHOT_KINDS else rollout.revisions.get(target) or text_of(content)
         rollout = replace(rollout, target=target, revisions={**rollout.revisions, target: text})
         self._ranges = self._ordinals(rollout)
-        assigned = [self._as_ordered(one) for one in record.clusters]
+        assigned = [self._as_ordered(assignment) for assignment in record.clusters]
         entries = self._entries(rollout, assigned)
         self._rollout = replace(rollout, clusters=tuple(entries.values()))
         self.copies = [
-            observer.copy(one, entries[one.cluster], target, content) for one in assigned if one.cluster in entries
+            observer.copy(assignment, entries[assignment.cluster], target, content)
+            for assignment in assigned
+            if assignment.cluster in entries
         ]
         partition = (strategy_of(self._template).get("rollingUpdate") or {}) if self._kind == STATEFUL_SET else {}
         overrides = record.overrides_hash if self._kind in ROLLING_KINDS else ""
@@ -76,26 +78,28 @@ class Update:
         )
         rollout = advance(self._rollout if self.old else replace(self._rollout, cause=cause), situation)
         rollout = replace(rollout, inherited=self._inherited())
-        copies = {one.cluster: one for one in self.copies}
-        entries = tuple(self._with_settings(rollout, one, copies.get(one.cluster)) for one in rollout.clusters)
-        used = {rollout.target, rollout.stable, *(v.revision for one in entries for v in (one.runs, one.good))}
+        copies = {copy.cluster: copy for copy in self.copies}
+        entries = tuple(self._with_settings(rollout, entry, copies.get(entry.cluster)) for entry in rollout.clusters)
+        used = {rollout.target, rollout.stable, *(v.revision for entry in entries for v in (entry.runs, entry.good))}
         return replace(rollout, clusters=entries, revisions={k: v for k, v in rollout.revisions.items() if k in used})
 
     def _entries(self, rollout: Rollout, assigned: Sequence[Assignment]) -> dict[str, ClusterRollout]:
         """Return the entries of the clusters with a copy. A new cluster starts at the last good revision."""
         record = self._observer.record
-        holders = {one.cluster for one in record.clusters} | {one.cluster for one in record.evicting}
-        entries = {one.cluster: one for one in rollout.clusters if one.cluster in holders}
+        holders = {assignment.cluster for assignment in record.clusters} | {
+            eviction.cluster for eviction in record.evicting
+        }
+        entries = {kept.cluster: kept for kept in rollout.clusters if kept.cluster in holders}
         recreated = strategy_of(self._template).get("type") == RECREATE if self._kind == DEPLOYMENT else False
-        begun = recreated and any(one.runs.revision == rollout.target for one in entries.values())
-        for one in assigned:
-            if one.cluster not in entries:
+        begun = recreated and any(existing.runs.revision == rollout.target for existing in entries.values())
+        for added in assigned:
+            if added.cluster not in entries:
                 good, runs = (
-                    self._observer.version(one, name, orjson.loads(rollout.revisions[name] or "{}"))
+                    self._observer.version(added, name, orjson.loads(rollout.revisions[name] or "{}"))
                     for name in (rollout.stable, rollout.target if begun else rollout.stable)
                 )
                 if good is not None and runs is not None:
-                    entries[one.cluster] = ClusterRollout(one.cluster, runs[0], good[0])
+                    entries[added.cluster] = ClusterRollout(added.cluster, runs[0], good[0])
         if self._kind == STATEFUL_SET:  # raising the partition replaces no Pod and so needs no turn
             partition = (strategy_of(self._template).get("rollingUpdate") or {}).get("partition") or 0
             for name, entry in entries.items():
@@ -104,11 +108,11 @@ class Update:
 
     def _workload(self) -> Workload:
         record = self._observer.record
-        counted = bool(record.clusters) and all(one.replicas is not None for one in record.clusters)
+        counted = bool(record.clusters) and all(assignment.replicas is not None for assignment in record.clusters)
         if self._kind not in ROLLING_KINDS or not counted or is_duplicated(self._template, record):
-            return workload_of(self._template, sum(one.pods.wanted for one in self.copies if not one.lost))
-        total = max(replicas_of(self._template), sum(one.replicas or 0 for one in record.clusters))
-        unassigned = max(0, total - sum(self._as_ordered(one).running or 0 for one in record.clusters))
+            return workload_of(self._template, sum(copy.pods.wanted for copy in self.copies if not copy.lost))
+        total = max(replicas_of(self._template), sum(assignment.replicas or 0 for assignment in record.clusters))
+        unassigned = max(0, total - sum(self._as_ordered(assignment).running or 0 for assignment in record.clusters))
         return workload_of(self._template, total, divided=True, unassigned=unassigned)
 
     def _inherited(self) -> int | None:
@@ -144,20 +148,28 @@ class Update:
             return {}  # an overwritten copy may have Pods already
         before: dict[str, range] = {}
         if self._before is not None:
-            before = {one.cluster: _range(one.ordinal_start, one.replicas) for one in self._before.evicting}
-            before |= {one.cluster: _range(one.ordinal_start, one.replicas) for one in self._before.clusters}
+            before = {
+                eviction.cluster: _range(eviction.ordinal_start, eviction.replicas)
+                for eviction in self._before.evicting
+            }
+            before |= {
+                assignment.cluster: _range(assignment.ordinal_start, assignment.replicas)
+                for assignment in self._before.clusters
+            }
         for entry in rollout.clusters:
             if "replicas" in (settings := orjson.loads(entry.settings or "{}")):
                 before[entry.cluster] = _range((settings["ordinals"] or {}).get("start"), settings["replicas"])
-        assigned = {one.cluster: _range(one.ordinal_start, one.replicas) for one in record.clusters}
+        assigned = {
+            assignment.cluster: _range(assignment.ordinal_start, assignment.replicas) for assignment in record.clusters
+        }
         pods = {
             name: pods_of(self._kind, observer.report(name).status, None)
             for name in assigned
             if observer.members[name].reachable and name not in record.suspended_in
         }
         end = first_ordinal(self._template) + replicas_of(self._template)
-        found = ordered_ranges(before, assigned, pods, end)
-        return {name: one for name, one in found.items() if one != assigned[name]}
+        ranges = ordered_ranges(before, assigned, pods, end)
+        return {name: ordinals for name, ordinals in ranges.items() if ordinals != assigned[name]}
 
 
 def _range(start: int | None, count: int | None) -> range:
