@@ -135,14 +135,14 @@ def read(path: Path) -> Config:
     if not path.exists():
         return {}
     try:
-        found = yaml.safe_load(text_file.read(path))
+        document = yaml.safe_load(text_file.read(path))
     except (yaml.YAMLError, ValueError) as error:
         raise _malformed_error(path, f"invalid YAML: {str(error).splitlines()[0]}") from error
-    if found is None:
+    if document is None:
         return {}
-    if not isinstance(found, dict):
+    if not isinstance(document, dict):
         raise _malformed_error(path, "the file is not a YAML mapping")
-    return found
+    return document
 
 
 def _malformed_error(path: Path, why: str) -> ProvisionError:

@@ -171,12 +171,14 @@ def _has_role(home: ClusterHome) -> bool:
     """
     Return whether role creation was journaled. Credentials that cannot create roles may not be able to query them.
     """
-    return any(made.kind == "cloud" and made.name == "role" for made in Journal(home.journal).entries())
+    return any(entry.kind == "cloud" and entry.name == "role" for entry in Journal(home.journal).entries())
 
 
 def _has_machines(home: ClusterHome) -> bool:
     """Return whether a machine may exist. Requests that the cloud rejected are not in the journal."""
-    return any(made.kind == "cloud" and made.name.startswith(f"{MACHINE}/") for made in Journal(home.journal).entries())
+    return any(
+        entry.kind == "cloud" and entry.name.startswith(f"{MACHINE}/") for entry in Journal(home.journal).entries()
+    )
 
 
 def _with_other_machines(provider: Provider, have: CloudSettings, options: CloudOptions) -> CloudSettings:

@@ -108,11 +108,11 @@ class _Resolver:
     def _look_up(self, name: str) -> str:
         """Return the name's lowest IPv4 address, or "" after a warning."""
         try:
-            found = socket.getaddrinfo(name, None, socket.AF_INET, socket.SOCK_STREAM)
+            address_infos = socket.getaddrinfo(name, None, socket.AF_INET, socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
             self._warn(f"warning: cannot resolve {name} to an IPv4 address: {error}")
             return ""
-        return str(min(ipaddress.IPv4Address(entry[4][0]) for entry in found))
+        return str(min(ipaddress.IPv4Address(entry[4][0]) for entry in address_infos))
 
     def _discover(self, name: str, target: str, ssh: Mapping[str, Any]) -> str:
         settings = SshSettings(**{key: value for key, value in ssh.items() if key in _SSH_FIELDS and value is not None})

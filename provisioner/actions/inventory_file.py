@@ -66,7 +66,7 @@ def read_inventory(path: Path | InventoryFile) -> InventoryFile:
     file = _read_text(inventory_file_in(path) if path.is_dir() else path)
     if is_ansible_inventory(file.text):
         folder = Path(file.source).parent
-        converted, warnings = kubespray.convert(file.text, file.shown, folder, lambda one: _read_text(one).text)
+        converted, warnings = kubespray.convert(file.text, file.shown, folder, lambda source: _read_text(source).text)
         return InventoryFile(GENERATED + _dump(with_canonical_case(converted)), file.source, warnings=warnings)
     document = parse(file.text)
     canonical = with_canonical_case(document.value)
@@ -174,7 +174,7 @@ def with_absolute_paths(spec: ClusterSpec, source: str) -> ClusterSpec:
         return str(folder.absolute() / Path(path).expanduser()) if path else ""
 
     ssh = [with_own_login(dataclasses.replace(host.ssh, key=absolute(host.ssh.key))) for host in spec.hosts]
-    hosts = [dataclasses.replace(host, ssh=one) for host, one in zip(spec.hosts, ssh, strict=True)]
+    hosts = [dataclasses.replace(host, ssh=login) for host, login in zip(spec.hosts, ssh, strict=True)]
     spec = dataclasses.replace(spec, hooks={hook: tuple(map(absolute, paths)) for hook, paths in spec.hooks.items()})
     logs = dataclasses.replace(spec.logs, credentials=absolute(spec.logs.credentials), ca=absolute(spec.logs.ca))
     spec = dataclasses.replace(spec, settings=dataclasses.replace(spec.settings, directory=str(folder.absolute())))

@@ -66,14 +66,14 @@ def export_state(home: ClusterHome, passphrase: Passphrase) -> bytes:
 def import_state(root: Path, data: bytes, source: str, passphrase: Passphrase, *, replace: bool) -> ClusterHome:
     """Create a state directory under `root` from an archive. Raises InventoryError."""
     salt = archive.salt_of(data, source)
-    found = archive.decrypt(data, StateKey.derive(passphrase(), salt), source)
-    if found.kind not in (CLUSTER, FEDERATION) or not re.fullmatch(CLUSTER_NAME_PATTERN, found.name):
+    state = archive.decrypt(data, StateKey.derive(passphrase(), salt), source)
+    if state.kind not in (CLUSTER, FEDERATION) or not re.fullmatch(CLUSTER_NAME_PATTERN, state.name):
         raise InventoryError(f"cannot use {source}", why="its cluster name is invalid", next_step="Export it again.")
-    home = ClusterHome(root, found.name, kind=found.kind)
+    home = ClusterHome(root, state.name, kind=state.kind)
     with home.lock():
         _require_unshared(home)
-        _require_replaceable(home, found.files, replace=replace)
-        archive.write_files(home, found.files)
+        _require_replaceable(home, state.files, replace=replace)
+        archive.write_files(home, state.files)
         if home.kubeconfig.exists():
             user_kubeconfigs.refresh_login(home)
     return home

@@ -31,8 +31,8 @@ def are_written(run: Run, hosts: Sequence[HostSpec]) -> bool:
 def with_etcd_as_it_runs(run: Run) -> Run:
     """Return the run with each etcd member pinned to the release it currently runs."""
     members = run.spec.with_role(Role.ETCD)
-    found = {host.name: run.facts_of(host).etcd_release for host in members}
-    return dataclasses.replace(run, etcd_releases={name: release for name, release in found.items() if release})
+    running = {host.name: run.facts_of(host).etcd_release for host in members}
+    return dataclasses.replace(run, etcd_releases={name: release for name, release in running.items() if release})
 
 
 def group_by_release(run: Run, hosts: Sequence[HostSpec]) -> list[tuple[str, list[HostSpec]]]:
@@ -41,4 +41,4 @@ def group_by_release(run: Run, hosts: Sequence[HostSpec]) -> list[tuple[str, lis
     def release(host: HostSpec) -> str:
         return run.facts_of(host).release
 
-    return [(one, list(some)) for one, some in groupby(sorted(hosts, key=release), key=release)]
+    return [(digest, list(some)) for digest, some in groupby(sorted(hosts, key=release), key=release)]

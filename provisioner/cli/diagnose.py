@@ -24,8 +24,8 @@ def diagnose(name: str, output: Path | None, as_json: bool, ask_become_pass: boo
         run = work.run()
         missing = work.finish(run, collect(run, target))
         work.progress.end()
-        for one in () if as_json else missing:
-            click.echo(f"Not collected: {one}", err=True)
+        for item in () if as_json else missing:
+            click.echo(f"Not collected: {item}", err=True)
         work.print_result(
             f"Wrote the support bundle of {name} to {target}", cluster=name, file=str(target), missing=missing
         )

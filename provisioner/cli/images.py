@@ -38,9 +38,9 @@ def load(name: str, archives: tuple[str, ...], as_json: bool, ask_become_pass: b
         if "-" in archives:
             with piped.open("wb") as file:
                 shutil.copyfileobj(sys.stdin.buffer, file)
-        found = [read_archive(piped if path == "-" else Path(path)) for path in archives]
+        loaded = [read_archive(piped if path == "-" else Path(path)) for path in archives]
         run = work.run()
-        work.finish(run, load_images(run, found))
-        names = [image for archive in found for image in archive.images]
+        work.finish(run, load_images(run, loaded))
+        names = [image for archive in loaded for image in archive.images]
         nodes = [host.name for host in run.spec.with_role(Role.NODE)]
         work.print_result(f"Loaded {', '.join(names)} on every node.", images=names, nodes=nodes)

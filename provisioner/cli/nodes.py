@@ -268,11 +268,11 @@ def _execute_change(
         try:
             return work.finish(run, doing) is not None
         except BaseException as failure:
-            found = change_with_fallback_placement(work.home, pending, failure)
-            if found is None:
+            fallback = change_with_fallback_placement(work.home, pending, failure)
+            if fallback is None:
                 raise
         work.progress.line(TRYING_FALLBACK)
-        pending, resumed, wanted = found, True, _already_approved
+        pending, resumed, wanted = fallback, True, _already_approved
         change = resumed_change(work.home, work.cluster.spec, change.verb, pending, dead=False)
 
 
@@ -326,11 +326,11 @@ def _add_workers(
         try:
             work.finish(run, add_nodes(run, hosts_named(cluster.spec, names), cluster.record))
         except BaseException as failure:
-            found = with_fallback_placement(work.home, cluster, failure)
-            if found is None:
+            fallback = with_fallback_placement(work.home, cluster, failure)
+            if fallback is None:
                 raise
             work.progress.line(TRYING_FALLBACK)
-            cluster = found
+            cluster = fallback
         else:
             end_joining(work.home)
             return names

@@ -57,8 +57,8 @@ async def _update(
     run: Run, reboot: bool, batch: int, drain_timeout: float, digest: str, *, dry_run: bool, as_json: bool
 ) -> ActionPlan | None:
     with run.progress.phase("Inspect the current state"):
-        found = await find_updates(run, dry=dry_run)
-    plan = plan_os_update(run.spec, found, reboot=reboot, batch_percent=batch)
+        states = await find_updates(run, dry=dry_run)
+    plan = plan_os_update(run.spec, states, reboot=reboot, batch_percent=batch)
     if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
         return None
-    return await update_os(run, found, boot=reboot, batch_percent=batch, drain_timeout=drain_timeout)
+    return await update_os(run, states, boot=reboot, batch_percent=batch, drain_timeout=drain_timeout)

@@ -32,20 +32,20 @@ def secret_in_file(variable: str, what: str, alternative: str) -> str:
                     next_step=f"Run `{shell_command('chmod', 600, path)}`; change the {what.split()[-1]} if another "
                     "user may have read it.",
                 )
-            found = text_file.decode(file.read()).partition("\n")[0]
+            secret = text_file.decode(file.read()).partition("\n")[0]
     except (OSError, text_file.TextError) as error:
         raise InventoryError(
             f"cannot read the file in ${variable}",
             why=str(error),
             next_step=f"Correct the variable, or unset it and {alternative}.",
         ) from error
-    if not found:
+    if not secret:
         raise InventoryError(
             f"there is no {what} in {path}",
             why="its first line is empty",
             next_step=f"Write the {what.split()[-1]} on the first line.",
         )
-    return found
+    return secret
 
 
 def _prompt_ssh_password(context: click.Context, _: click.Parameter, wanted: bool) -> None:
@@ -74,18 +74,18 @@ def ssh_password() -> str:
 
 def passphrase(*, is_new: bool = False) -> str:
     """Return the passphrase that encrypts a state. Raises InventoryError."""
-    found = secret_in_file(PASSPHRASE_FILE, "state passphrase", "type the passphrase")
-    if not found and not sys.stdin.isatty():
+    secret = secret_in_file(PASSPHRASE_FILE, "state passphrase", "type the passphrase")
+    if not secret and not sys.stdin.isatty():
         raise InventoryError(
             "the state needs a passphrase",
             why="there is no terminal to ask for it",
             next_step=f"Set ${PASSPHRASE_FILE} to a file that contains it.",
         )
-    found = found or click.prompt("State passphrase", hide_input=True, confirmation_prompt=is_new, err=True)
-    if is_new and len(found) < MIN_PASSPHRASE:
+    secret = secret or click.prompt("State passphrase", hide_input=True, confirmation_prompt=is_new, err=True)
+    if is_new and len(secret) < MIN_PASSPHRASE:
         raise InventoryError(
             "the passphrase is too short",
             why="it protects all keys of the cluster",
             next_step=f"Use at least {MIN_PASSPHRASE} characters.",
         )
-    return str(found)
+    return str(secret)

@@ -31,11 +31,11 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         run = work.run()
         keys = [key.name for key in read_keys(work.home.pki)]
-        found = work.finish(run, _count_secrets(run, keys[0]))
-        counted = [f"{key}: {count} Secrets" for key, count in sorted(found.counts.items())]
+        counts = work.finish(run, _count_secrets(run, keys[0]))
+        counted = [f"{key}: {count} Secrets" for key, count in sorted(counts.counts.items())]
         message = "\n".join([f"Keys: {', '.join(keys)}; the first one encrypts new data.", *counted])
-        work.print_result(message, cluster=name, keys=keys, sealed=dict(found.counts))
-        if found.under_others(keys[0]):
+        work.print_result(message, cluster=name, keys=keys, sealed=dict(counts.counts))
+        if counts.under_others(keys[0]):
             raise click.exceptions.Exit(1)
 
 

@@ -88,19 +88,21 @@ def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: b
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=verify) as work:
         run = with_etcd(work.run())
         if not verify:
-            for one in work.finish(run, list_snapshots(run, bucket)):
+            for listed in work.finish(run, list_snapshots(run, bucket)):
                 if as_json:
-                    print_json(one.to_json())
+                    print_json(listed.to_json())
                 else:
-                    click.echo(str(one))
+                    click.echo(str(listed))
             return
-        found = snapshots_in(work.home.snapshots) if bucket is None else bucket.snapshots(name)
+        available = snapshots_in(work.home.snapshots) if bucket is None else bucket.snapshots(name)
         with tempfile.TemporaryDirectory(dir=work.home.path) as scratch:
             if bucket is not None:
-                found = [dataclasses.replace(one, path=bucket.fetch(one.name, Path(scratch))) for one in found]
-            verified = work.finish(run, verify_snapshots(run, found))
-        bad = [one for one in verified if one.wrong]
-        reported = [{"snapshot": one.name, "wrong": one.wrong} for one in verified]
+                available = [
+                    dataclasses.replace(stored, path=bucket.fetch(stored.name, Path(scratch))) for stored in available
+                ]
+            verified = work.finish(run, verify_snapshots(run, available))
+        bad = [result for result in verified if result.wrong]
+        reported = [{"snapshot": result.name, "wrong": result.wrong} for result in verified]
         work.print_result(f"{len(verified) - len(bad)} of {len(verified)} snapshots are valid.", snapshots=reported)
         if bad:
             raise click.exceptions.Exit(1)
@@ -127,7 +129,7 @@ def collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, 
         message = f"Collected {len(done.fetched)} snapshots" + (
             f", uploaded {len(done.stored)} to {bucket}." if bucket else "."
         )
-        names = [one.name for one in done.fetched]
+        names = [fetched.name for fetched in done.fetched]
         work.print_result(message, fetched=names, stored=list(done.stored), wrong=dict(done.wrong))
         if done.wrong:
             raise click.exceptions.Exit(1)
@@ -178,13 +180,15 @@ def chosen_snapshot(work: CommandContext, wanted: str, s3_url: str, s3_endpoint:
         bucket = bucket_at(location, s3_endpoint)
     else:
         if run is not None:
-            found = work.finish(run, newest_or_named(run, wanted))
+            chosen = work.finish(run, newest_or_named(run, wanted))
         else:
-            found = None if wanted else next(reversed(snapshots_in(folder)), None)
-        if found is not None:
-            return found.path
+            chosen = None if wanted else next(reversed(snapshots_in(folder)), None)
+        if chosen is not None:
+            return chosen.path
         bucket = bucket_at(s3_url, s3_endpoint, work.home.kind)
-    stored = [one.name for one in bucket.snapshots(cluster) if name in ("", one.name)] if bucket else []
+    stored = (
+        [candidate.name for candidate in bucket.snapshots(cluster) if name in ("", candidate.name)] if bucket else []
+    )
     if bucket and stored:
         return bucket.fetch(stored[-1], folder)
     raise InventoryError(

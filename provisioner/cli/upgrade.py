@@ -188,13 +188,20 @@ def export(file: Path, architectures: tuple[str, ...], inventory: Path | None, a
             with located_errors(hosts.text, hosts.original):
                 components = load_cluster(hosts.text, str(inventory)).components
         wanted = set(map(Architecture, architectures))
-        found = run_to_end(asyncio.to_thread(ensure_bundle, home_of("none").cache, progress.line, wanted, components))
-        export_bundle(dataclasses.replace(found, checksums={one: found.checksums[one] for one in sorted(wanted)}), file)
+        exported = run_to_end(
+            asyncio.to_thread(ensure_bundle, home_of("none").cache, progress.line, wanted, components)
+        )
+        export_bundle(
+            dataclasses.replace(
+                exported, checksums={architecture: exported.checksums[architecture] for architecture in sorted(wanted)}
+            ),
+            file,
+        )
         progress.end()
         if as_json:
-            print_json({"event": "done", "release": found.digest, **found.versions._asdict(), "file": str(file)})
+            print_json({"event": "done", "release": exported.digest, **exported.versions._asdict(), "file": str(file)})
         else:
-            click.echo(f"Release {found.digest} ({found.versions}) was exported to {file}.")
+            click.echo(f"Release {exported.digest} ({exported.versions}) was exported to {file}.")
 
 
 @bundle.command("import")
@@ -203,12 +210,12 @@ def export(file: Path, architectures: tuple[str, ...], inventory: Path | None, a
 def import_(file: Path, as_json: bool) -> None:
     """Verify an exported file and import its release for `upgrade --to`."""
     with reported(as_json) as progress:
-        found = import_bundle(file, home_of("none").cache)
+        imported_bundle = import_bundle(file, home_of("none").cache)
         progress.end()
         if as_json:
-            print_json({"event": "done", "release": found.digest, **found.versions._asdict()})
+            print_json({"event": "done", "release": imported_bundle.digest, **imported_bundle.versions._asdict()})
         else:
-            click.echo(f"Release {found.digest} ({found.versions}) was imported.")
+            click.echo(f"Release {imported_bundle.digest} ({imported_bundle.versions}) was imported.")
 
 
 @bundle.command("remove")

@@ -112,7 +112,9 @@ class CloudDisks:
         driver, steps = self._driver, []
         volumes = (await self._client.list(VOLUMES))["items"]
         if used := [
-            one["metadata"]["name"] for one in volumes if (one["spec"].get("csi") or {}).get("driver") == driver.name
+            volume["metadata"]["name"]
+            for volume in volumes
+            if (volume["spec"].get("csi") or {}).get("driver") == driver.name
         ]:
             raise InventoryError(
                 "cannot remove the CSI driver's credentials",
@@ -123,8 +125,8 @@ class CloudDisks:
             (STORAGE_CLASSES, driver.storage_class, ""),
             (resources.SECRETS, SECRET, NAMESPACE),
         ):
-            found = await self._get(resource, name, namespace)
-            if found and MANAGED.items() <= (found["metadata"].get("labels") or {}).items():
+            obj = await self._get(resource, name, namespace)
+            if obj and MANAGED.items() <= (obj["metadata"].get("labels") or {}).items():
                 delete = partial(self._client.delete, resource, name, namespace=namespace)
                 steps.append(DiskStep(f"delete {resource.kind} {name}", delete))
         if has_driver_user(Journal(self._home.journal)):

@@ -21,8 +21,8 @@ def command_output(argv: "list[str]") -> str:
 
 def main() -> None:
     request = json.loads(sys.argv[1])
-    found = {title: command_output(argv) for title, argv in request["commands"].items()}
-    print(json.dumps(found))  # noqa: T201 - the caller reads stdout
+    outputs = {title: command_output(argv) for title, argv in request["commands"].items()}
+    print(json.dumps(outputs))  # noqa: T201 - the caller reads stdout
 
 
 if __name__ == "__main__":

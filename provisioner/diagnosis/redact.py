@@ -39,9 +39,9 @@ def redacted(text: str, secrets: Iterable[str] = ()) -> str:
     return _VALUES.sub(_keep_paths, text)
 
 
-def _keep_paths(found: "re.Match[str]") -> str:
-    value = found[3]
+def _keep_paths(match: "re.Match[str]") -> str:
+    value = match[3]
     # Keep paths, and plain words that are part of a sentence: "*v1.Secret: secrets is forbidden".
-    if value.startswith(("/", MARK)) or (not found[2] and value.isalpha() and value.islower()):
-        return found[0]
-    return f"{found[1]}{found[2]}{MARK}"
+    if value.startswith(("/", MARK)) or (not match[2] and value.isalpha() and value.islower()):
+        return match[0]
+    return f"{match[1]}{match[2]}{MARK}"

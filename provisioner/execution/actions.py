@@ -78,14 +78,16 @@ class ActionPlan:
 
     def lines(self) -> list[str]:
         """Format each action for display, followed by its changes."""
-        return [line for action in self.actions for line in (str(action), *(f"  {one}" for one in action.changes))]
+        return [
+            line for action in self.actions for line in (str(action), *(f"  {change}" for change in action.changes))
+        ]
 
 
 def chain(actions: Sequence[Action]) -> tuple[Action, ...]:
     """Return the actions with each depending on the previous one."""
-    found: list[Action] = []
+    chained: list[Action] = []
     for action in actions:
-        before = (found[-1].id,) if found else ()
+        before = (chained[-1].id,) if chained else ()
         after = tuple(dict.fromkeys((*action.after, *before)))
-        found.append(Action(action.id, action.what, action.host, after, action.changes))
-    return tuple(found)
+        chained.append(Action(action.id, action.what, action.host, after, action.changes))
+    return tuple(chained)

@@ -22,7 +22,7 @@ def typed_command() -> str:
         and context.get_parameter_source(parameter.name or "") is ParameterSource.COMMANDLINE
     ]
     arguments = [
-        str(one) for parameter, value in given if isinstance(parameter, click.Argument) for one in _as_tuple(value)
+        str(item) for parameter, value in given if isinstance(parameter, click.Argument) for item in _as_tuple(value)
     ]
     options = [
         word
@@ -42,5 +42,5 @@ def _format_option(option: click.Option, value: object) -> Iterator[str]:
         names = option.opts if value else option.secondary_opts
         yield from names[-1:]
         return
-    for one in _as_tuple(value):
-        yield f"{option.opts[-1]}={one}"
+    for item in _as_tuple(value):
+        yield f"{option.opts[-1]}={item}"

@@ -35,11 +35,11 @@ def read_text(path: str) -> str:
 
 
 def os_release() -> "dict[str, str]":
-    found = {}
+    fields = {}
     for line in (read_text("/etc/os-release") or read_text("/usr/lib/os-release")).splitlines():
         key, _, value = line.strip().partition("=")
-        found[key] = value.strip("\"'")
-    return found
+        fields[key] = value.strip("\"'")
+    return fields
 
 
 def memory() -> "tuple[int, bool]":
@@ -52,14 +52,14 @@ def memory() -> "tuple[int, bool]":
 
 
 def free_space(data_directories: "dict[str, str]") -> "dict[str, int]":
-    found = {}
+    free_bytes = {}
     for folder in ("/opt/hanse/releases", "/var/lib", "/var/lib/containerd", "/var/lib/etcd"):
         path = data_directories.get(folder, folder)
         while not os.path.isdir(path):
             path = os.path.dirname(path)
         status = os.statvfs(path)
-        found[folder] = status.f_bavail * status.f_frsize
-    return found
+        free_bytes[folder] = status.f_bavail * status.f_frsize
+    return free_bytes
 
 
 def unit_of(process: str) -> str:
@@ -131,13 +131,13 @@ def mtus() -> "dict[str, int]":
 
 def addresses() -> "dict[str, str]":
     """Return the interface of each IP address."""
-    found, known_links = {}, links()
+    by_address, known_links = {}, links()
     for header, attributes in netlink_dump(22, 8):  # RTM_GETADDR
         family, index = struct.unpack("=B3xI", header)
         if family in (socket.AF_INET, socket.AF_INET6) and index in known_links:
             # IFA_LOCAL (2) comes first: on a point-to-point link, IFA_ADDRESS (1) is the peer.
-            found[socket.inet_ntop(family, attributes.get(2) or attributes[1])] = known_links[index][0]
-    return found
+            by_address[socket.inet_ntop(family, attributes.get(2) or attributes[1])] = known_links[index][0]
+    return by_address
 
 
 def installed_files_hash() -> str:
@@ -171,16 +171,16 @@ def installed_files_hash() -> str:
 
 def records_format() -> int:
     """Return the newest format version among the roles' records. The provisioner may be too old to read it."""
-    found = [1]
+    formats = [1]
     for record in glob.glob(f"{RECORDS}/*.json"):
         with open(record) as data:
-            found.append(json.load(data).get("format", 1))
-    return max(found)
+            formats.append(json.load(data).get("format", 1))
+    return max(formats)
 
 
 def certificates() -> "dict[str, str]":
     """Return the PEM of each installed certificate that has a key, by path; empty if the key does not match."""
-    found = {}
+    contents = {}
     for record in glob.glob(f"{RECORDS}/*.json"):
         with open(record) as data:
             sent = set(json.load(data).get("paths", ()))
@@ -191,10 +191,10 @@ def certificates() -> "dict[str, str]":
             try:
                 ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(path, f"{stem}.key")
                 with open(path) as file:
-                    found[path] = file.read()
+                    contents[path] = file.read()
             except (OSError, ValueError):  # ssl.SSLError is an OSError
-                found[path] = ""
-    return found
+                contents[path] = ""
+    return contents
 
 
 def read_release_file(release: str, name: str) -> "dict[str, str]":
@@ -210,16 +210,16 @@ def etcd_release() -> str:
     """Return the release in etcd's unit file; empty if there is no unit or it uses the current release."""
     try:
         with open("/etc/systemd/system/etcd.service") as file:
-            _, found, rest = file.read().partition("ExecStart=/opt/hanse/releases/")
+            _, separator, rest = file.read().partition("ExecStart=/opt/hanse/releases/")
     except OSError:
         return ""
-    return rest.partition("/")[0] if found else ""
+    return rest.partition("/")[0] if separator else ""
 
 
 def inputs_in(lines: "list[str]") -> str:
     for line in lines:
-        _, found, value = line.partition("HANSE_INPUTS=")
-        if found:
+        _, separator, value = line.partition("HANSE_INPUTS=")
+        if separator:
             return value.strip()
     return ""
 
@@ -237,7 +237,7 @@ def units(names: "list[str]") -> "dict[str, dict[str, str]]":
     properties = f"Id,ActiveState,StatusText,{timestamps},MainPID,FragmentPath"
     argv = ["systemctl", "show", f"--property={properties}", *(f"{name}.service" for name in names)]
     done = subprocess.run(argv, capture_output=True, text=True, check=True)
-    found = {}
+    states = {}
     for block in done.stdout.strip().split("\n\n"):
         data = dict(line.partition("=")[::2] for line in block.splitlines())
         running = wanted = ""
@@ -250,7 +250,7 @@ def units(names: "list[str]") -> "dict[str, dict[str, str]]":
                     running = inputs_in(file.read().split("\0"))
             except OSError:
                 running = ""  # the process has exited
-        found[data["Id"].rpartition(".")[0]] = {
+        states[data["Id"].rpartition(".")[0]] = {
             "active": data["ActiveState"],
             "started": data["ActiveEnterTimestampMonotonic"],
             "ended": timestamp(data.get("ActiveExitTimestampMonotonic", "0"))
@@ -260,7 +260,7 @@ def units(names: "list[str]") -> "dict[str, dict[str, str]]":
             "running_inputs": running,
             "wanted_inputs": wanted,
         }
-    return found
+    return states
 
 
 def cgroup_driver(root: str = "") -> str:

@@ -157,14 +157,14 @@ def read_local_identity(pki: Path) -> LocalIdentity:
     authorities: list[x509.Certificate] = []
     for folder in (pki, *pki.glob("rotation/*/")):
         for path in (folder / name for name in _AUTHORITY_FILES if (folder / name).exists()):
-            found = _intact_certificates(path.read_text(errors="replace"))
-            if not found:
+            certificates = _intact_certificates(path.read_text(errors="replace"))
+            if not certificates:
                 raise ProvisionError(
                     f"cannot use the CA {path}",
                     why="the file contains no valid certificate",
                     next_step="Restore the certificate from a backup of the cluster's folder.",
                 )
-            authorities += found
+            authorities += certificates
     keys = [key for path in pki.glob("encryption*.yaml") for key in re.findall(rb"[\w+/]{22,}=*", path.read_bytes())]
     return LocalIdentity(tuple(authorities), frozenset(hashlib.sha256(key).hexdigest() for key in keys))
 
@@ -204,13 +204,13 @@ def find_conflict(
 
 def _other_installer(host: HostIdentity, skipped_checks: Collection[str]) -> ForeignHostError | None:
     for installer in INSTALLERS:
-        found = [path for path in installer.paths if path in host.paths]
-        if found and installer.check_id not in skipped_checks:
+        leftovers = [path for path in installer.paths if path in host.paths]
+        if leftovers and installer.check_id not in skipped_checks:
             error = ForeignHostError(
                 f"the host has a {installer.name} installation",
-                why=f"{installer.name} created {found[0]}",
+                why=f"{installer.name} created {leftovers[0]}",
                 next_step="Nothing was changed on it. Use another host, or, if that installation is no longer needed, "
-                f"run `{installer.uninstall}` on the host and delete {found[0]}.",
+                f"run `{installer.uninstall}` on the host and delete {leftovers[0]}.",
             )
             error.check_id = installer.check_id
             return error
@@ -220,28 +220,28 @@ def _other_installer(host: HostIdentity, skipped_checks: Collection[str]) -> For
 def _certificate_mismatch(host: HostIdentity, local: LocalIdentity, home: ClusterHome) -> str:
     """Compare public keys, so that a CA certificate may be renewed with the same key."""
     known = {_public_key(authority) for authority in local.authorities}
-    authorities = [(name, one) for name in _AUTHORITY_FILES for one in host.certificates.get(name, ())]
+    authorities = [(name, certificate) for name in _AUTHORITY_FILES for certificate in host.certificates.get(name, ())]
     state = f"the state in {home.path}" if known else f"this machine, which has no CA in {home.pki}"
     for name, authority in authorities:
         if _public_key(authority) not in known:
             created = f"{authority.not_valid_before_utc:%Y-%m-%d %H:%M} UTC"
             return f"the CA in its {_PKI}/{name} (valid since {created}) is unknown to {state}"
-    leaves = [one for certificates in host.certificates.values() for one in certificates]
-    if not authorities and leaves and not any(_is_issued_by(one, ca) for one in leaves for ca in local.authorities):
+    leaves = [certificate for certificates in host.certificates.values() for certificate in certificates]
+    if not authorities and leaves and not any(_is_issued_by(leaf, ca) for leaf in leaves for ca in local.authorities):
         return f"the certificates in its {_PKI} were issued by a CA that is unknown to {state}"
     return ""
 
 
 def _intact_certificates(text: str) -> tuple[x509.Certificate, ...]:
-    found = []
+    certificates = []
     for block in _PEM.findall(text):
         try:
             certificate = x509.load_pem_x509_certificate(block.encode())
             _public_key(certificate)
         except (ValueError, UnsupportedAlgorithm):
             continue
-        found.append(certificate)
-    return tuple(found)
+        certificates.append(certificate)
+    return tuple(certificates)
 
 
 def _public_key(certificate: x509.Certificate) -> bytes:

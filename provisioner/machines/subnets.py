@@ -89,9 +89,9 @@ def _is_running(pid: int, began: float) -> bool:
 
 def _routed() -> list[str]:
     routes = json.loads(run_program(["ip", "-json", "-4", "route", "show", "table", "all"]).stdout or "[]")
-    found = []
+    networks = []
     for route in routes:
         destination = route.get("dst", "default")
         if destination != "default":
-            found.append(str(ipaddress.ip_network(destination, strict=False)))
-    return found
+            networks.append(str(ipaddress.ip_network(destination, strict=False)))
+    return networks

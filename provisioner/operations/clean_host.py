@@ -75,25 +75,25 @@ KILL_TIMEOUT = 10.0  # seconds for killed processes to exit
 
 def container_cgroups() -> "list[str]":
     """Return the cgroups of Pods in all hierarchies, deepest first."""
-    found = []
+    cgroups = []
     for top in glob.glob(f"{CGROUPS}/kubepods*") + glob.glob(f"{CGROUPS}/*/kubepods*"):
-        found += [folder for folder, _, _ in os.walk(top, topdown=False)]
-    return found
+        cgroups += [folder for folder, _, _ in os.walk(top, topdown=False)]
+    return cgroups
 
 
 def container_processes() -> "set[int]":
     """Return the processes of Pods and the shims, which outlive containerd by design."""
-    found = set()
+    pids = set()
     for group in container_cgroups():
         with contextlib.suppress(OSError), open(f"{group}/cgroup.procs") as file:
-            found |= {int(line) for line in file}
+            pids |= {int(line) for line in file}
     for process in glob.glob("/proc/[0-9]*"):
         with contextlib.suppress(OSError):  # the process has exited
             if os.readlink(f"{process}/exe").startswith("/opt/hanse/") and "containerd-shim" in os.readlink(
                 f"{process}/exe"
             ):
-                found.add(int(process.rpartition("/")[2]))
-    return found
+                pids.add(int(process.rpartition("/")[2]))
+    return pids
 
 
 def kill_containers() -> None:

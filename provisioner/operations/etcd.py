@@ -88,8 +88,8 @@ async def state(transport: Transport) -> EtcdState | None:
     result = await etcdctl(transport, "endpoint", "status", "-w", "json")
     if result.exit_code != 0:
         return None
-    [told] = json.loads(result.stdout)
-    status = told["Status"]
+    [endpoint_status] = json.loads(result.stdout)
+    status = endpoint_status["Status"]
     own = status["header"]["member_id"]
     return EtcdState(
         version=status["version"],
@@ -135,10 +135,10 @@ async def save_snapshot(transport: Transport, path: str, *, endpoint: str = OWN_
 async def count_objects(transport: Transport, revision: int = 0, *, endpoint: str = OWN_MEMBER) -> int:
     """Count the keys, now or at a revision. Raises ProvisionError, including for a compacted revision."""
     result = await transport.run(EtcdPrograms(endpoint=endpoint).count(revision))
-    found = counted(result.stdout)
-    if result.exit_code != 0 or found is None:
+    count = counted(result.stdout)
+    if result.exit_code != 0 or count is None:
         raise _etcd_error(transport, "count objects", result)
-    return found
+    return count
 
 
 async def receive_snapshot(transport: Transport, path: str, pieces: Iterator[bytes]) -> SnapshotFacts:

@@ -83,7 +83,7 @@ async def find_quorum(
             return await _quorum(transport, listed, hosts, health=health), transport
     raise ProvisionError(
         "etcd has no quorum",
-        why=f"no member list was returned by {', '.join(one.host for one in requested) or 'any host'}",
+        why=f"no member list was returned by {', '.join(member_host.host for member_host in requested) or 'any host'}",
         next_step="Start the stopped members with `provision cluster`. If most members are permanently lost, use "
         "`provision etcd restore` to recover from a snapshot.",
     )
@@ -95,20 +95,20 @@ async def _quorum(
     by_peer = {peer_url(host): host for host in hosts}
     names: dict[str, etcd.EtcdMember] = {}
     urls: dict[str, str] = {}
-    for one in listed:
-        host = next((by_peer[url] for url in one.peer_urls if url in by_peer), None)
-        name = host.name if host else one.name or one.id
-        names[name] = one
-        address = one.peer_urls[0] if one.peer_urls else ""
+    for member in listed:
+        host = next((by_peer[url] for url in member.peer_urls if url in by_peer), None)
+        name = host.name if host else member.name or member.id
+        names[name] = member
+        address = member.peer_urls[0] if member.peer_urls else ""
         urls[name] = (
             client_url(host)
             if host
             else address.replace(f":{settings.ETCD_PEER_PORT}", f":{settings.ETCD_CLIENT_PORT}")
         )
-    voting = [urls[name] for name, one in names.items() if not one.is_learner]
+    voting = [urls[name] for name, entry in names.items() if not entry.is_learner]
     healthy = await _healthy(transport, voting) if health else set(voting)
-    ids = {name: one.id for name, one in names.items()}
-    members = tuple(Member(name, urls[name] in healthy, not one.is_learner) for name, one in names.items())
+    ids = {name: entry.id for name, entry in names.items()}
+    members = tuple(Member(name, urls[name] in healthy, not entry.is_learner) for name, entry in names.items())
     leader = await _leader(transport)
     return Quorum(members, ids, urls, next((name for name, known in ids.items() if known == leader), ""))
 
@@ -120,7 +120,7 @@ async def _healthy(transport: Transport, urls: Collection[str]) -> set[str]:
         reported = json.loads(result.stdout)
     except ValueError:
         return set()  # etcdctl prints nothing if no member responds
-    return {one["endpoint"] for one in reported if one.get("health")}
+    return {entry["endpoint"] for entry in reported if entry.get("health")}
 
 
 async def _leader(transport: Transport) -> str:

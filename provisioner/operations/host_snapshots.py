@@ -34,7 +34,7 @@ class HostSnapshots(NamedTuple):
     @property
     def newest(self) -> str:
         """The newest snapshot's name; empty if there is none."""
-        return next((one.name for one in reversed(list(self.sizes))), "")
+        return next((snapshot.name for snapshot in reversed(list(self.sizes))), "")
 
 
 async def read_host_snapshots(transport: Transport, cluster: str) -> HostSnapshots:
@@ -49,11 +49,11 @@ def parse_host_snapshots(message: str, cluster: str) -> HostSnapshots:
     sizes = {}
     for line in files:
         size, _, name = line.partition(" ")
-        one = parsed(Path(settings.SNAPSHOT_DIR, name))
-        if one is not None and one.cluster == cluster:
-            sizes[one] = int(size)
+        snapshot = parsed(Path(settings.SNAPSHOT_DIR, name))
+        if snapshot is not None and snapshot.cluster == cluster:
+            sizes[snapshot] = int(size)
     since = dt.datetime.fromtimestamp(int(installed), dt.UTC) if int(installed) else None
-    return HostSnapshots({one: sizes[one] for one in in_order(list(sizes))}, state == "failed", since)
+    return HostSnapshots({ordered: sizes[ordered] for ordered in in_order(list(sizes))}, state == "failed", since)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class Freshness:
     """The host that has the snapshot."""
 
 
-def freshness(found: Mapping[str, HostSnapshots], interval: int, now: dt.datetime) -> Freshness:
+def freshness(on_hosts: Mapping[str, HostSnapshots], interval: int, now: dt.datetime) -> Freshness:
     """
     Summarize the age of the newest snapshot. Pure.
 
@@ -80,14 +80,14 @@ def freshness(found: Mapping[str, HostSnapshots], interval: int, now: dt.datetim
     """
     if not interval:
         return Freshness("Automatic etcd snapshots are disabled: `etcd.snapshot_interval` is 0.", ())
-    everywhere = [(one, host) for host, has in found.items() for one in has.sizes]
+    everywhere = [(snapshot, host) for host, has in on_hosts.items() for snapshot in has.sizes]
     newest, host = max(everywhere, key=lambda pair: pair[0].taken, default=(None, ""))
     warnings = [
         f"{name} could not take its last snapshot; see `journalctl -u {UNIT}` on that host"
-        for name, has in found.items()
+        for name, has in on_hosts.items()
         if has.failed
     ]
-    begun = max((has.since for has in found.values() if has.since), default=now)
+    begun = max((has.since for has in on_hosts.values() if has.since), default=now)
     age_minutes = int((now - (newest.taken if newest else begun)).total_seconds() // 60)
     if age_minutes > MISSED * interval:
         warnings.append(

@@ -61,10 +61,10 @@ def plan_membership(now: Sequence[Member], coming: Sequence[str], going: Collect
         QuorumRefusalError: A step is unsafe.
     """
     _check_final_count([member.name for member in now if member.voter], coming, going)
-    learners = [one.name for one in now if not one.voter and one.name not in coming]
-    voters = [one for one in now if one.voter and one.name in going]
-    dead = [one.name for one in voters if not one.healthy]
-    alive = [one.name for one in voters if one.healthy]
+    learners = [member.name for member in now if not member.voter and member.name not in coming]
+    voters = [member for member in now if member.voter and member.name in going]
+    dead = [voter.name for voter in voters if not voter.healthy]
+    alive = [voter.name for voter in voters if voter.healthy]
     steps = [MembershipStep(StepKind.REMOVE, name) for name in (*learners, *dead)]
     for name in coming:
         steps += [MembershipStep(StepKind.ADD, name), MembershipStep(StepKind.PROMOTE, name)]
@@ -81,10 +81,10 @@ def plan_membership(now: Sequence[Member], coming: Sequence[str], going: Collect
 def is_applied(members: Sequence[Member], step: MembershipStep) -> bool:
     """Return whether the step is already applied."""
     known = {member.name: member for member in members}
-    found = known.get(step.member)
+    current = known.get(step.member)
     if step.kind is StepKind.REMOVE:
-        return found is None
-    return found is not None and (step.kind is StepKind.ADD or found.voter)
+        return current is None
+    return current is not None and (step.kind is StepKind.ADD or current.voter)
 
 
 def after(members: Sequence[Member], step: MembershipStep) -> tuple[Member, ...]:
@@ -95,32 +95,34 @@ def after(members: Sequence[Member], step: MembershipStep) -> tuple[Member, ...]
         return (*members, Member(step.member, voter=False))
     if step.kind is StepKind.PROMOTE:
         # etcd promotes only learners that have caught up.
-        return tuple(replace(one, voter=True, healthy=True) if one.name == step.member else one for one in members)
-    return tuple(one for one in members if one.name != step.member)
+        return tuple(
+            replace(member, voter=True, healthy=True) if member.name == step.member else member for member in members
+        )
+    return tuple(member for member in members if member.name != step.member)
 
 
 def require_safe(members: Sequence[Member], step: MembershipStep) -> None:
     """Raise QuorumRefusalError if the step is unsafe now."""
     if is_applied(members, step):
         return
-    voters = [one for one in members if one.voter]
-    unhealthy = [one.name for one in voters if not one.healthy]
+    voters = [member for member in members if member.voter]
+    unhealthy = [voter.name for voter in voters if not voter.healthy]
     if not _have_quorum(voters):
         raise _refusal(step, f"{len(voters) - len(unhealthy)} of {len(voters)} members respond, so there is no quorum")
     if step.kind is StepKind.ADD and unhealthy:
         raise _refusal(step, f"etcd accepts no new member while member {', '.join(unhealthy)} is down")
-    if step.kind is StepKind.ADD and (learners := [one.name for one in members if not one.voter]):
+    if step.kind is StepKind.ADD and (learners := [member.name for member in members if not member.voter]):
         raise _refusal(step, f"{', '.join(learners)} is still a learner, and etcd allows only one learner at a time")
-    then = [one for one in after(members, step) if one.voter]
+    then = [member for member in after(members, step) if member.voter]
     if not _have_quorum(then):
-        healthy = sum(one.healthy for one in then)
+        healthy = sum(member.healthy for member in then)
         raise _refusal(
             step, f"{healthy} of {len(then)} members would respond afterwards, but quorum needs {len(then) // 2 + 1}"
         )
 
 
 def _have_quorum(voters: Sequence[Member]) -> bool:
-    return sum(one.healthy for one in voters) > len(voters) / 2
+    return sum(voter.healthy for voter in voters) > len(voters) / 2
 
 
 def _refusal(step: MembershipStep, why: str) -> QuorumRefusalError:
@@ -141,11 +143,11 @@ def _check_final_count(now: Sequence[str], coming: Sequence[str], going: Collect
             next_step="`provision destroy` removes the entire cluster.",
         )
     if len(end) % 2 == 0 and (coming or set(now) & set(going)):
-        one = "two masters, or none" if coming else "two masters, or replace one with `provision nodes replace`"
+        advice = "two masters, or none" if coming else "two masters, or replace one with `provision nodes replace`"
         raise InventoryError(
             f"etcd would have {len(end)} members",
             why=even_member_count_message(len(end)),
-            next_step=f"{'Add' if coming else 'Remove'} {one}.",
+            next_step=f"{'Add' if coming else 'Remove'} {advice}.",
         )
     if len(end) > MAX_ETCD_MEMBERS:
         raise InventoryError(

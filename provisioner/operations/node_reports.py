@@ -20,14 +20,14 @@ async def still_reporting(client: ApiClient, names: Collection[str], max_wait: f
     waiting = {node["metadata"]["name"] for node in (await client.list(resources.NODES))["items"] if _is_ready(node)}
     waiting &= set(names)
     before = await _renewals(client) if waiting else {}
-    found: set[str] = set()
+    reporting: set[str] = set()
     end = asyncio.get_running_loop().time() + max_wait
     while waiting and asyncio.get_running_loop().time() < end:
         await asyncio.sleep(0.5)
         now = await _renewals(client)
-        found |= {name for name in waiting if now.get(name) != before.get(name)}
-        waiting -= found
-    return found
+        reporting |= {name for name in waiting if now.get(name) != before.get(name)}
+        waiting -= reporting
+    return reporting
 
 
 def _is_ready(node: Object) -> bool:

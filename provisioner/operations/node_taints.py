@@ -53,21 +53,21 @@ def taint_actions(before: ClusterSpec, after: ClusterSpec, *, last: Sequence[str
 
 def taint_steps(client: ApiClient, plan: Iterable[Action]) -> dict[str, Step]:
     """Return the steps for the plan's taint actions."""
-    found: dict[str, Step] = {}
+    steps: dict[str, Step] = {}
     for action in plan:
         end = action.id.rpartition("/")[2]
         if end in (FREE, RESERVE):
             do = partial(_set_taint, client, action.host, wanted=end == RESERVE)
-            found[action.id] = Step(do, partial(_has_taint, client, action.host, wanted=end == RESERVE))
-    return found
+            steps[action.id] = Step(do, partial(_has_taint, client, action.host, wanted=end == RESERVE))
+    return steps
 
 
 async def _has_taint(client: ApiClient, node: str, *, wanted: bool) -> bool:
     try:
-        found = await client.get(resources.NODES, node)
+        obj = await client.get(resources.NODES, node)
     except NotFound:
         return True
-    _, has = _other_taints(found)
+    _, has = _other_taints(obj)
     return has == wanted
 
 
@@ -75,12 +75,12 @@ async def _set_taint(client: ApiClient, node: str, *, wanted: bool) -> None:
     key, _, effect = CONTROL_PLANE_TAINT.partition(":")
     while True:
         try:
-            found = await client.get(resources.NODES, node)
-            others, has = _other_taints(found)
+            obj = await client.get(resources.NODES, node)
+            others, has = _other_taints(obj)
             if has != wanted:
                 then = [*others, {"key": key, "effect": effect}] if wanted else others
                 # Taints are patched as one list, so the resourceVersion protects concurrent changes.
-                version = {"resourceVersion": found["metadata"]["resourceVersion"]}
+                version = {"resourceVersion": obj["metadata"]["resourceVersion"]}
                 await client.patch(resources.NODES, node, {"metadata": version, "spec": {"taints": then or None}})
         except Conflict:
             continue

@@ -52,6 +52,6 @@ async def wait_for_traffic_to_move(client: ApiClient, name: str, *, in_cloud: bo
 
     if in_cloud:
         services = (await client.list(resources.SERVICES))["items"]
-        if any(((one.get("status") or {}).get("loadBalancer") or {}).get("ingress") for one in services):
+        if any(((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") for service in services):
             await asyncio.sleep(DEREGISTRATION_DELAY)
     return await still_pending(held_addresses, HANDOVER_TIMEOUT)

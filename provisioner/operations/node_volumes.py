@@ -44,14 +44,14 @@ def data_on(
     labels = {name: {HOSTNAME: name} for name in going}  # a Node may be deleted already
     labels |= {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
     known = {claim["metadata"]["uid"]: claim for claim in claims}
-    found: dict[str, list[DataHolder]] = {}
+    by_host: dict[str, list[DataHolder]] = {}
     for volume in volumes:
         if _is_cloud_disk(volume) or (kept := _data_holder(volume, known)) is None:
             continue
         reaching = [name for name, those in labels.items() if volume_reaches_node(volume, those)]
         if reaching and set(reaching) <= set(going):
-            found.setdefault(min(reaching), []).append(kept)
-    return found
+            by_host.setdefault(min(reaching), []).append(kept)
+    return by_host
 
 
 def _is_cloud_disk(volume: Object) -> bool:
@@ -85,10 +85,10 @@ async def find_data(client: ApiClient, going: Collection[str]) -> dict[str, list
 
 async def delete_data(client: ApiClient, kept: Sequence[DataHolder]) -> None:
     """Delete the objects. Each is removed once no Pod uses it."""
-    for one in kept:
+    for holder in kept:
         with contextlib.suppress(NotFound, Conflict):  # already deleted, or replaced by an object with the same name
-            options = {"preconditions": {"uid": one.uid}}
-            await client.delete(one.resource, one.key.name, namespace=one.key.namespace, options=options)
+            options = {"preconditions": {"uid": holder.uid}}
+            await client.delete(holder.resource, holder.key.name, namespace=holder.key.namespace, options=options)
 
 
 async def claims_to_delete(kubeconfig: Path, going: Collection[str], *, wanted: bool) -> Mapping[str, Sequence[str]]:
@@ -105,7 +105,7 @@ async def claims_to_delete(kubeconfig: Path, going: Collection[str], *, wanted: 
         return {}
     async with ApiClient.from_kubeconfig(str(kubeconfig), user_agent="provision") as client:
         try:
-            found = await find_data(client, going)
+            by_host = await find_data(client, going)
         except ApiError as error:
             if wanted:
                 return {}
@@ -114,7 +114,7 @@ async def claims_to_delete(kubeconfig: Path, going: Collection[str], *, wanted: 
                 why=str(error),
                 next_step="Restore the API, or use --delete-volumes to allow losing any data on these hosts.",
             ) from error
-    names = {host: [str(one) for one in kept] for host, kept in found.items()}
+    names = {host: [str(holder) for holder in kept] for host, kept in by_host.items()}
     if names and not wanted:
         reported = "; ".join(f"{host} has {', '.join(sorted(those))}" for host, those in sorted(names.items()))
         raise ProvisionError(

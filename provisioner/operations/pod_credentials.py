@@ -50,14 +50,16 @@ async def read_pod_credentials(transport: Transport) -> list[PodCredentials]:
             next_step="Check Python on the host (`python3 --version`), then run again.",
             host=transport.host,
         ) from None
-    return [PodCredentials(one["pod"], one["ca"], one["kid"]) for one in reported]
+    return [PodCredentials(entry["pod"], entry["ca"], entry["kid"]) for entry in reported]
 
 
-def with_outdated_bundle(found: Collection[PodCredentials], running: Collection[str], authorities: str) -> list[str]:
+def with_outdated_bundle(
+    credentials: Collection[PodCredentials], running: Collection[str], authorities: str
+) -> list[str]:
     """Return the UIDs of running Pods that do not have this CA bundle yet. Pure."""
-    return sorted({one.pod for one in found if one.pod in running and one.authorities != authorities})
+    return sorted({entry.pod for entry in credentials if entry.pod in running and entry.authorities != authorities})
 
 
-def signed_by(found: Collection[PodCredentials], running: Collection[str], key_ids: Collection[str]) -> list[str]:
+def signed_by(credentials: Collection[PodCredentials], running: Collection[str], key_ids: Collection[str]) -> list[str]:
     """Return the UIDs of running Pods whose token was signed by one of these keys. Pure."""
-    return sorted({one.pod for one in found if one.pod in running and one.key_id in key_ids})
+    return sorted({entry.pod for entry in credentials if entry.pod in running and entry.key_id in key_ids})

@@ -44,15 +44,15 @@ async def monitoring(api: str, tls: ssl.SSLContext) -> Monitoring:
     _, alerts = await _get(f"{api}{PATH}/api/v1/alerts", tls)
     try:
         firing = sorted(
-            f"{one['labels']['alertname']}: {one['annotations'].get('summary', '')}"
-            for one in (json.loads(alerts)["data"]["alerts"] if alerts else ())
-            if one["state"] == "firing"
+            f"{alert['labels']['alertname']}: {alert['annotations'].get('summary', '')}"
+            for alert in (json.loads(alerts)["data"]["alerts"] if alerts else ())
+            if alert["state"] == "firing"
         )
         targets = json.loads(text)["data"]["activeTargets"]
         down = sorted(
-            f"{one['labels']['job']} {one['labels'].get('instance', '')}: {one['lastError']}"
-            for one in targets
-            if one["health"] == "down"  # a new target has not been scraped yet
+            f"{target['labels']['job']} {target['labels'].get('instance', '')}: {target['lastError']}"
+            for target in targets
+            if target["health"] == "down"  # a new target has not been scraped yet
         )
     except (ValueError, KeyError, TypeError) as error:
         return Monitoring(f"cannot parse its response: {error!r}")

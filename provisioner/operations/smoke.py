@@ -47,7 +47,9 @@ def _has_passed(pod: Object) -> bool:
     but no image, because no registry has that image.
     """
     status = pod.get("status") or {}
-    must_pull = any(one.get("imagePullPolicy") == "Always" for one in pod.get("spec", {}).get("containers", ()))
+    must_pull = any(
+        container.get("imagePullPolicy") == "Always" for container in pod.get("spec", {}).get("containers", ())
+    )
     cannot_pull = must_pull and _why(pod).startswith(("ErrImagePull", "ImagePullBackOff"))
     return status.get("phase") == "Running" or status.get("reason") == "OutOfpods" or cannot_pull
 

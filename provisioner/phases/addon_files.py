@@ -57,8 +57,8 @@ def pending_prunes(
 
 
 def _objects(files: Iterable[bytes]) -> dict[AddonKey, Object]:
-    found: dict[AddonKey, Object] = {}
+    objects: dict[AddonKey, Object] = {}
     for text in files:
         with contextlib.suppress(ManifestError):  # an older version stored files without objects
-            found |= {key_of(obj): obj for obj in read_manifests(text)}
-    return found
+            objects |= {key_of(obj): obj for obj in read_manifests(text)}
+    return objects

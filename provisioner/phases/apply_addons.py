@@ -169,22 +169,22 @@ async def apply_addons(client: ApiClient, spec: ClusterSpec) -> list[str]:
 
 
 async def _differences(client: ApiClient, spec: ClusterSpec) -> list[tuple[str, Resource, Mapping[str, Any]]]:
-    found = []
+    differences = []
     for resource, wanted in addons(spec):
         metadata = wanted["metadata"]
         try:
             have = await client.get(resource, metadata["name"], namespace=metadata.get("namespace", ""))
         except NotFound:
             if wanted.get("data") != _NO_ADDRESSES:
-                found.append(("create", resource, wanted))
+                differences.append(("create", resource, wanted))
             continue
         if not contains(have, wanted):
-            found.append(("update", resource, wanted))
+            differences.append(("update", resource, wanted))
     for resource, unwanted in _disabled_objects(spec):
         with contextlib.suppress(NotFound):
             await client.get(resource, unwanted["metadata"]["name"])
-            found.append(("delete", resource, unwanted))
-    return found
+            differences.append(("delete", resource, unwanted))
+    return differences
 
 
 def contains(have: Any, wanted: Any) -> bool:

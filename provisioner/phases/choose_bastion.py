@@ -25,10 +25,10 @@ def with_reachable_bastion(
         return spec
     named = {host.ssh.hop.address for host in spec.hosts if host.ssh.hop}
     candidates.sort(key=lambda host: host.ssh.address not in named)
-    found = next(filter(answers or _accepts_connections, candidates), None)
-    if found is None or named == {found.ssh.address}:
+    reachable = next(filter(answers or _accepts_connections, candidates), None)
+    if reachable is None or named == {reachable.ssh.address}:
         return spec
-    bastion = f"{found.ssh.user}@{found.ssh.address}:{found.ssh.port}"
+    bastion = f"{reachable.ssh.user}@{reachable.ssh.address}:{reachable.ssh.port}"
     return dataclasses.replace(
         spec,
         hosts=tuple(

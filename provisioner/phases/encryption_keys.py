@@ -31,8 +31,8 @@ class EncryptionKey:
 
     @property
     def number(self) -> int:
-        found = _NAME.fullmatch(self.name)
-        return int(found[1]) if found else 0
+        match = _NAME.fullmatch(self.name)
+        return int(match[1]) if match else 0
 
 
 def parse_keys(content: bytes, path: str) -> tuple[EncryptionKey, ...]:
@@ -49,7 +49,7 @@ def parse_keys(content: bytes, path: str) -> tuple[EncryptionKey, ...]:
     try:
         [entry] = yaml.safe_load(content)["resources"]
         first, last = entry["providers"]
-        keys = tuple(EncryptionKey(str(one["name"]), str(one["secret"])) for one in first["secretbox"]["keys"])
+        keys = tuple(EncryptionKey(str(key["name"]), str(key["secret"])) for key in first["secretbox"]["keys"])
         is_managed = entry["resources"] == ["secrets"] and last == {"identity": {}} and bool(keys)
     except (yaml.YAMLError, ValueError, KeyError, TypeError):
         is_managed, keys = False, ()
@@ -64,7 +64,7 @@ def parse_keys(content: bytes, path: str) -> tuple[EncryptionKey, ...]:
 
 def newer_name(names: Sequence[str]) -> str:
     """Return a key name that is newer than all of `names`, which include retired keys."""
-    return f"key{max(int(found[1]) for name in names if (found := _NAME.fullmatch(name))) + 1}"
+    return f"key{max(int(match[1]) for name in names if (match := _NAME.fullmatch(name))) + 1}"
 
 
 def make_key(name: str) -> EncryptionKey:
@@ -77,10 +77,10 @@ def first(keys: Sequence[EncryptionKey], name: str) -> tuple[EncryptionKey, ...]
 
 
 def named(keys: Sequence[EncryptionKey], name: str) -> EncryptionKey:
-    found = next((key for key in keys if key.name == name), None)
-    if found is None:
+    matching = next((key for key in keys if key.name == name), None)
+    if matching is None:
         raise KeyError(name)
-    return found
+    return matching
 
 
 def read_keys(pki: Path) -> tuple[EncryptionKey, ...]:
@@ -132,7 +132,7 @@ def _read_retired(pki: Path) -> list[tuple[str, str]]:
     if not path.exists():
         return []
     try:
-        return [(str(one["name"]), str(one["secret"])) for one in yaml.safe_load(path.read_text())["keys"]]
+        return [(str(key["name"]), str(key["secret"])) for key in yaml.safe_load(path.read_text())["keys"]]
     except (yaml.YAMLError, KeyError, TypeError):
         raise ProvisionError(
             f"cannot read {path}",

@@ -17,9 +17,9 @@ async def gather_facts(run: Run, hosts: Sequence[HostSpec]) -> None:
     async def read(host: HostSpec) -> HostFacts:
         return await read_facts(run.transport(host), host)
 
-    found = await for_each(hosts, read)
-    run.facts.update(found)
-    for name, facts in found.items():
+    gathered = await for_each(hosts, read)
+    run.facts.update(gathered)
+    for name, facts in gathered.items():
         record_served_certificates(run.home.pki, name, facts.certificates)
 
 
@@ -31,5 +31,5 @@ async def find_releases(run: Run) -> None:
 
 def releases_on_all_hosts(run: Run) -> dict[str, ReleaseVersions]:
     """Return the component versions of the releases that are unpacked on every host, by digest."""
-    found = [run.facts_of(host).releases for host in run.spec.hosts]
-    return {digest: versions for digest, versions in found[0].items() if all(digest in other for other in found)}
+    per_host = [run.facts_of(host).releases for host in run.spec.hosts]
+    return {digest: versions for digest, versions in per_host[0].items() if all(digest in other for other in per_host)}

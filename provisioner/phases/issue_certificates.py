@@ -26,20 +26,20 @@ from provisioner.snapshots.keys import PUBLIC_FILE, ensure_keys, keys_pending
 def pending_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> list[str]:
     """Describe each file that `issue_certificates` would write. Read-only."""
     missing = [entry for entry in catalogue.AUTHORITIES if not (pki / f"{entry.path}.key").exists()]
-    found = [f"create CA {authority_name(entry, spec)}" for entry in missing]
+    pending = [f"create CA {authority_name(entry, spec)}" for entry in missing]
     if not (pki / service_account_key.PRIVATE_FILE).exists():
-        found.append("create the ServiceAccount signing key")
+        pending.append("create the ServiceAccount signing key")
     if not (pki / encryption_config.FILE).exists():
-        found.append("create the Secret encryption key")
+        pending.append("create the Secret encryption key")
     if keys_pending(pki):
-        found.append("create the snapshot encryption keys")
+        pending.append("create the snapshot encryption keys")
     if revocations_pending(pki):
-        found.append("create etcd's certificate revocation list")
+        pending.append("create etcd's certificate revocation list")
     for entry, host, stem in _leaves(spec, pki):
         reason = _reason(spec, entry, host, stem, pki, now)
         if reason:
-            found.append(f"issue {entry.name} for {host.name if host else 'the operator'}: {reason}")
-    return found
+            pending.append(f"issue {entry.name} for {host.name if host else 'the operator'}: {reason}")
+    return pending
 
 
 def hosts_with_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> set[str]:

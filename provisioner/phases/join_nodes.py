@@ -42,10 +42,10 @@ def require_bird(run: Run, release: str) -> None:
     """
     for host in run.spec.hosts:
         facts = run.facts_of(host)
-        for each in {release, facts.release} if host.tells_routes else ():
-            if (known := facts.releases.get(each)) and not known.bird:
+        for digest in {release, facts.release} if host.tells_routes else ():
+            if (known := facts.releases.get(digest)) and not known.bird:
                 raise ProvisionError(
-                    f"release {each} does not support BGP",
+                    f"release {digest} does not support BGP",
                     why="it predates the inventory field `bgp`",
                     next_step=f"Remove the field, run `{run.home.command('upgrade')}`, then add it again.",
                     host=host.name,
@@ -142,10 +142,10 @@ def not_ready(spec: ClusterSpec, nodes: Sequence[Object], *, strict: bool = Fals
     Unless `strict` is set, a node that only waits for the operator to install a CNI plugin is left out.
     """
     is_excused = spec.network.pod_network is PodNetwork.NONE and not strict
-    found = {node["metadata"]["name"]: node for node in nodes}
+    by_name = {node["metadata"]["name"]: node for node in nodes}
     waiting = {}
     for host in spec.with_role(Role.NODE):
-        node = found.get(host.name)
+        node = by_name.get(host.name)
         conditions = (node or {}).get("status", {}).get("conditions", [])
         ready: Object = next((c for c in conditions if c["type"] == "Ready"), {})
         if ready.get("status") != "True" and not (is_excused and _lacks_only_a_network(ready)):
@@ -171,28 +171,28 @@ async def label_nodes(client: ApiClient, spec: ClusterSpec, previous: ClusterSpe
 
 async def missing_labels(client: ApiClient, spec: ClusterSpec) -> list[str]:
     """Describe each change that `label_nodes` would make."""
-    found = []
+    steps = []
     for name, labels in (await _missing(client, spec)).items():
         if CONTROL_PLANE_LABEL in labels:
-            found.append(f"label Node {name} as control plane")
+            steps.append(f"label Node {name} as control plane")
         if vouching.LABEL in labels:
-            found.append(f"label Node {name} with its verified address")
+            steps.append(f"label Node {name} with its verified address")
     hosts = {host.name: host for host in spec.with_role(Role.NODE)}
     for node in await _read_nodes(client, spec):
         if host := hosts.get(node["metadata"]["name"]):
-            found += node_change(node, host).descriptions
-    return found
+            steps += node_change(node, host).descriptions
+    return steps
 
 
 async def _missing(client: ApiClient, spec: ClusterSpec) -> dict[str, dict[str, str]]:
     """Return Node name -> its missing labels."""
     nodes = await _read_nodes(client, spec)
     have = {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
-    found = {}
+    by_host = {}
     for host in spec.with_role(Role.NODE):
         wanted = {vouching.LABEL: vouching.address_label(*host.addresses)}
         if host.has(Role.CONTROL_PLANE):
             wanted[CONTROL_PLANE_LABEL] = ""
         if incomplete := {key: value for key, value in wanted.items() if have.get(host.name, {}).get(key) != value}:
-            found[host.name] = incomplete
-    return found
+            by_host[host.name] = incomplete
+    return by_host

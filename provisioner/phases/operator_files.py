@@ -30,22 +30,26 @@ BUILT_IN = "hanse"
 def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
     """Read all files that the inventory references. Raises InventoryError if one is unreadable or invalid."""
     wanted_archives(spec)  # they are checked, but too large to store
-    found = read_settings_files(spec)
+    files = read_settings_files(spec)
     if manifest := runtime_classes(spec):
-        found[f"{ADDONS}/hanse-runtime-classes.yaml"] = manifest
+        files[f"{ADDONS}/hanse-runtime-classes.yaml"] = manifest
     # The command line and the inventory may list the same file.
-    listed = [one for named in spec.addons for one in _manifests(Path(named), recursive=_reads_subfolders(spec))]
+    listed = [
+        manifest_file
+        for named in spec.addons
+        for manifest_file in _manifests(Path(named), recursive=_reads_subfolders(spec))
+    ]
     for path, relative in {path.resolve(): (path, relative) for path, relative in listed}.values():
         name = f"{ADDONS}/{relative}"
         if relative.parts[0] == BUILT_IN:
             raise _unusable(path, f"the directory name {BUILT_IN} is reserved for built-in addons", "Rename it")
         if not _is_manifest(path):
             raise _unusable(path, f"an addon file must be named NAME{' or NAME'.join(SUFFIXES)}", "Rename it")
-        if name in found:
+        if name in files:
             raise _unusable(path, "another addon has that file name", "Give one of them another name")
-        found[name] = _read(path)
+        files[name] = _read(path)
         try:
-            read_manifests(found[name])
+            read_manifests(files[name])
         except ManifestError as error:
             raise _unusable(path, str(error), "Correct it") from error
     if spec.logs.to:
@@ -57,20 +61,20 @@ def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
             ) from error
         for name, file in (("credentials", spec.logs.credentials), ("ca.crt", spec.logs.ca)):
             if file:
-                found[f"{LOGS}/{name}"] = _read(Path(file))
-    return found
+                files[f"{LOGS}/{name}"] = _read(Path(file))
+    return files
 
 
 def skipped_addons(spec: ClusterSpec) -> list[str]:
     """Return a warning for each subdirectory with manifests that an older cluster does not apply."""
     if _reads_subfolders(spec):
         return []
-    named = [Path(one) for one in spec.addons]
-    applied = {path.resolve() for one in named for path, _ in _manifests(one, recursive=False)}
+    named = [Path(addon) for addon in spec.addons]
+    applied = {path.resolve() for addon in named for path, _ in _manifests(addon, recursive=False)}
     skipped = set()
-    for one in named:
+    for source in named:
         with contextlib.suppress(InventoryError):  # an unreadable subdirectory is not applied either
-            skipped |= {path.parent for path, _ in _manifests(one, recursive=True) if path.resolve() not in applied}
+            skipped |= {path.parent for path, _ in _manifests(source, recursive=True) if path.resolve() not in applied}
     return [
         f"the manifests in {folder} are not applied; add that directory to the addons" for folder in sorted(skipped)
     ]
@@ -130,5 +134,5 @@ def keep_operator_files(given: Mapping[str, bytes] | None, folder: Path) -> None
 def kept_operator_files(folder: Path, below: str = "") -> dict[str, Path]:
     """Return name -> local file, for the files in the subdirectory `below`, relative to it."""
     root = folder / below
-    found = sorted(path for path in root.rglob("*") if path.is_file() and not path.name.startswith("."))
-    return {str(path.relative_to(root)): path for path in found}
+    paths = sorted(path for path in root.rglob("*") if path.is_file() and not path.name.startswith("."))
+    return {str(path.relative_to(root)): path for path in paths}

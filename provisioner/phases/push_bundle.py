@@ -44,7 +44,7 @@ MIN_RELAY_HOSTS = 3
 
 def architectures_of(run: Run, hosts: Iterable[HostSpec]) -> set[Architecture]:
     """Return the architectures of the hosts whose facts are known. Preflight rejects unsupported ones."""
-    return {one for host in hosts if (one := architecture_of(run.facts_of(host).architecture))}
+    return {architecture for host in hosts if (architecture := architecture_of(run.facts_of(host).architecture))}
 
 
 async def share_bundle(run: Run, bundle: Bundle) -> None:

@@ -27,7 +27,7 @@ def revocations_pending(pki: Path) -> bool:
         return True
     # There are two CAs during a rotation. Members read the serial numbers regardless of which signed the list.
     trusted = x509.load_pem_x509_certificates(authority.read_bytes())
-    pems = (one.public_bytes(serialization.Encoding.PEM) for one in trusted)
+    pems = (certificate.public_bytes(serialization.Encoding.PEM) for certificate in trusted)
     return not any(is_signed_by(path.read_bytes(), pem) for pem in pems)
 
 
@@ -40,10 +40,10 @@ def ensure_revocations(pki: Path, now: dt.datetime) -> None:
 def revoke_host(pki: Path, host: str, now: dt.datetime) -> int:
     """Revoke all of the host's stored certificates from the etcd CA, and return how many were newly revoked."""
     known = _read_revoked_serials(pki)
-    found = _serials(pki / "hosts" / host, (pki / f"{_AUTHORITY.path}.crt").read_bytes())
-    if found - known or revocations_pending(pki):
-        _write(pki, known | found, now)
-    return len(found - known)
+    serials = _serials(pki / "hosts" / host, (pki / f"{_AUTHORITY.path}.crt").read_bytes())
+    if serials - known or revocations_pending(pki):
+        _write(pki, known | serials, now)
+    return len(serials - known)
 
 
 def is_revoked(pki: Path, host: str) -> bool:
@@ -59,7 +59,7 @@ def _read_revoked_serials(pki: Path) -> frozenset[int]:
 def _serials(folder: Path, authority_pem: bytes) -> frozenset[int]:
     issuer = x509.load_pem_x509_certificate(authority_pem).subject
     certificates = [x509.load_pem_x509_certificate(path.read_bytes()) for path in sorted(folder.rglob("*.crt"))]
-    return frozenset(one.serial_number for one in certificates if one.issuer == issuer)
+    return frozenset(certificate.serial_number for certificate in certificates if certificate.issuer == issuer)
 
 
 def _write(pki: Path, serials: frozenset[int], now: dt.datetime) -> None:

@@ -17,15 +17,15 @@ ZONE_KEYS = (UPDATE_KEY, TRANSFER_KEY, CREDENTIALS)
 
 def read_zone_keys(files: Mapping[str, Path]) -> dict[str, bytes]:
     """Read the key files. Raises InventoryError."""
-    found = {}
+    keys = {}
     for name, path in files.items():
         try:
-            found[name] = path.read_bytes()
+            keys[name] = path.read_bytes()
         except OSError as error:
             raise InventoryError(
                 f"cannot read {path}", why=str(error.strerror), next_step="Check the path and its mode, then run again."
             ) from error
-    return found
+    return keys
 
 
 def pending_zone_keys(given: Mapping[str, bytes] | None, pki: Path) -> list[str]:

@@ -56,7 +56,9 @@ def is_outdated(member: PoolMember, pool: NodePool, situation: Situation) -> boo
 
 def is_settled(pools: NodePools, pool: NodePool, situation: Situation) -> bool:
     members = pools.members_of(pool.name)
-    are_ready = all(one.state is MemberState.READY and not is_outdated(one, pool, situation) for one in members)
+    are_ready = all(
+        member.state is MemberState.READY and not is_outdated(member, pool, situation) for member in members
+    )
     return are_ready and len(members) == pool.nodes
 
 
@@ -72,7 +74,7 @@ def next_step(pools: NodePools, pool: NodePool, situation: Situation) -> PoolSte
     """
     members, kept = pools.members_of(pool.name), _kept(pools, pool, situation)
     going = [member for member in members if member not in kept]
-    if useless := [one for one in going if one.state is MemberState.JOINING or one.name in situation.lost]:
+    if useless := [member for member in going if member.state is MemberState.JOINING or member.name in situation.lost]:
         return Leave(useless[0])
     if unfinished := tuple(member for member in kept if member.state is not MemberState.READY):
         return Join(unfinished)
@@ -81,7 +83,7 @@ def next_step(pools: NodePools, pool: NodePool, situation: Situation) -> PoolSte
     if not going:
         return None
     crowd = Counter(map(situation.zone_of, members))
-    return Leave(max(going, key=lambda one: (one.state is MemberState.LEAVING, crowd[situation.zone_of(one)])))
+    return Leave(max(going, key=lambda member: (member.state is MemberState.LEAVING, crowd[situation.zone_of(member)])))
 
 
 def _kept(pools: NodePools, pool: NodePool, situation: Situation) -> list[PoolMember]:
@@ -95,12 +97,12 @@ def _kept(pools: NodePools, pool: NodePool, situation: Situation) -> list[PoolMe
         crowd = Counter(map(situation.zone_of, kept))
         ranks = [
             (
-                one.name not in situation.with_data,
-                one.state is not MemberState.READY,
-                crowd[situation.zone_of(one)],
+                member.name not in situation.with_data,
+                member.state is not MemberState.READY,
+                crowd[situation.zone_of(member)],
                 age,
             )
-            for age, one in enumerate(kept)
+            for age, member in enumerate(kept)
         ]
         del kept[max(ranks)[-1]]
     return kept
@@ -163,7 +165,7 @@ def without_members(pools: NodePools, names: Collection[str]) -> NodePools:
 def with_pool(pools: NodePools, pool: NodePool) -> NodePools:
     """Add or update the pool."""
     return dataclasses.replace(
-        pools, pools=tuple(({one.name: one for one in pools.pools} | {pool.name: pool}).values())
+        pools, pools=tuple(({existing.name: existing for existing in pools.pools} | {pool.name: pool}).values())
     )
 
 

@@ -14,11 +14,11 @@ def _unique(what: str, value: Callable[[Subject], Iterable[str]]) -> Callable[[F
     def check(fleet: Fleet) -> Iterator[str]:
         owners: dict[str, list[str]] = defaultdict(list)
         for subject in fleet.subjects:
-            for one in set(value(subject)):
-                owners[one].append(subject.host.name)
-        for one, names in sorted(owners.items()):
+            for key in set(value(subject)):
+                owners[key].append(subject.host.name)
+        for key, names in sorted(owners.items()):
             if len(names) > 1:
-                yield f"{', '.join(names)} have the same {what}, {one}"
+                yield f"{', '.join(names)} have the same {what}, {key}"
 
     return check
 
@@ -35,7 +35,7 @@ def _uuids(subject: Subject) -> Iterable[str]:
 
 def _macs(subject: Subject) -> Iterable[str]:
     interface = subject.facts.addresses.get(subject.host.address, "")
-    return [one["mac"] for one in subject.examined["devices"] if one["name"] == interface and one["mac"]]
+    return [device["mac"] for device in subject.examined["devices"] if device["name"] == interface and device["mac"]]
 
 
 def _unique_addresses(fleet: Fleet) -> Iterator[str]:
@@ -53,33 +53,33 @@ def _clocks(fleet: Fleet) -> Iterator[str]:
 
 
 def _reachable(fleet: Fleet) -> Iterator[Finding]:
-    for one in fleet.reach:
-        if one.lost:
-            yield Finding(f"{one.target} does not respond to ping", host=one.source)
+    for reach in fleet.reach:
+        if reach.lost:
+            yield Finding(f"{reach.target} does not respond to ping", host=reach.source)
 
 
 def _ports_open(fleet: Fleet) -> Iterator[Finding]:
-    for one in fleet.reach:
-        if one.closed and not one.lost:
-            ports = ", ".join(str(port) for port in one.closed)
-            yield Finding(f"cannot reach {one.target} on port {ports}", host=one.source)
+    for reach in fleet.reach:
+        if reach.closed and not reach.lost:
+            ports = ", ".join(str(port) for port in reach.closed)
+            yield Finding(f"cannot reach {reach.target} on port {ports}", host=reach.source)
 
 
 def _path_mtu(fleet: Fleet) -> Iterator[Finding]:
-    for one in fleet.reach:
-        if not one.full_mtu and not one.lost:
-            yield Finding(f"packets as large as the interface's MTU do not reach {one.target}", host=one.source)
+    for reach in fleet.reach:
+        if not reach.full_mtu and not reach.lost:
+            yield Finding(f"packets as large as the interface's MTU do not reach {reach.target}", host=reach.source)
 
 
 def _etcd_latency(fleet: Fleet) -> Iterator[Finding]:
     members = {host.name for host in fleet.spec.with_role(Role.ETCD)}
     heartbeat = fleet.spec.etcd.heartbeat_interval / 1000
-    for one in fleet.reach:
-        if one.source in members and one.target in members and one.seconds > heartbeat / 2:
+    for reach in fleet.reach:
+        if reach.source in members and reach.target in members and reach.seconds > heartbeat / 2:
             yield Finding(
-                f"the round trip to {one.target} takes {one.seconds * 1000:.0f} ms, "
+                f"the round trip to {reach.target} takes {reach.seconds * 1000:.0f} ms, "
                 f"and etcd's heartbeat interval is {heartbeat * 1000:.0f} ms",
-                host=one.source,
+                host=reach.source,
             )
 
 

@@ -39,7 +39,7 @@ def _interface(subject: Subject) -> Iterator[str]:
 
 def foreign_ports(subject: Subject) -> list[tuple[int, str, str]]:
     """Return (port, unit, program) for each TCP port that a unit needs and another program listens on."""
-    needed = [one for role in sorted(subject.host.roles) for one in PORTS[role].items()]
+    needed = [port for role in sorted(subject.host.roles) for port in PORTS[role].items()]
     if subject.host.tells_routes:
         needed.append((BGP_PORT, BGP_UNIT))
     return [
@@ -87,8 +87,8 @@ def _overlaps(subject: Subject) -> Iterator[str]:
     if subject.is_installed:
         return
     settings = subject.spec.network
-    networks = [("pod_cidr", one) for one in settings.pod_networks]
-    networks += [("service_cidr", one) for one in settings.service_networks]
+    networks = [("pod_cidr", cidr) for cidr in settings.pod_networks]
+    networks += [("service_cidr", cidr) for cidr in settings.service_networks]
     for destination, device in subject.examined["routes"]:
         try:
             route = ipaddress.ip_network(destination)
@@ -114,9 +114,9 @@ def _resolvers(subject: Subject) -> Iterator[str]:
 
 def _installer_remains(installer: Installer) -> Check:
     def check(subject: Subject) -> Iterator[str]:
-        found = [path for path in installer.paths if path in subject.examined["remains"]]
-        if found and not subject.is_installed:
-            yield f"{installer.name} created {found[0]}"
+        leftovers = [path for path in installer.paths if path in subject.examined["remains"]]
+        if leftovers and not subject.is_installed:
+            yield f"{installer.name} created {leftovers[0]}"
 
     fix = f"Run `{installer.uninstall}` on the host."
     return Check(installer.check_id, f"{installer.name} is not installed", fix, host=check)
@@ -141,10 +141,10 @@ def _foreign_unit(name: str, severity: Severity = Severity.ERROR) -> Check:
 
 def _foreign_links(subject: Subject) -> Iterator[Finding]:
     names = [device["name"] for device in subject.examined["devices"]]
-    if found := [name for name in names if name.startswith(_FOREIGN_LINKS)]:
+    if foreign := [name for name in names if name.startswith(_FOREIGN_LINKS)]:
         yield Finding(
-            f"another Pod network left the interfaces {', '.join(found[:4])}",
-            f"Run `ip link delete {found[0]}` on the host.",
+            f"another Pod network left the interfaces {', '.join(foreign[:4])}",
+            f"Run `ip link delete {foreign[0]}` on the host.",
         )
 
 

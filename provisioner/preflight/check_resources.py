@@ -55,8 +55,8 @@ def _inodes(subject: Subject) -> Iterator[str]:
 
 
 def _fsync(subject: Subject) -> float | None:
-    found = subject.examined["fsync"].get("/var/lib/etcd") if subject.host.has(Role.ETCD) else 0.0
-    return None if found is None else float(found)
+    latency = subject.examined["fsync"].get("/var/lib/etcd") if subject.host.has(Role.ETCD) else 0.0
+    return None if latency is None else float(latency)
 
 
 def _slow_fsync(subject: Subject) -> Iterator[str]:

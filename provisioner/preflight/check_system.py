@@ -87,8 +87,8 @@ def _selinux_pods(subject: Subject) -> Iterator[str]:
 
 
 def _kernel(subject: Subject) -> Iterator[str]:
-    found = re.match(r"(\d+)\.(\d+)", subject.examined["kernel"])
-    if not found or (int(found[1]), int(found[2])) < _MIN_KERNEL:
+    match = re.match(r"(\d+)\.(\d+)", subject.examined["kernel"])
+    if not match or (int(match[1]), int(match[2])) < _MIN_KERNEL:
         yield f"kernel {subject.examined['kernel']} is too old"
 
 

@@ -55,8 +55,8 @@ def run_offline_checks(spec: ClusterSpec, skipped: Collection[str] = ()) -> list
 
 
 def _run_all(checks: Iterable[Check], fleet: Fleet, skipped: Collection[str]) -> list[Result]:
-    found = [result for check in checks if check.id not in skipped for result in _run(check, fleet)]
-    return sorted(found, key=lambda result: result.severity is not Severity.ERROR)
+    results = [result for check in checks if check.id not in skipped for result in _run(check, fleet)]
+    return sorted(results, key=lambda result: result.severity is not Severity.ERROR)
 
 
 def _run(check: Check, fleet: Fleet) -> Iterator[Result]:
@@ -71,6 +71,6 @@ def _run(check: Check, fleet: Fleet) -> Iterator[Result]:
                 yield _result(check, finding, subject.host.name)
 
 
-def _result(check: Check, found: Finding | str, host: str = "") -> Result:
-    finding = Finding(found) if isinstance(found, str) else found
+def _result(check: Check, reported: Finding | str, host: str = "") -> Result:
+    finding = Finding(reported) if isinstance(reported, str) else reported
     return Result(check.id, check.severity, finding.host or host, finding.why, finding.fix or check.fix)

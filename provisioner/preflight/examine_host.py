@@ -103,12 +103,12 @@ def command(*argv: str) -> str:
 
 def mounts() -> "dict[str, list[str]]":
     """Return the filesystem type and the options of each mount point."""
-    found = {}
+    by_path = {}
     for line in text("/proc/self/mounts").splitlines():
         parts = line.split()
         if len(parts) >= 4:
-            found[parts[1].replace("\\040", " ")] = [parts[2], parts[3]]
-    return found
+            by_path[parts[1].replace("\\040", " ")] = [parts[2], parts[3]]
+    return by_path
 
 
 def mount_of(path: str, known: "dict[str, list[str]]") -> "list[str]":
@@ -176,17 +176,17 @@ def create_link(kind: str) -> bool:
 
 def links() -> "dict[str, bool]":
     """Return whether the kernel can create each kind of interface."""
-    found = dict.fromkeys(LINK_KINDS, False)
+    supported = dict.fromkeys(LINK_KINDS, False)
 
     def try_all() -> None:
         # unshare(2) moves only this thread, and the namespace is destroyed when the thread exits.
         if ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0:
-            found.update({kind: create_link(kind) for kind in LINK_KINDS})
+            supported.update({kind: create_link(kind) for kind in LINK_KINDS})
 
     thread = threading.Thread(target=try_all)
     thread.start()
     thread.join()
-    return found
+    return supported
 
 
 def loadable_modules() -> "list[str]":
@@ -224,12 +224,12 @@ def kernel_address(digits: str) -> str:
 
 def udp_ports() -> "dict[str, str]":
     """Return the comma-separated addresses that each UDP port is bound to."""
-    found: dict[str, list[str]] = {}
+    by_port: dict[str, list[str]] = {}
     for row in table("/proc/net/udp")[1:] + table("/proc/net/udp6")[1:]:
         address, _, port = row[1].partition(":")
         if row[3] == "07":  # not connected
-            found.setdefault(str(int(port, 16)), []).append(kernel_address(address))
-    return {port: ",".join(addresses) for port, addresses in found.items()}
+            by_port.setdefault(str(int(port, 16)), []).append(kernel_address(address))
+    return {port: ",".join(addresses) for port, addresses in by_port.items()}
 
 
 def devices() -> "list[dict[str, Any]]":
@@ -246,14 +246,16 @@ def devices() -> "list[dict[str, Any]]":
 
 def routes() -> "list[list[str]]":
     """Return the destination and the interface of each route, except local and multicast routes."""
-    found = [(kernel_address(row[1]), bin(int(row[7], 16)).count("1"), row[0]) for row in table("/proc/net/route")[1:]]
-    found += [
+    entries = [
+        (kernel_address(row[1]), bin(int(row[7], 16)).count("1"), row[0]) for row in table("/proc/net/route")[1:]
+    ]
+    entries += [
         (socket.inet_ntop(socket.AF_INET6, bytes.fromhex(row[0])), int(row[1], 16), row[9])
         for row in table("/proc/net/ipv6_route")
         # RTF_LOCAL, RTF_ANYCAST and RTF_REJECT
         if len(row) > 9 and not int(row[8], 16) & 0x80100200 and not row[0].startswith("ff")
     ]
-    return [[f"{address}/{length}" if length else "default", device] for address, length, device in found]
+    return [[f"{address}/{length}" if length else "default", device] for address, length, device in entries]
 
 
 def shell_variable(path: str, name: str) -> str:

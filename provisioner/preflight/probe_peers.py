@@ -23,22 +23,22 @@ def listen(request: "dict[str, Any]") -> None:
     sockets = []
     for port in request["ports"]:
         family = socket.AF_INET6 if ":" in request["address"] else socket.AF_INET
-        one = socket.socket(family, socket.SOCK_STREAM)
-        one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sockets.append(one)
+        sock = socket.socket(family, socket.SOCK_STREAM)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sockets.append(sock)
         with contextlib.suppress(OSError):  # another program has the port and accepts the probes
-            one.bind((request["address"], port))
-            one.listen(64)
+            sock.bind((request["address"], port))
+            sock.listen(64)
     chosen = selectors.DefaultSelector()
-    for one in sockets:
-        chosen.register(one, selectors.EVENT_READ)
+    for sock in sockets:
+        chosen.register(sock, selectors.EVENT_READ)
     end = time.monotonic() + request["seconds"]
     while (left := end - time.monotonic()) > 0:
         for key, _ in chosen.select(left):
             assert isinstance(key.fileobj, socket.socket)  # noqa: S101 - nothing else was registered
             key.fileobj.accept()[0].close()
-    for one in sockets:
-        one.close()
+    for sock in sockets:
+        sock.close()
 
 
 def reaches(address: str, port: int, end: float) -> bool:

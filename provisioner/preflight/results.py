@@ -15,11 +15,11 @@ def errors_of(results: Iterable[Result]) -> list[ProvisionError]:
     return [
         HostUnfitError(
             "the host failed preflight checks" if host else "the hosts failed preflight checks",
-            why="; ".join(one.why for one in found),
-            next_step=" ".join(dict.fromkeys(one.fix for one in found)),
+            why="; ".join(failure.why for failure in host_results),
+            next_step=" ".join(dict.fromkeys(failure.fix for failure in host_results)),
             host=host,
         )
-        for host, found in by_host.items()
+        for host, host_results in by_host.items()
     ]
 
 

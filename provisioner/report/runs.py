@@ -58,11 +58,11 @@ class RecordedRun:
 
 def runs_in(entries: Iterable[Entry]) -> list[RecordedRun]:
     """Return the runs in start order. Entries with an invalid timestamp are skipped."""
-    found: dict[str, RecordedRun] = {}
+    runs: dict[str, RecordedRun] = {}
     for entry, at in _with_timestamps(entries):
-        run = found.get(entry.run)
+        run = runs.get(entry.run)
         if run is None:
-            run = found[entry.run] = RecordedRun(entry.run, entry.verb, "", "", at, at)
+            run = runs[entry.run] = RecordedRun(entry.run, entry.verb, "", "", at, at)
         run.ended = max(run.ended, at)
         if entry.event == "run-begun":
             run.what, run.operator, run.command = entry.what, entry.why, entry.command
@@ -72,10 +72,10 @@ def runs_in(entries: Iterable[Entry]) -> list[RecordedRun]:
             run.steps.append(Step(entry.action, entry.host, entry.what, at, at))
         else:
             _finish_step(run, entry, at)
-    for run in found.values():
+    for run in runs.values():
         for step in run.steps:
             step.ended = run.ended if step.outcome == "cut off" else step.ended
-    return list(found.values())
+    return list(runs.values())
 
 
 def open_runs(runs: Iterable[RecordedRun]) -> dict[str, RecordedRun]:
@@ -83,16 +83,16 @@ def open_runs(runs: Iterable[RecordedRun]) -> dict[str, RecordedRun]:
     Return, per command, the first unfinished run that made changes since its last success, with the latest command
     line.
     """
-    found: dict[str, RecordedRun] = {}
+    by_verb: dict[str, RecordedRun] = {}
     for run in runs:
         if run.outcome == "done":
             for verb in (run.verb, *_SUPERSEDES.get(run.verb, ())):
-                found.pop(verb, None)
-        elif run.verb in found:
-            found[run.verb].command = run.command or found[run.verb].command
+                by_verb.pop(verb, None)
+        elif run.verb in by_verb:
+            by_verb[run.verb].command = run.command or by_verb[run.verb].command
         elif any(step.outcome != "held already" and step.action != "snapshot" for step in run.steps):
-            found[run.verb] = run
-    return found
+            by_verb[run.verb] = run
+    return by_verb
 
 
 def _finish_step(run: RecordedRun, entry: Entry, at: dt.datetime) -> None:

@@ -36,16 +36,16 @@ class S3Folder:
 
     def snapshots(self, cluster: str = "") -> list[Snapshot]:
         """List the snapshots of one or all clusters, oldest first. `path` is only the name. Raises ProvisionError."""
-        found = []
+        snapshots = []
         with self._translate_errors("list"):
             lister = self._client.get_paginator("list_objects_v2")
             pages = lister.paginate(Bucket=self.bucket, Prefix=self.prefix, Delimiter="/")  # skip subdirectories
             for page in pages:
                 for entry in page.get("Contents", ()):
-                    one = parsed(Path(entry["Key"].removeprefix(self.prefix)))
-                    if one is not None and one.cluster == (cluster or one.cluster):
-                        found.append(one)
-        return sorted(found, key=lambda one: (one.taken, one.revision))
+                    snapshot = parsed(Path(entry["Key"].removeprefix(self.prefix)))
+                    if snapshot is not None and snapshot.cluster == (cluster or snapshot.cluster):
+                        snapshots.append(snapshot)
+        return sorted(snapshots, key=lambda candidate: (candidate.taken, candidate.revision))
 
     def put(self, snapshot: Path) -> None:
         """Upload a snapshot atomically; Amazon verifies its SHA-256. Raises ProvisionError."""
@@ -71,7 +71,7 @@ class S3Folder:
 
     def prune(self, cluster: str, keep: int) -> list[str]:
         """Delete the cluster's oldest snapshots beyond `keep` and return their names. Raises ProvisionError."""
-        names = [one.name for one in surplus(self.snapshots(cluster), keep)]
+        names = [snapshot.name for snapshot in surplus(self.snapshots(cluster), keep)]
         with self._translate_errors("delete"):
             for name in names:
                 self._client.delete_object(Bucket=self.bucket, Key=self.prefix + name)

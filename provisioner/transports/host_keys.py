@@ -32,11 +32,11 @@ def pins_of(known: str, hostname: str) -> list[list[str]]:
 
 def pins_by_host(known: str) -> dict[str, list[list[str]]]:
     """Return `pins_of` for every hostname, in one pass over the file."""
-    found: dict[str, list[list[str]]] = {}
+    pins: dict[str, list[list[str]]] = {}
     for line in known.splitlines():
         for hostname in _names_in(line):
-            found.setdefault(hostname, []).append(line.split()[1:])
-    return found
+            pins.setdefault(hostname, []).append(line.split()[1:])
+    return pins
 
 
 def is_pinned(known: str, hostname: str, key: str) -> bool:

@@ -50,12 +50,12 @@ def is_encrypted(path: str) -> bool:
         content = opened.read(_MAX_SIZE)
     if any(mark in content for mark in _ENCRYPTED):
         return True
-    found = _OPENSSH.search(content)
-    if found is None:
+    match = _OPENSSH.search(content)
+    if match is None:
         return False
     try:
         # The format starts with `openssh-key-v1`, a zero byte, and the length and name of the cipher.
-        return base64.b64decode(found[1])[19:23] != b"none"
+        return base64.b64decode(match[1])[19:23] != b"none"
     except binascii.Error:
         return False
 
@@ -63,11 +63,11 @@ def is_encrypted(path: str) -> bool:
 def public_key(path: str) -> bytes:
     """Return the public key in SSH wire format, or empty bytes if it cannot be determined without the passphrase."""
     file = Path(path).expanduser()
-    found = _OPENSSH.search(file.read_bytes()[:_MAX_SIZE])
+    match = _OPENSSH.search(file.read_bytes()[:_MAX_SIZE])
     try:
-        if found is not None:
+        if match is not None:
             # Skip the cipher, the key derivation function, its options and the number of keys.
-            rest = base64.b64decode(found[1])[15:]
+            rest = base64.b64decode(match[1])[15:]
             for _ in range(3):
                 rest = _after(rest)
             return rest[8 : 8 + int.from_bytes(rest[4:8])]

@@ -242,7 +242,7 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
 def _is_up(error: Exception) -> bool:
     """Return whether the host responded before the failure, as with a refused or reset connection."""
     if isinstance(error, NoValidConnectionsError):
-        return any(isinstance(one, ConnectionRefusedError) for one in error.errors.values())
+        return any(isinstance(cause, ConnectionRefusedError) for cause in error.errors.values())
     if isinstance(error, OSError):
         return isinstance(error, ConnectionError)
     return "opening channel" not in str(error)  # a bastion's timeout for a dead host has this message
@@ -287,9 +287,11 @@ def _held_by_agent(key: str) -> paramiko.AgentKey:
     agent, public = paramiko.Agent(), public_key(key)
     held = agent.get_keys()
     # Old PEM files do not reveal their public key, so they match only if the agent has a single key.
-    found = next((one for one in held if one.blob == public or (not public and len(held) == 1)), None)
-    if found is not None:
-        return found
+    matching = next(
+        (agent_key for agent_key in held if agent_key.blob == public or (not public and len(held) == 1)), None
+    )
+    if matching is not None:
+        return matching
     agent.close()
     path = Path(key).expanduser()
     next_step = f"Run `{shell_command('ssh-add', path)}`, which asks for the passphrase, then run again."

@@ -52,26 +52,26 @@ async def read_hosts(run: Run) -> dict[str, HostFiles]:
     return dict(await for_each(run.spec.hosts, read))
 
 
-def defaults_version(spec: ClusterSpec, found: Mapping[str, HostFiles]) -> int:
+def defaults_version(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> int:
     """Return the version of the defaults that the cluster was created with, judging by its apiserver's unit. Pure."""
-    unit = found[spec.masters[0].name].get(_APISERVER, b"")
+    unit = files_by_host[spec.masters[0].name].get(_APISERVER, b"")
     if stated := re.search(rb"^# .* defaults, for `provision adopt`: ([0-9]+)$", unit, re.MULTILINE):
         return int(stated[1])
     return defaults.AUDIT_LOG if b"--audit-" in unit else 0
 
 
-def earlier_issuers(spec: ClusterSpec, found: Mapping[str, HostFiles]) -> tuple[str, ...]:
+def earlier_issuers(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> tuple[str, ...]:
     """Return the issuers of ServiceAccount tokens that the apiserver accepts besides the current and default ones."""
-    unit = found[spec.masters[0].name].get(_APISERVER, b"").decode(errors="replace")
+    unit = files_by_host[spec.masters[0].name].get(_APISERVER, b"").decode(errors="replace")
     issuers = ",".join(re.findall(r'--service-account-issuer=([^\s"]+)', unit)).split(",")[1:]
     return tuple(issuer for issuer in issuers if issuer != spec.default_issuer)
 
 
-def differences(spec: ClusterSpec, found: Mapping[str, HostFiles]) -> list[str]:
+def differences(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> list[str]:
     """Describe how the inventory contradicts the hosts in ways that would break the cluster. Pure."""
     problems = []
     for host in spec.hosts:
-        files = found[host.name]
+        files = files_by_host[host.name]
         name = re.search(rb"^current-context: (\S+)", files.get(_KUBECONFIG, b""), re.MULTILINE)
         if f"{PKI_DIR}/ca.crt" not in files:
             problems.append(f"{host.name} is not part of a cluster")
@@ -101,12 +101,12 @@ def differences(spec: ClusterSpec, found: Mapping[str, HostFiles]) -> list[str]:
     return list(dict.fromkeys(problems))
 
 
-def local_files(spec: ClusterSpec, found: Mapping[str, HostFiles], pki: Path) -> dict[Path, bytes]:
+def local_files(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles], pki: Path) -> dict[Path, bytes]:
     """Return local path -> content for everything that the hosts have. Raises ProvisionError if they disagree."""
     files: dict[Path, bytes] = {}
     for host in spec.hosts:
         for name, local in host_files(host, pki).items():
-            path, content = Path(local), found[host.name].get(f"{PKI_DIR}/{name}")
+            path, content = Path(local), files_by_host[host.name].get(f"{PKI_DIR}/{name}")
             if name == PUBLIC_FILE or (name == LIST and (content is None or path in files)):
                 continue
             if content is None:

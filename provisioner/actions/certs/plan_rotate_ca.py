@@ -21,7 +21,7 @@ _CHANGES = {
 }
 
 
-def stages_ahead(found: Progress, until: Stage | None, *, dead: bool = False) -> tuple[Stage, ...]:
+def stages_ahead(progress: Progress, until: Stage | None, *, dead: bool = False) -> tuple[Stage, ...]:
     """
     Return the remaining stages, including one that is in progress.
 
@@ -33,52 +33,54 @@ def stages_ahead(found: Progress, until: Stage | None, *, dead: bool = False) ->
     Raises:
         InventoryError: The rotation is already past `until`.
     """
-    if found == Progress(Stage.DROP) and (until is Stage.TRUST or (dead and until is None)):
+    if progress == Progress(Stage.DROP) and (until is Stage.TRUST or (dead and until is None)):
         return (Stage.TRUST,) if until else (Stage.TRUST, Stage.SIGN, Stage.DROP)
-    at = ORDER.index(found.stage)
-    begun = found.stage is not Stage.START and not found.whole
+    at = ORDER.index(progress.stage)
+    begun = progress.stage is not Stage.START and not progress.whole
     first = at if begun else at + 1
-    wanted = until or (Stage.RETIRE if found.stage in (Stage.DROP, Stage.RETIRE) and first > 3 else Stage.DROP)
+    wanted = until or (Stage.RETIRE if progress.stage in (Stage.DROP, Stage.RETIRE) and first > 3 else Stage.DROP)
     last = ORDER.index(wanted)
     if last < at:
         raise InventoryError(
             f"the rotation is past stage {wanted}",
-            why=f"it is at stage {found.stage}",
+            why=f"it is at stage {progress.stage}",
             next_step="Resume without --stage, or roll back one stage with --rollback.",
         )
     return ORDER[first : last + 1]
 
 
-def starts_new_rotation(found: Progress, stages: tuple[Stage, ...]) -> bool:
+def starts_new_rotation(progress: Progress, stages: tuple[Stage, ...]) -> bool:
     """Return whether these stages start a new rotation instead of continuing the current one."""
-    return found.stage is Stage.DROP and stages[:1] == (Stage.TRUST,)
+    return progress.stage is Stage.DROP and stages[:1] == (Stage.TRUST,)
 
 
-def stage_before(found: Progress) -> Stage:
+def stage_before(progress: Progress) -> Stage:
     """
     Return the target of `--rollback`: the previous stage, or the target of an interrupted rollback.
 
     Raises:
         InventoryError: There is nothing to roll back to.
     """
-    if found.back and not found.whole:
-        return found.stage
-    if found.stage is Stage.START:
+    if progress.back and not progress.whole:
+        return progress.stage
+    if progress.stage is Stage.START:
         raise InventoryError(
             "no CA rotation is in progress",
             why="only the current CAs exist",
             next_step="Check `provision certs status`.",
         )
-    if found.stage is Stage.RETIRE:
+    if progress.stage is Stage.RETIRE:
         raise InventoryError(
             "the rotation can no longer be rolled back",
             why="the old CAs and key are being retired",
             next_step="Finish it with `provision certs rotate-ca`. A new rotation can then replace the CAs again.",
         )
-    return ORDER[ORDER.index(found.stage) - 1]
+    return ORDER[ORDER.index(progress.stage) - 1]
 
 
-def plan_rotation(spec: ClusterSpec, found: Progress, stages: tuple[Stage, ...], *, dead: bool = False) -> ActionPlan:
+def plan_rotation(
+    spec: ClusterSpec, progress: Progress, stages: tuple[Stage, ...], *, dead: bool = False
+) -> ActionPlan:
     """
     Plan the actions for the given stages.
 
@@ -91,7 +93,7 @@ def plan_rotation(spec: ClusterSpec, found: Progress, stages: tuple[Stage, ...],
     """
     actions: list[Action] = []
     before: tuple[str, ...] = ()
-    now = found.stage
+    now = progress.stage
     for stage in stages:
         blind = dead and stage is Stage.TRUST
         part = _stage(spec, now, stage, before, blind=blind)
@@ -128,19 +130,19 @@ def restarts_etcd(now: Stage, stage: Stage) -> bool:
     return now is stage or trusted(now) != trusted(stage)
 
 
-def describe_rotation(found: Progress, home: ClusterHome) -> str:
+def describe_rotation(progress: Progress, home: ClusterHome) -> str:
     """Describe the state of the rotation and the next step."""
-    if found.stage is Stage.START:
+    if progress.stage is Stage.START:
         return "One generation of CAs is in use; no rotation is in progress."
-    if not found.whole:
+    if not progress.whole:
         return (
-            f"The rotation was interrupted before completing stage {found.stage}. Resume it with "
+            f"The rotation was interrupted before completing stage {progress.stage}. Resume it with "
             f"`{home.command('certs rotate-ca')}`."
         )
     following = {
         Stage.TRUST: "Restart Pods that read the CA only at startup, then continue",
         Stage.SIGN: "Distribute the new kubeconfig to everyone who has a copy, then continue",
         Stage.DROP: "Kubelets renew the tokens signed with the old key within 50 minutes; after that, finish",
-    }[found.stage]
-    changed = _CHANGES[found.stage]
+    }[progress.stage]
+    changed = _CHANGES[progress.stage]
     return f"{changed[0].upper()}{changed[1:]}. {following}: `{home.command('certs rotate-ca')}`."

@@ -52,11 +52,11 @@ class CertificateStatus:
 
 def read_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> list[CertificateStatus]:
     """Return the status of the CAs, then the operator's certificates, then each host's."""
-    found = [one for entry in catalogue.AUTHORITIES for one in _authority(entry, pki, now)]
+    statuses = [status for entry in catalogue.AUTHORITIES for status in _authority(entry, pki, now)]
     for entry, host, path in sorted(leaf_files(spec, pki), key=lambda leaf: leaf[1]):
         shown = _status(entry.name, host, path, now, folder=pki / "hosts" / host if host else pki)
-        found.append(dataclasses.replace(shown, renewal=entry.renewal.value))
-    return found
+        statuses.append(dataclasses.replace(shown, renewal=entry.renewal.value))
+    return statuses
 
 
 def _authority(entry: AuthorityEntry, pki: Path, now: dt.datetime) -> list[CertificateStatus]:
@@ -67,13 +67,13 @@ def _authority(entry: AuthorityEntry, pki: Path, now: dt.datetime) -> list[Certi
         signer = inspect_certificate(signer_pem(pki, entry)).serial
     except (OSError, ValueError, ProvisionError):
         return [_status(entry.name, "", path, now, folder=pki, least=LEAF_LIFETIME.days)]
-    found = []
-    for certificate in sorted(bundle, key=lambda one: one.serial_number != signer):
+    statuses = []
+    for certificate in sorted(bundle, key=lambda candidate: candidate.serial_number != signer):
         signs = certificate.serial_number == signer
         left = (certificate.not_valid_after_utc - now).total_seconds() / 86400
         due = signs and left < LEAF_LIFETIME.days
-        found.append(CertificateStatus(entry.name if signs else f"{entry.name}, trusted too", "", left, due))
-    return found
+        statuses.append(CertificateStatus(entry.name if signs else f"{entry.name}, trusted too", "", left, due))
+    return statuses
 
 
 def _status(
@@ -106,11 +106,11 @@ def discard_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
     the rollout. If a CA has expired, raises ProvisionError and deletes nothing.
     """
     ended = [
-        one.name
+        status.name
         for entry in catalogue.AUTHORITIES
         if (pki / f"{entry.path}.crt").exists()
-        for one in _authority(entry, pki, now)[:1]
-        if one.has_expired
+        for status in _authority(entry, pki, now)[:1]
+        if status.has_expired
     ]
     if ended:
         raise ProvisionError(
@@ -127,25 +127,25 @@ def discard_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
     return count
 
 
-def advice(found: list[CertificateStatus], home: ClusterHome) -> str:
+def advice(statuses: list[CertificateStatus], home: ClusterHome) -> str:
     """Return advice for certificates that have expired or expire soon, or "" if there are none. Pure."""
-    if not any(one.has_expired or one.expires_soon or one.due for one in found):
+    if not any(status.has_expired or status.expires_soon or status.due for status in statuses):
         return ""
     authorities = {entry.name for entry in catalogue.AUTHORITIES}
-    if any(one.name in authorities and one.due for one in found):
+    if any(status.name in authorities and status.due for status in statuses):
         return f"Replace the CAs with `{home.command('certs rotate-ca')}`; this requires only SSH, not the API."
     return f"Renew them with `{home.command('certs rotate --due')}`; this requires only SSH, not the API."
 
 
-def lines(found: list[CertificateStatus]) -> list[str]:
+def lines(statuses: list[CertificateStatus]) -> list[str]:
     """Format the certificates as a table. Pure."""
     rows = [("CERTIFICATE", "HOST", "DAYS LEFT", "")]
-    for one in found:
-        left = f"{one.days_left:.0f}" if one.days_left is not None else "-"
-        remark = one.why or (
-            "expired" if one.has_expired else "expires soon" if one.expires_soon else "due" if one.due else ""
+    for status in statuses:
+        left = f"{status.days_left:.0f}" if status.days_left is not None else "-"
+        remark = status.why or (
+            "expired" if status.has_expired else "expires soon" if status.expires_soon else "due" if status.due else ""
         )
-        rows.append((one.name, one.host or "-", left, remark))
+        rows.append((status.name, status.host or "-", left, remark))
     widths = [max(len(row[column]) for row in rows) for column in range(3)]
     return [
         "  ".join([*(cell.ljust(width) for cell, width in zip(row[:3], widths, strict=True)), row[3]]).rstrip()

@@ -40,7 +40,7 @@ def _files_outcome(paths: Sequence[str], wrong: Sequence[str]) -> Outcome:
 def mode(allowed: int, *patterns: str) -> Check:
     def check(host: Host, service: Service) -> Outcome:
         modes = {path: host.files[path].mode for path in _paths(host, service, patterns)}
-        wrong = [f"{path} has mode {found:o}" for path, found in modes.items() if found & ~allowed]
+        wrong = [f"{path} has mode {actual:o}" for path, actual in modes.items() if actual & ~allowed]
         return _files_outcome(list(modes), wrong)
 
     return check
@@ -49,7 +49,7 @@ def mode(allowed: int, *patterns: str) -> Check:
 def owner(*patterns: str, wanted: str = "root:root") -> Check:
     def check(host: Host, service: Service) -> Outcome:
         owners = {path: host.files[path].owner for path in _paths(host, service, patterns)}
-        wrong = [f"{path} belongs to {found}" for path, found in owners.items() if found != wanted]
+        wrong = [f"{path} belongs to {actual}" for path, actual in owners.items() if actual != wanted]
         return _files_outcome(list(owners), wrong)
 
     return check
@@ -111,8 +111,10 @@ def kubelet(path: str, flag_name: str, accepts: Callable[[Any], bool]) -> Check:
 
 def all_of(*checks: Check) -> Check:
     def check(host: Host, service: Service) -> Outcome:
-        outcomes = [one(host, service) for one in checks]
-        return outcome(all(one.status is Status.PASS for one in outcomes), ", ".join(one.detail for one in outcomes))
+        outcomes = [part(host, service) for part in checks]
+        return outcome(
+            all(result.status is Status.PASS for result in outcomes), ", ".join(result.detail for result in outcomes)
+        )
 
     return check
 
@@ -148,13 +150,13 @@ def users_have_identity_provider(host: Host, service: Service) -> Outcome:
 
 
 def no_token_secrets(host: Host, _: Service) -> Outcome:
-    found = host.logins.token_secrets
-    return outcome(not found, f"tokens that do not expire: {_listed(found) or 'none'}")
+    secrets = host.logins.token_secrets
+    return outcome(not secrets, f"tokens that do not expire: {_listed(secrets) or 'none'}")
 
 
 def no_permanent_bootstrap_tokens(host: Host, _: Service) -> Outcome:
-    found = host.logins.bootstrap_tokens
-    return outcome(not found, f"bootstrap tokens that do not expire: {_listed(found) or 'none'}")
+    tokens = host.logins.bootstrap_tokens
+    return outcome(not tokens, f"bootstrap tokens that do not expire: {_listed(tokens) or 'none'}")
 
 
 def audit_coverage(_: Host, service: Service) -> Outcome:

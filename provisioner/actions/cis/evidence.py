@@ -70,7 +70,7 @@ def parse_host(name: str, expected: frozenset[str], collected: Mapping[str, Any]
     return Host(
         name=name,
         expected=expected,
-        services={unit: Service(**found) for unit, found in collected["services"].items()},
-        files={path: FileStatus(**found) for path, found in collected["files"].items()},
+        services={unit: Service(**fields) for unit, fields in collected["services"].items()},
+        files={path: FileStatus(**fields) for path, fields in collected["files"].items()},
         logins=logins,
     )

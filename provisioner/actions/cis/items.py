@@ -195,8 +195,8 @@ def _result(item: Item, hosts: Sequence[Host]) -> Result:
     }
     worst = min(
         outcomes.values(),
-        key=lambda one: (Status.FAIL, Status.PASS, Status.NOT_APPLICABLE).index(one.status),
+        key=lambda outcome: (Status.FAIL, Status.PASS, Status.NOT_APPLICABLE).index(outcome.status),
         default=Outcome(Status.NOT_APPLICABLE, f"no host runs {item.service}"),
     )
-    failed = tuple(name for name, one in outcomes.items() if one.status is Status.FAIL)
+    failed = tuple(name for name, outcome in outcomes.items() if outcome.status is Status.FAIL)
     return Result(item, worst.status, worst.detail, failed)

@@ -104,7 +104,7 @@ async def record_with_endpoints(home: ClusterHome, record: ClusterRecord, progre
     settings = dataclasses.replace(
         record.cloud,
         load_balancer=existing["load-balancer"].address if "load-balancer" in existing else "",
-        addresses={name: found.address for name, found in addresses.items()},
+        addresses={name: resource.address for name, resource in addresses.items()},
         is_prepared=True,
     )
     return dataclasses.replace(record, cloud=settings)
@@ -120,9 +120,9 @@ def with_fallback_placement(
     members = {host.name for host in cluster.spec.hosts if is_control(host) and cluster.record.quorum_formed}
     if members & _taken_addresses(failure).keys():  # etcd knows them by their address
         return None
-    if (found := next_placement_record(cluster, failure)) is None:
+    if (fallback := next_placement_record(cluster, failure)) is None:
         return None
-    record, is_full = found
+    record, is_full = fallback
     home.write_record(record)
     return None if is_full else DescribedCluster(describe_record(home, record), record)
 
@@ -158,8 +158,8 @@ def _hosts_without_capacity(failure: BaseException) -> set[str]:
         return {*failure.machines}
     if not isinstance(failure, BaseExceptionGroup):
         return set()
-    found = [_hosts_without_capacity(one) for one in failure.exceptions]
-    return set().union(*found) if all(found) else set()
+    per_failure = [_hosts_without_capacity(exception) for exception in failure.exceptions]
+    return set().union(*per_failure) if all(per_failure) else set()
 
 
 def _with_free_address(
@@ -171,7 +171,7 @@ def _with_free_address(
     Hosts are numbered from both ends of a subnet, so addresses near its middle are the last that they need.
     """
     subnet = ipaddress.ip_network(zone_networks(settings)[host.labels[ZONE_LABEL]])
-    used = {*taken, *settings.address_of_host.values(), *(one.address for one in spec.hosts)}
+    used = {*taken, *settings.address_of_host.values(), *(other.address for other in spec.hosts)}
     middle = subnet.num_addresses // 2
     for index in itertools.chain(range(middle, FIRST_HOST, -1), range(middle, subnet.num_addresses - 1)):
         if (address := str(subnet[index])) not in used:
@@ -182,5 +182,5 @@ def _with_free_address(
 def _taken_addresses(failure: BaseException) -> dict[str, Collection[str]]:
     """Return the hosts whose address was taken, each with the addresses that are in use in its subnet."""
     if isinstance(failure, BaseExceptionGroup):
-        return {host: used for one in failure.exceptions for host, used in _taken_addresses(one).items()}
+        return {host: used for exception in failure.exceptions for host, used in _taken_addresses(exception).items()}
     return dict(failure.taken) if isinstance(failure, CapacityError) else {}

@@ -40,8 +40,8 @@ class Login:
     @property
     def fingerprints(self) -> list[str]:
         """The CA certificate's fingerprint in browser format; two fingerprints during a CA rotation."""
-        found = x509.load_pem_x509_certificates(self.ca_file.read_bytes())
-        return [one.fingerprint(hashes.SHA256()).hex(":").upper() for one in found]
+        certificates = x509.load_pem_x509_certificates(self.ca_file.read_bytes())
+        return [certificate.fingerprint(hashes.SHA256()).hex(":").upper() for certificate in certificates]
 
     def to_json(self) -> dict[str, Any]:
         shown = {"url": self.url, "token": self.token, "expires": self.expires}
@@ -91,13 +91,13 @@ async def page_login(home: ClusterHome, hours: int, *, view: bool) -> Login:
 
 def _objects(account: str, *, view: bool) -> list[tuple[resources.Resource, Object]]:
     metadata = {"name": account, "namespace": NAMESPACE}
-    found: list[tuple[resources.Resource, Object]] = [
+    objects: list[tuple[resources.Resource, Object]] = [
         (resources.SERVICE_ACCOUNTS, {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata})
     ]
     roles = ["view", _VIEWER] if view else ["cluster-admin"]
     if view:
         role = {"kind": "ClusterRole", "metadata": {"name": _VIEWER}, "rules": _BEYOND_NAMESPACES}
-        found.append((resources.named(f"clusterroles.{_RBAC}"), {"apiVersion": f"{_RBAC}/v1", **role}))
+        objects.append((resources.named(f"clusterroles.{_RBAC}"), {"apiVersion": f"{_RBAC}/v1", **role}))
     for role_name in roles:
         binding = {
             "apiVersion": f"{_RBAC}/v1",
@@ -106,5 +106,5 @@ def _objects(account: str, *, view: bool) -> list[tuple[resources.Resource, Obje
             "roleRef": {"apiGroup": _RBAC, "kind": "ClusterRole", "name": role_name},
             "subjects": [{"kind": "ServiceAccount", "name": account, "namespace": NAMESPACE}],
         }
-        found.append((resources.named(f"clusterrolebindings.{_RBAC}"), binding))
-    return found
+        objects.append((resources.named(f"clusterrolebindings.{_RBAC}"), binding))
+    return objects

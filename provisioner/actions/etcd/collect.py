@@ -53,21 +53,21 @@ async def collect_snapshots(run: Run, *, keep: int, bucket: S3Folder | None = No
     """
     private_key(run.home.pki)
     with run.progress.phase("Collect snapshots"):
-        found = await snapshots_on_hosts(run)
-        if not found:
+        on_hosts = await snapshots_on_hosts(run)
+        if not on_hosts:
             raise ProvisionError(
                 "cannot collect snapshots",
                 why="no etcd host is reachable",
                 next_step=f"`provision etcd snapshots {run.spec.name}` lists the local snapshots.",
             )
         fetched, wrong = [], {}
-        for one in missing_snapshots(snapshots_in(run.home.snapshots), _flatten_snapshots(found), keep):
+        for snapshot in missing_snapshots(snapshots_in(run.home.snapshots), _flatten_snapshots(on_hosts), keep):
             try:
-                fetched.append(await fetch_from_host(run, found, one.name))
-                run.progress.line(f"collected and verified {one.name}")
+                fetched.append(await fetch_from_host(run, on_hosts, snapshot.name))
+                run.progress.line(f"collected and verified {snapshot.name}")
             except ProvisionError as error:
-                wrong[one.name] = f"{error.what}: {error.why}"
-                run.progress.line(f"cannot collect {one.name}: {wrong[one.name]}", error.host)
+                wrong[snapshot.name] = f"{error.what}: {error.why}"
+                run.progress.line(f"cannot collect {snapshot.name}: {wrong[snapshot.name]}", error.host)
         prune_local_snapshots(run, keep)
         stored = await asyncio.to_thread(_store, run, bucket, keep) if bucket is not None else ()
     return Collected(tuple(fetched), stored, wrong)
@@ -75,11 +75,11 @@ async def collect_snapshots(run: Run, *, keep: int, bucket: S3Folder | None = No
 
 def missing_snapshots(here: Sequence[Snapshot], elsewhere: Iterable[Snapshot], keep: int) -> list[Snapshot]:
     """Return the snapshots that exist only elsewhere and that retention would keep, oldest first. Pure."""
-    names = {one.name for one in here}
-    others = {one.name: one for one in elsewhere if one.name not in names}
+    names = {snapshot.name for snapshot in here}
+    others = {snapshot.name: snapshot for snapshot in elsewhere if snapshot.name not in names}
     everything = in_order([*here, *others.values()])
-    gone = {one.name for one in surplus(everything, keep)}
-    return [one for one in everything if one.name in others and one.name not in gone]
+    gone = {snapshot.name for snapshot in surplus(everything, keep)}
+    return [snapshot for snapshot in everything if snapshot.name in others and snapshot.name not in gone]
 
 
 async def newest_or_named(run: Run, wanted: str) -> Snapshot | None:
@@ -90,19 +90,24 @@ async def newest_or_named(run: Run, wanted: str) -> Snapshot | None:
     incomplete.
     """
     here = snapshots_in(run.home.snapshots)
-    found = await snapshots_on_hosts(run)
+    on_hosts = await snapshots_on_hosts(run)
     # For equal names, the local copy sorts last.
-    candidates = [one for one in in_order([*_flatten_snapshots(found), *here]) if wanted in ("", one.name)]
+    candidates = [
+        snapshot for snapshot in in_order([*_flatten_snapshots(on_hosts), *here]) if wanted in ("", snapshot.name)
+    ]
     if not candidates or candidates[-1] in here:
         return candidates[-1] if candidates else None
     run.progress.line(f"fetch {candidates[-1].name}")
-    return await fetch_from_host(run, found, candidates[-1].name)
+    return await fetch_from_host(run, on_hosts, candidates[-1].name)
 
 
-async def fetch_from_host(run: Run, found: Mapping[str, HostSnapshots], name: str) -> Snapshot:
+async def fetch_from_host(run: Run, on_hosts: Mapping[str, HostSnapshots], name: str) -> Snapshot:
     """Download and verify a snapshot, and store it in the cluster's directory. Raises ProvisionError."""
-    host, one, size = next(
-        (host, one, size) for host, has in found.items() for one, size in has.sizes.items() if one.name == name
+    host, snapshot, size = next(
+        (host, candidate, size)
+        for host, has in on_hosts.items()
+        for candidate, size in has.sizes.items()
+        if candidate.name == name
     )
     key = private_key(run.home.pki)
 
@@ -114,12 +119,12 @@ async def fetch_from_host(run: Run, found: Mapping[str, HostSnapshots], name: st
                     continue
         except SealError as error:
             raise _unusable(host, name, str(error)) from error
-        if (label.cluster, label.revision) != (one.cluster, one.revision):
+        if (label.cluster, label.revision) != (snapshot.cluster, snapshot.revision):
             raise _unusable(host, name, f"it belongs to cluster {label.cluster}, revision {label.revision}")
 
     target = run.home.snapshots / name
-    await fetch_file(run.transports[host], str(one.path), target, size, check=check)
-    return replace(one, path=target)
+    await fetch_file(run.transports[host], str(snapshot.path), target, size, check=check)
+    return replace(snapshot, path=target)
 
 
 def _unusable(host: str, name: str, why: str) -> ProvisionError:
@@ -131,15 +136,15 @@ def _unusable(host: str, name: str, why: str) -> ProvisionError:
     )
 
 
-def _flatten_snapshots(found: Mapping[str, HostSnapshots]) -> Iterator[Snapshot]:
-    return (one for has in found.values() for one in has.sizes)
+def _flatten_snapshots(on_hosts: Mapping[str, HostSnapshots]) -> Iterator[Snapshot]:
+    return (snapshot for has in on_hosts.values() for snapshot in has.sizes)
 
 
 def _store(run: Run, bucket: S3Folder, keep: int) -> tuple[str, ...]:
     """Upload missing snapshots. Runs in a thread, because the S3 client is blocking."""
     wanted = missing_snapshots(bucket.snapshots(run.spec.name), snapshots_in(run.home.snapshots), keep)
-    for one in wanted:
-        bucket.put(one.path)
-        run.progress.line(f"uploaded {one.name} to {bucket}")
+    for snapshot in wanted:
+        bucket.put(snapshot.path)
+        run.progress.line(f"uploaded {snapshot.name} to {bucket}")
     bucket.prune(run.spec.name, keep)
-    return tuple(one.name for one in wanted)
+    return tuple(stored.name for stored in wanted)

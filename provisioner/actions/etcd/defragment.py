@@ -21,7 +21,7 @@ async def defragment_etcd(run: Run) -> int:
     async with locked_hosts(run, members):
         with run.progress.phase("Defragment etcd"):
             for host in members:
-                health = await for_each(members, lambda one: etcd.is_healthy(run.transport(one)))
+                health = await for_each(members, lambda member: etcd.is_healthy(run.transport(member)))
                 # An alarm makes a member report unhealthy, but freeing space is the fix.
                 has_alarm = bool(await etcd.alarms(run.transport(host)))
                 if not has_alarm and (unhealthy := sorted(name for name, well in health.items() if not well)):

@@ -22,31 +22,34 @@ class Listed:
     """The locations: `here`, host names or a bucket URL."""
 
     def to_json(self) -> dict[str, object]:
-        one = self.snapshot
-        file = str(one.path) if HERE in self.places else one.name
-        reported = {"snapshot": file, "taken": one.taken.isoformat(), "revision": one.revision}
+        snapshot = self.snapshot
+        file = str(snapshot.path) if HERE in self.places else snapshot.name
+        reported = {"snapshot": file, "taken": snapshot.taken.isoformat(), "revision": snapshot.revision}
         return {**reported, "places": list(self.places)}
 
     def __str__(self) -> str:
-        one = self.snapshot
-        return f"{one.taken:%Y-%m-%d %H:%M:%S} UTC  revision {one.revision:<10} {one.name}  {', '.join(self.places)}"
+        snapshot = self.snapshot
+        return (
+            f"{snapshot.taken:%Y-%m-%d %H:%M:%S} UTC  revision {snapshot.revision:<10} "
+            f"{snapshot.name}  {', '.join(self.places)}"
+        )
 
 
 async def list_snapshots(run: Run, bucket: S3Folder | None = None) -> list[Listed]:
     """List snapshots, oldest first, and report unreachable hosts. Raises ProvisionError if S3 is unreachable."""
-    found: dict[str, Iterable[Snapshot]] = {HERE: snapshots_in(run.home.snapshots)}
-    found |= {host: has.sizes for host, has in (await snapshots_on_hosts(run)).items()}
+    by_place: dict[str, Iterable[Snapshot]] = {HERE: snapshots_in(run.home.snapshots)}
+    by_place |= {host: has.sizes for host, has in (await snapshots_on_hosts(run)).items()}
     if bucket is not None:
-        found[str(bucket)] = await asyncio.to_thread(bucket.snapshots, run.spec.name)
-    return merged(found)
+        by_place[str(bucket)] = await asyncio.to_thread(bucket.snapshots, run.spec.name)
+    return merged(by_place)
 
 
-def merged(found: Mapping[str, Iterable[Snapshot]]) -> list[Listed]:
+def merged(by_place: Mapping[str, Iterable[Snapshot]]) -> list[Listed]:
     """Merge the snapshots of each location into one entry per snapshot. Pure."""
     first: dict[str, Snapshot] = {}
     places: dict[str, list[str]] = {}
-    for location, snapshots in found.items():
-        for one in snapshots:
-            first.setdefault(one.name, one)
-            places.setdefault(one.name, []).append(location)
-    return [Listed(one, tuple(places[one.name])) for one in in_order(list(first.values()))]
+    for location, snapshots in by_place.items():
+        for snapshot in snapshots:
+            first.setdefault(snapshot.name, snapshot)
+            places.setdefault(snapshot.name, []).append(location)
+    return [Listed(listed, tuple(places[listed.name])) for listed in in_order(list(first.values()))]

@@ -50,28 +50,30 @@ def plan_repair(cluster: str, members: Sequence[MemberSpace]) -> ActionPlan:
     _check(cluster, members)
     actions = [
         Action(
-            f"{one.host}/clear",
+            f"{member.host}/clear",
             "remove files left by an earlier restore",
-            one.host,
+            member.host,
             (),
-            (Difference("bytes left over", str(one.left_over), "0"),),
+            (Difference("bytes left over", str(member.left_over), "0"),),
         )
-        for one in members
-        if one.left_over and short_of_disk(one)
+        for member in members
+        if member.left_over and short_of_disk(member)
     ]
-    alarmed = [one for one in members if NOSPACE in one.alarms]
-    if not alarmed and not any(one.full for one in members):
+    alarmed = [member for member in members if NOSPACE in member.alarms]
+    if not alarmed and not any(member.full for member in members):
         return ActionPlan("etcd repair", cluster, tuple(actions))
     cleared = {action.host: action.id for action in actions}
     last = "etcd/compact"
     actions.append(Action(last, "compact old revisions to free space inside the databases"))
-    for one in sorted((one for one in members if one.answers), key=lambda one: one.leads):
-        after = (last, *((cleared[one.host],) if one.host in cleared else ()))
-        last = f"{one.host}/defragment"
-        size = Difference("database", f"{one.db_bytes} bytes", f"about {one.db_in_use} of {one.quota}")
-        actions.append(Action(last, "defragment the database to free disk space", one.host, after, (size,)))
+    for answering in sorted((member for member in members if member.answers), key=lambda member: member.leads):
+        after = (last, *((cleared[answering.host],) if answering.host in cleared else ()))
+        last = f"{answering.host}/defragment"
+        size = Difference(
+            "database", f"{answering.db_bytes} bytes", f"about {answering.db_in_use} of {answering.quota}"
+        )
+        actions.append(Action(last, "defragment the database to free disk space", answering.host, after, (size,)))
     if alarmed:
-        names = ", ".join(sorted(one.host for one in alarmed))
+        names = ", ".join(sorted(member.host for member in alarmed))
         change = Difference("alarm", f"{NOSPACE} ({names})", "")
         actions.append(Action("etcd/disarm", "disarm the alarm so that etcd accepts writes", "", (last,), (change,)))
     return ActionPlan("etcd repair", cluster, tuple(actions))
@@ -85,7 +87,7 @@ def short_of_disk(member: MemberSpace) -> bool:
 def require_free_space(cluster: str, members: Sequence[MemberSpace]) -> None:
     """Raise ProvisionError if the databases are still so full after compaction that the alarm would return."""
     reported = ", ".join(
-        f"{one.host} {one.db_bytes / 1e6:.1f} of {one.quota / 1e6:.1f} MB" for one in members if one.full
+        f"{member.host} {member.db_bytes / 1e6:.1f} of {member.quota / 1e6:.1f} MB" for member in members if member.full
     )
     if reported:
         raise ProvisionError(
@@ -97,17 +99,21 @@ def require_free_space(cluster: str, members: Sequence[MemberSpace]) -> None:
 
 
 def _check(cluster: str, members: Sequence[MemberSpace]) -> None:
-    responding = [one for one in members if one.answers]
+    responding = [member for member in members if member.answers]
     if 2 * len(responding) <= len(members):
-        unresponsive = ", ".join(one.host for one in members if not one.answers)
-        full = [f"{one.host} has {one.disk_free / 1e6:.0f} MB of disk left" for one in members if short_of_disk(one)]
+        unresponsive = ", ".join(member.host for member in members if not member.answers)
+        full = [
+            f"{member.host} has {member.disk_free / 1e6:.0f} MB of disk left"
+            for member in members
+            if short_of_disk(member)
+        ]
         raise ProvisionError(
             "etcd has no quorum",
             why="; ".join([f"{unresponsive} does not respond", *full]),
             next_step=f"Free space on any full disk; its member then restarts automatically. If most members are "
             f"permanently lost, `provision etcd restore {cluster} --from-data-dir HOST` recovers from a surviving one.",
         )
-    if corrupt := [one.host for one in members if CORRUPT in one.alarms]:
+    if corrupt := [member.host for member in members if CORRUPT in member.alarms]:
         raise ProvisionError(
             f"the data of {', '.join(corrupt)} differs from that of the other members",
             why="etcd raised the CORRUPT alarm",

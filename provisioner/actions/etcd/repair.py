@@ -85,14 +85,14 @@ class _RepairSteps:
         self._has_nospace_alarm = has_nospace_alarm
 
     def steps(self) -> dict[str, Step]:
-        found = {
+        steps = {
             "etcd/compact": Step(self._compact, self._is_compacted),
             "etcd/disarm": Step(self._disarm, self._is_disarmed),
         }
         for host in self._members:
-            found[f"{host.name}/clear"] = _step(self._clear, self._is_clear, host)
-            found[f"{host.name}/defragment"] = _step(self._defragment, self._is_defragmented, host)
-        return found
+            steps[f"{host.name}/clear"] = _step(self._clear, self._is_clear, host)
+            steps[f"{host.name}/defragment"] = _step(self._defragment, self._is_defragmented, host)
+        return steps
 
     async def _clear(self, host: HostSpec) -> None:
         await etcd.run_checked(self._run.transport(host), ["rm", "-rf", *_LEFT_OVER.split()], "remove leftover files")
@@ -144,7 +144,7 @@ class _RepairSteps:
     async def _disarm(self) -> None:
         spaces = await asyncio.gather(*(_member_space(self._run, host) for host in self._members))
         require_free_space(self._run.spec.name, spaces)
-        transport = next(self._run.transports[one.host] for one in spaces if one.answers)
+        transport = next(self._run.transports[space.host] for space in spaces if space.answers)
         await etcd.disarm(transport)
 
     async def _is_disarmed(self) -> bool:

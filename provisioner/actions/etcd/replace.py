@@ -40,22 +40,22 @@ def plan_replacement(spec: ClusterSpec, members: tuple[Member, ...], name: str) 
         InventoryError: There is no other member to sync from.
         QuorumRefusalError: The other members would not have quorum.
     """
-    found = next((one for one in members if one.name == name), None)
-    if not any(one.voter and one.name != name for one in members):
+    existing = next((member for member in members if member.name == name), None)
+    if not any(member.voter and member.name != name for member in members):
         raise InventoryError(
             f"{name} cannot be replaced",
             why="it is the only member, so there is no other member to sync from",
             next_step=f"Restore a snapshot: `provision etcd restore {spec.name}`.",
         )
     actions: list[Action] = [Action("snapshot", "take a snapshot of etcd")]
-    if found is not None and found.voter:
+    if existing is not None and existing.voter:
         leaving = MembershipStep(StepKind.REMOVE, name)
         require_safe(members, leaving)
         members = after(members, leaving)
         change = Difference("etcd member", name, "")
         actions.append(Action(f"{name}/stop", "stop the etcd member", name))
         actions.append(Action(f"etcd/remove {name}", f"remove {name}", "", (), (change,)))
-    if found is None or found.voter:
+    if existing is None or existing.voter:
         coming = MembershipStep(StepKind.ADD, name)
         require_safe(members, coming)
         data = Difference("data", _DATA, "")
@@ -74,7 +74,7 @@ def plan_replacement(spec: ClusterSpec, members: tuple[Member, ...], name: str) 
 async def plan_member_replacement(run: Run, name: str) -> tuple[ActionPlan, Quorum]:
     """Query the other members and plan. Raises like `plan_replacement`, or ProvisionError if there is no quorum."""
     host = _member_host(run.spec, name)
-    others = [one for one in run.spec.with_role(Role.ETCD) if one is not host]
+    others = [other for other in run.spec.with_role(Role.ETCD) if other is not host]
     await connect_hosts(run, [host], booting=False)
     await connect_reachable_hosts(run, others)
     quorum, _ = await etcd_members.find_quorum(*_query_targets(run, name))
@@ -87,7 +87,7 @@ async def replace_member(run: Run, record: ClusterRecord, plan: ActionPlan, quor
     # From now on, a member that starts without data joins the existing cluster.
     run.home.write_record(dataclasses.replace(record, quorum_formed=True))
     run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
-    reached = [one for one in run.spec.with_role(Role.ETCD) if one.name in run.transports]
+    reached = [other for other in run.spec.with_role(Role.ETCD) if other.name in run.transports]
     ledger = Ledger(run.home.ledger, plan.verb)
     steps = _ReplaceSteps(run, host, quorum.ids.get(name, "")).steps()
     async with locked_hosts(run, reached):
@@ -100,7 +100,7 @@ def _member_host(spec: ClusterSpec, name: str) -> HostSpec:
     if not host.has(Role.ETCD):
         raise InventoryError(
             f"{name} has no etcd member",
-            why=f"members are on {', '.join(one.name for one in spec.with_role(Role.ETCD))}",
+            why=f"members are on {', '.join(member.name for member in spec.with_role(Role.ETCD))}",
             next_step="Specify one of these.",
         )
     return host
@@ -109,7 +109,7 @@ def _member_host(spec: ClusterSpec, name: str) -> HostSpec:
 def _query_targets(run: Run, name: str) -> tuple[list[Transport], list[HostSpec]]:
     """Return the connections to query, excluding the member being replaced, and all hosts that may be members."""
     hosts = list(run.spec.with_role(Role.ETCD))
-    return [run.transports[one.name] for one in hosts if one.name != name and one.name in run.transports], hosts
+    return [run.transports[host.name] for host in hosts if host.name != name and host.name in run.transports], hosts
 
 
 class _ReplaceSteps:
@@ -142,7 +142,9 @@ class _ReplaceSteps:
 
     async def _take_snapshot(self) -> None:
         """Take a snapshot from another member, because this member's data is suspect."""
-        others = [one for one in self._run.spec.hosts if one is not self._host and one.name in self._run.transports]
+        others = [
+            other for other in self._run.spec.hosts if other is not self._host and other.name in self._run.transports
+        ]
         await take_snapshot(self._run.narrowed(others), keep=KEPT_SNAPSHOTS)
         self._snapshot = True
 
@@ -203,4 +205,4 @@ class _ReplaceSteps:
 
     async def _is_voting_member(self) -> bool:
         quorum, _ = await self._quorum()
-        return any(one.name == self._host.name and one.voter for one in quorum.members)
+        return any(member.name == self._host.name and member.voter for member in quorum.members)

@@ -45,13 +45,13 @@ async def _member(run: Run, host: HostSpec) -> MemberStatus:
 
 def snapshots_of(members: list[MemberStatus], interval: int, now: dt.datetime) -> Freshness:
     """Return the freshness of the hosts' automatic snapshots. Pure."""
-    return freshness({one.host: one.snapshots for one in members if one.snapshots}, interval, now)
+    return freshness({member.host: member.snapshots for member in members if member.snapshots}, interval, now)
 
 
 def lag(members: list[MemberStatus]) -> dict[str, int]:
     """Return how many log entries each responding member is behind the most advanced one. Pure."""
-    newest = max((one.state.applied for one in members if one.state), default=0)
-    return {one.host: newest - one.state.applied for one in members if one.state}
+    newest = max((member.state.applied for member in members if member.state), default=0)
+    return {member.host: newest - member.state.applied for member in members if member.state}
 
 
 def as_json(members: list[MemberStatus], quota: int) -> list[dict[str, object]]:
@@ -59,36 +59,36 @@ def as_json(members: list[MemberStatus], quota: int) -> list[dict[str, object]]:
     behind = lag(members)
     return [
         {
-            "host": one.host,
-            "healthy": one.healthy,
-            "leader": bool(one.state and one.state.is_leader),
-            "behind": behind.get(one.host),
+            "host": member.host,
+            "healthy": member.healthy,
+            "leader": bool(member.state and member.state.is_leader),
+            "behind": behind.get(member.host),
             "quota_bytes": quota,
-            "state": one.state._asdict() if one.state else None,
-            "why": one.why,
-            "newest_snapshot": one.snapshots.newest if one.snapshots else None,
+            "state": member.state._asdict() if member.state else None,
+            "why": member.why,
+            "newest_snapshot": member.snapshots.newest if member.snapshots else None,
         }
-        for one in members
+        for member in members
     ]
 
 
 def lines(members: list[MemberStatus], quota: int) -> list[str]:
     """Format one line per member. Pure."""
     behind = lag(members)
-    found = []
-    for one in members:
-        if one.state is None:
-            found.append(f"{one.host:<16}{one.why}")
+    rows = []
+    for member in members:
+        if member.state is None:
+            rows.append(f"{member.host:<16}{member.why}")
             continue
-        message = one.state
+        message = member.state
         parts = [
             "leader" if message.is_leader else "learner" if message.is_learner else "follower",
-            "healthy" if one.healthy else "NOT healthy",
+            "healthy" if member.healthy else "NOT healthy",
             f"etcd {message.version}",
             f"{message.db_bytes / 1e6:.1f} MB ({message.db_in_use / 1e6:.1f} in use, of {quota / 1e6:.0f})",
             f"revision {message.revision}",
-            f"{behind[one.host]} behind",
+            f"{behind[member.host]} behind",
             *(f"alarm {alarm}" for alarm in message.alarms),
         ]
-        found.append(f"{one.host:<16}{', '.join(parts)}")
-    return found
+        rows.append(f"{member.host:<16}{', '.join(parts)}")
+    return rows

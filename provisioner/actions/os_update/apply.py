@@ -59,7 +59,7 @@ async def find_updates(run: Run, *, dry: bool = False) -> Mapping[str, OsState]:
 
 
 async def update_os(
-    run: Run, found: Mapping[str, OsState], *, boot: bool, batch_percent: int, drain_timeout: float
+    run: Run, states: Mapping[str, OsState], *, boot: bool, batch_percent: int, drain_timeout: float
 ) -> ActionPlan:
     """
     Install the updates. The caller holds the cluster lock. Repeating the command resumes an interrupted run.
@@ -74,14 +74,14 @@ async def update_os(
     Raises:
         ProvisionError: An update, reboot or health check failed. The remaining hosts were not changed.
     """
-    plan = plan_os_update(run.spec, found, reboot=boot, batch_percent=batch_percent)
+    plan = plan_os_update(run.spec, states, reboot=boot, batch_percent=batch_percent)
     ledger = Ledger(run.home.ledger, plan.verb)
     async with HostLocks(run) as locks, admin_client(run) as client:
         await locks.take(run.spec.hosts)
-        work = _UpdateSteps(run, client, locks, found, drain_timeout)
+        work = _UpdateSteps(run, client, locks, states, drain_timeout)
         with (
             run.progress.phase("Update the operating system"),
-            ledger.running(f"update packages on {len(found)} hosts"),
+            ledger.running(f"update packages on {len(states)} hosts"),
         ):
             await execute_plan(plan, work.steps(), ledger, on_entry=log_actions(run))
     return plan
@@ -91,17 +91,17 @@ class _UpdateSteps:
     """The implementation and the completion check of each action."""
 
     def __init__(
-        self, run: Run, client: ApiClient, locks: HostLocks, found: Mapping[str, OsState], drain_timeout: float
+        self, run: Run, client: ApiClient, locks: HostLocks, states: Mapping[str, OsState], drain_timeout: float
     ) -> None:
         self._run, self._client, self._locks = run, client, locks
-        self._found, self._drain_timeout = found, drain_timeout
+        self._found, self._drain_timeout = states, drain_timeout
         self._passed: set[str] = set()
 
     def steps(self) -> dict[str, Step]:
-        found = {"snapshot": Step(self._take_snapshot, self._has_snapshot)}
+        steps = {"snapshot": Step(self._take_snapshot, self._has_snapshot)}
         for host in self._run.spec.hosts:
-            found |= self._steps_of(host)
-        return found
+            steps |= self._steps_of(host)
+        return steps
 
     def _steps_of(self, host: HostSpec) -> dict[str, Step]:
         newer = self._found[host.name].packages
@@ -166,10 +166,10 @@ class _UpdateSteps:
             if run.provider.observe([host])[host.name] is not MachineState.RUNNING:
                 await run.provider.create([host], lambda text: run.progress.line(text, host.name))
             await connect_hosts(run, [host], booting=False)
-            found = await reboot.boot_id(self._transport(host))
-            if found == before:
+            boot_id = await reboot.boot_id(self._transport(host))
+            if boot_id == before:
                 await disconnect(run, [host])
-            return found
+            return boot_id
 
         await reboot.wait(host.name, before, read_boot_id)
         await self._locks.take([host])

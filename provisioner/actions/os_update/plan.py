@@ -21,7 +21,7 @@ class OsState:
 
 
 def plan_os_update(
-    spec: ClusterSpec, found: Mapping[str, OsState], *, reboot: bool, batch_percent: int = 20
+    spec: ClusterSpec, states: Mapping[str, OsState], *, reboot: bool, batch_percent: int = 20
 ) -> ActionPlan:
     """
     Args:
@@ -35,7 +35,7 @@ def plan_os_update(
     for batch in batches(spec, batch_percent):
         ends: list[str] = []
         for host in batch:
-            steps = _steps(host, found.get(host.name, OsState()), reboot=reboot)
+            steps = _steps(host, states.get(host.name, OsState()), reboot=reboot)
             if not steps:
                 continue
             if not actions:

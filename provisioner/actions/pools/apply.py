@@ -123,8 +123,13 @@ class PoolUpdater:
         async with self._running() as run:
             if not await api_is_ready(run):  # the repair must come first
                 return
-            states = await asyncio.to_thread(run.provider.observe, hosts_named(run.spec, [one.name for one in leaving]))
-        for member in (*unwanted, *(one for one in leaving if states[one.name] is MachineState.ABSENT)):
+            states = await asyncio.to_thread(
+                run.provider.observe, hosts_named(run.spec, [candidate.name for candidate in leaving])
+            )
+        for member in (
+            *unwanted,
+            *(candidate for candidate in leaving if states[candidate.name] is MachineState.ABSENT),
+        ):
             await self._leave(member, is_lost=False)
 
     async def _converge(self, pool: NodePool) -> None:
@@ -138,7 +143,7 @@ class PoolUpdater:
             else:
                 await self._leave(step.member, is_lost=step.member.name in situation.lost)
         if pool.removing:
-            others = tuple(one for one in self._record.pools.pools if one.name != pool.name)
+            others = tuple(other for other in self._record.pools.pools if other.name != pool.name)
             self._store_pools(dataclasses.replace(self._record.pools, pools=others))
 
     async def _observe(self, pool: NodePool) -> Situation:
@@ -162,11 +167,11 @@ class PoolUpdater:
                 try:
                     await add_nodes(run, hosts, self._record)
                 except (ProvisionError, ExceptionGroup) as failure:
-                    if (found := with_fallback_placement(self._home, self.cluster, failure)) is None:
+                    if (fallback := with_fallback_placement(self._home, self.cluster, failure)) is None:
                         _report_billing(run, members)
                         raise
                     run.progress.line(TRYING_FALLBACK)
-                    self._record = found.record
+                    self._record = fallback.record
                     continue
                 async with admin_client(run) as client:
                     for member, host in zip(members, hosts, strict=True):

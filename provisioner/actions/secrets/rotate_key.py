@@ -104,14 +104,14 @@ class _KeyRotationSteps:
         self._passed: set[str] = set()
 
     def steps(self) -> dict[str, Step]:
-        found = {"rewrite": Step(self._rewrite, self._is_rewritten)}
+        steps = {"rewrite": Step(self._rewrite, self._is_rewritten)}
         for step in ("add", "use", "drop"):
-            found |= {
+            steps |= {
                 f"{step}/key": Step(partial(self._write, step), partial(self._is_written, step)),
                 f"{step}/files": Step(self._install_files, self._files_installed),
                 f"{step}/gate": Step(partial(self._gate, step), partial(self._has_passed, step)),
             }
-        return found
+        return steps
 
     async def _write(self, step: str) -> None:
         keys = read_keys(self._pki)
@@ -170,8 +170,8 @@ class _KeyRotationSteps:
 async def _rewrite_unchanged(client: ApiClient, namespace: str, name: str) -> None:
     while True:
         try:
-            found = await client.get(resources.SECRETS, name, namespace=namespace)
-            await client.update(resources.SECRETS, found)
+            secret = await client.get(resources.SECRETS, name, namespace=namespace)
+            await client.update(resources.SECRETS, secret)
         except Conflict:
             continue  # reread: the concurrent write may have happened before the new key was active
         except NotFound:

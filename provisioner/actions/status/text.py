@@ -46,7 +46,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *monitored,
         *snapshots,
         *working,
-        *(one.said for one in status.unfinished),
+        *(work.said for work in status.unfinished),
     ]
 
 
@@ -64,7 +64,9 @@ def _monitored(reported: Monitoring) -> str:
 
 def _alerts(reported: Monitoring) -> list[str]:
     more = len(reported.alerts) - _SHOWN_ALERTS
-    return [f"Alert {one}" for one in reported.alerts[:_SHOWN_ALERTS]] + ([f"{more} more alerts."] if more > 0 else [])
+    return [f"Alert {alert}" for alert in reported.alerts[:_SHOWN_ALERTS]] + (
+        [f"{more} more alerts."] if more > 0 else []
+    )
 
 
 def _components(hosts: list[HostStatus]) -> list[str]:

@@ -127,8 +127,8 @@ def releases_before(run: Run, bundle: Bundle) -> dict[str, str]:
     kept = read_release_state(run.home)
     own = kept.current.digest if kept else ""
     passing = {bundle.digest, kept.going_to if kept else ""}
-    found = {host.name: run.facts_of(host).release for host in run.spec.hosts}
-    return {name: own or now if now in passing else now for name, now in found.items()}
+    running = {host.name: run.facts_of(host).release for host in run.spec.hosts}
+    return {name: own or now if now in passing else now for name, now in running.items()}
 
 
 def needs_upgrade(run: Run, bundle: Bundle) -> bool:
@@ -145,7 +145,9 @@ def needs_upgrade(run: Run, bundle: Bundle) -> bool:
 def check_versions(run: Run, bundle: Bundle) -> None:
     """Raise InventoryError if the hosts cannot move to the new release. Requires facts."""
     facts = [run.facts_of(host) for host in run.spec.hosts]
-    for have in sorted({one.releases.get(one.release, UNKNOWN_VERSIONS).kubernetes for one in facts} - {""}):
+    for have in sorted(
+        {host_facts.releases.get(host_facts.release, UNKNOWN_VERSIONS).kubernetes for host_facts in facts} - {""}
+    ):
         check_skew(have, bundle.versions.kubernetes)
     next_step = (
         f"Restore a snapshot together with that release: `{run.home.command('etcd restore')} SNAPSHOT --release "
@@ -166,7 +168,7 @@ def etcd_versions(run: Run, bundle: Bundle) -> EtcdVersions:
 
 def _versions_of_members(run: Run) -> set[str]:
     facts = [run.facts_of(host) for host in run.spec.with_role(Role.ETCD)]
-    return {one.releases.get(one.etcd_release, UNKNOWN_VERSIONS).etcd for one in facts} - {""}
+    return {host_facts.releases.get(host_facts.etcd_release, UNKNOWN_VERSIONS).etcd for host_facts in facts} - {""}
 
 
 async def _roll_back_and_raise(

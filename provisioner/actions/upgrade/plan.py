@@ -94,28 +94,28 @@ def batches(spec: ClusterSpec, percent: int) -> list[list[HostSpec]]:
     Group the hosts: masters and etcd members one at a time, then one worker, then the others by percentage, rounded up.
     """
     workers = [host for host in spec.hosts if not _is_control_plane(host)]
-    found = [[host] for host in spec.hosts if _is_control_plane(host)]
+    grouped = [[host] for host in spec.hosts if _is_control_plane(host)]
     if workers:
-        found.append(workers[:1])
+        grouped.append(workers[:1])
         size = max(1, math.ceil(len(workers) * percent / 100))
-        found += [workers[at : at + size] for at in range(1, len(workers), size)]
-    return found
+        grouped += [workers[at : at + size] for at in range(1, len(workers), size)]
+    return grouped
 
 
 def batches_until(ahead: Sequence[Sequence[HostSpec]], place: str) -> list[list[HostSpec]]:
     """Return the batches up to the pause point, or all if it is empty. Raises InventoryError if it is unknown."""
-    found: list[list[HostSpec]] = []
+    grouped: list[list[HostSpec]] = []
     for batch in ahead:
         names = [host.name for host in batch]
         if place in names:
-            return [*found, list(batch[: names.index(place) + 1])]
+            return [*grouped, list(batch[: names.index(place) + 1])]
         if place == MASTERS and not _is_control_plane(batch[0]):
-            return found
-        found.append(list(batch))
+            return grouped
+        grouped.append(list(batch))
         if place == CANARY and not _is_control_plane(batch[0]):
-            return found
+            return grouped
     if place in ("", MASTERS):
-        return found
+        return grouped
     hosts = [host.name for batch in ahead for host in batch]
     raise InventoryError(
         f"the upgrade cannot pause after {place}",
@@ -186,5 +186,5 @@ def _check_step(what: str, have: str, wanted: str, way_out: str) -> None:
 
 def releases_of(releases: Sequence[str]) -> str:
     """Return the release that all hosts run, or an empty string if they differ."""
-    found = set(releases)
-    return found.pop() if len(found) == 1 else ""
+    distinct = set(releases)
+    return distinct.pop() if len(distinct) == 1 else ""

@@ -53,7 +53,7 @@ class UpgradeSteps:
         self._passed: set[str] = set()
 
     def steps(self, sender: ReleaseSender) -> dict[str, Step]:
-        found = {
+        steps = {
             "snapshot": Step(self._take_snapshot, self._has_snapshot),
             "pause": Step(self._pause, self._is_paused),
         }
@@ -64,8 +64,8 @@ class UpgradeSteps:
                 "gate": (self._gate_with_hook, self._has_passed),
                 "etcd": (self.move_etcd, self._has_moved),
             }
-            found |= {f"{host.name}/{name}": _step(do, done, host) for name, (do, done) in table.items()}
-        return found
+            steps |= {f"{host.name}/{name}": _step(do, done, host) for name, (do, done) in table.items()}
+        return steps
 
     async def _take_snapshot(self) -> None:
         await take_snapshot(self._run, keep=KEPT_SNAPSHOTS)

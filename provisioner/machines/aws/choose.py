@@ -64,20 +64,20 @@ def _describe_types(session: Session, name: str, values: Collection[str]) -> lis
 
 def _architecture_of(kind: Mapping[str, Any]) -> str:
     supported: Sequence[str] = kind["ProcessorInfo"]["SupportedArchitectures"]
-    return next((_ARCHITECTURES[one] for one in supported if one in _ARCHITECTURES), supported[0])
+    return next((_ARCHITECTURES[name] for name in supported if name in _ARCHITECTURES), supported[0])
 
 
 def _architectures(session: Session, types: Sequence[str]) -> dict[str, str]:
     """Return the architecture of each type. Raises InventoryError if the region lacks one."""
     described = _describe_types(session, "instance-type", types) if types else ()
-    found = {one["InstanceType"]: _architecture_of(one) for one in described}
-    if unknown := [kind for kind in types if kind not in found]:
+    by_type = {instance_type["InstanceType"]: _architecture_of(instance_type) for instance_type in described}
+    if unknown := [kind for kind in types if kind not in by_type]:
         raise InventoryError(
             f"no zone of {session.region} offers {', '.join(unknown)}",
             why="the type is offered only in other regions, or does not exist",
             next_step="Specify another --instance-type or --region.",
         )
-    return {kind: found[kind] for kind in types}
+    return {kind: by_type[kind] for kind in types}
 
 
 def _eligible_types(session: Session, requested: tuple[str, ...], architecture: str) -> tuple[str, ...]:
@@ -85,12 +85,12 @@ def _eligible_types(session: Session, requested: tuple[str, ...], architecture: 
     if not _is_on_free_plan(session):
         return requested or _DEFAULT_TYPES[architecture]
     eligible = _describe_types(session, "free-tier-eligible", ["true"])
-    eligible.sort(key=lambda one: (one["MemoryInfo"]["SizeInMiB"], one["InstanceType"]))
-    names = [one["InstanceType"] for one in eligible]
+    eligible.sort(key=lambda instance_type: (instance_type["MemoryInfo"]["SizeInMiB"], instance_type["InstanceType"]))
+    names = [instance_type["InstanceType"] for instance_type in eligible]
     types = requested or tuple(
-        one["InstanceType"]
-        for one in eligible
-        if _architecture_of(one) == architecture and one["MemoryInfo"]["SizeInMiB"] >= _MIN_MIB
+        instance_type["InstanceType"]
+        for instance_type in eligible
+        if _architecture_of(instance_type) == architecture and instance_type["MemoryInfo"]["SizeInMiB"] >= _MIN_MIB
     )
     if not types or not {*types} <= {*names}:
         refused = ", ".join(kind for kind in types or _DEFAULT_TYPES[architecture] if kind not in names)
@@ -126,8 +126,8 @@ def _zones(session: Session, types: Sequence[str], requested: tuple[str, ...]) -
         )
         zones = session.ec2.describe_availability_zones(Filters=[{"Name": "state", "Values": ["available"]}])
     # Local Zones sort first, but have no Network Load Balancers.
-    regular = {one["ZoneName"] for one in zones["AvailabilityZones"] if one["ZoneType"] == "availability-zone"}
-    offered = {one["Location"] for one in offers}
+    regular = {zone["ZoneName"] for zone in zones["AvailabilityZones"] if zone["ZoneType"] == "availability-zone"}
+    offered = {offer["Location"] for offer in offers}
     usable = sorted(offered & regular)
     lacking = [zone for zone in requested if zone not in offered]
     if lacking or not (requested or usable):

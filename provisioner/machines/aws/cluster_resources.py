@@ -113,7 +113,7 @@ def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) ->
     """
     etcd_gib = settings.etcd_gib if host.has(Role.ETCD) else 0
     machine = machine_of(settings, host.name)
-    made = {
+    machine_settings = {
         "zone": host.labels[ZONE_LABEL],
         "address": host.address,
         "groups": ("members", "control" if is_control(host) else "workers"),
@@ -127,7 +127,7 @@ def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) ->
         "etcd_gib": etcd_gib,
         "user_data": user_data(host.name, identity, _etcd_disk() if etcd_gib else ""),
     }
-    cloud_resources = [CloudResource(f"machine/{host.name}", made)]
+    cloud_resources = [CloudResource(f"machine/{host.name}", machine_settings)]
     if settings.is_public and host.serves_api:
         cloud_resources.append(CloudResource(f"address-of/{host.name}", needs_running=True))
     if settings.control_role and host.has(Role.CONTROL_PLANE):
@@ -145,7 +145,7 @@ def inside_networks(settings: CloudSettings) -> list[str]:
     """Return the VPC's primary block, and the cluster's subnets that are in its other blocks."""
     primary = ipaddress.IPv4Network(settings.network)
     subnets = settings.given.networks.values() if settings.given else ()
-    return [settings.network, *(one for one in subnets if not ipaddress.IPv4Network(one).subnet_of(primary))]
+    return [settings.network, *(subnet for subnet in subnets if not ipaddress.IPv4Network(subnet).subnet_of(primary))]
 
 
 def _rules_resource(group: str, rules: Sequence[Mapping[str, Any]]) -> CloudResource:
@@ -160,7 +160,7 @@ def _rules(spec: ClusterSpec, settings: CloudSettings) -> Mapping[str, Sequence[
     ssh = [{"protocol": "tcp", "ports": (22, 22), "from_networks": admins}] if admins else []
     api = {"protocol": "tcp", "ports": (API_PORT, API_PORT), "from_networks": (*admins, *inside_networks(settings))}
     serves_names = spec.federation is not None and spec.federation.serves_zone
-    names = [{"protocol": one, "ports": (53, 53), "from_networks": (ANYWHERE,)} for one in ("tcp", "udp")]
+    names = [{"protocol": protocol, "ports": (53, 53), "from_networks": (ANYWHERE,)} for protocol in ("tcp", "udp")]
     return {
         "control": (
             {"protocol": "-1", "from_groups": ("control",)},

@@ -17,8 +17,8 @@ def read_given(session: Session, subnets: Sequence[str]) -> ExistingNetwork:
     """Read the given subnets. Raises InventoryError, CloudError."""
     with translate_errors("describe the subnets"):
         known = every(session.ec2, "describe_subnets", "Subnets", SubnetIds=list(subnets))
-        vpcs = sorted({one["VpcId"] for one in known})
-        zones = [one["AvailabilityZone"] for one in known]
+        vpcs = sorted({subnet["VpcId"] for subnet in known})
+        zones = [subnet["AvailabilityZone"] for subnet in known]
         if len(vpcs) != 1 or len(set(zones)) != len(zones):
             raise InventoryError(
                 "these subnets cannot be used for a cluster",
@@ -27,11 +27,11 @@ def read_given(session: Session, subnets: Sequence[str]) -> ExistingNetwork:
             )
         network = session.ec2.describe_vpcs(VpcIds=vpcs)["Vpcs"][0]["CidrBlock"]
         taken = {address for interface in interfaces_in(session, subnets) for address in addresses_of(interface)}
-    networks = {one["AvailabilityZone"]: one["CidrBlock"] for one in known}
+    networks = {subnet["AvailabilityZone"]: subnet["CidrBlock"] for subnet in known}
     return ExistingNetwork(
         vpc=vpcs[0],
         network=network,
-        subnets={one["AvailabilityZone"]: one["SubnetId"] for one in known},
+        subnets={subnet["AvailabilityZone"]: subnet["SubnetId"] for subnet in known},
         networks=networks,
         first_host=first_free_offset(networks, taken),
     )
@@ -43,7 +43,7 @@ def interfaces_in(session: Session, subnets: Sequence[str]) -> list[Any]:
 
 
 def addresses_of(interface: Mapping[str, Any]) -> list[str]:
-    return [one["PrivateIpAddress"] for one in interface["PrivateIpAddresses"]]
+    return [address["PrivateIpAddress"] for address in interface["PrivateIpAddresses"]]
 
 
 def require_public(session: Session, given: ExistingNetwork) -> None:

@@ -21,8 +21,8 @@ def reported_rules(permissions: Iterable[Mapping[str, Any]], names: Mapping[str,
         _text(rule["IpProtocol"], (rule.get("FromPort", 0), rule.get("ToPort", 0)), source)
         for rule in permissions
         for source in (
-            *(one["CidrIp"] for one in rule.get("IpRanges", ())),
-            *(names.get(one["GroupId"], one["GroupId"]) for one in rule.get("UserIdGroupPairs", ())),
+            *(ip_range["CidrIp"] for ip_range in rule.get("IpRanges", ())),
+            *(names.get(pair["GroupId"], pair["GroupId"]) for pair in rule.get("UserIdGroupPairs", ())),
         )
     )
 

@@ -100,32 +100,36 @@ def policy_text(policy: Mapping[str, Any]) -> str:
 
 def observe_identity(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Look up the role and profile by name, because IAM has no filters."""
-    name, found = own_name(cluster_id), {}
+    name, existing = own_name(cluster_id), {}
     if _get_or_none(lambda: session.iam.get_role(RoleName=name)):
-        found["role"] = ExistingResource(name)
+        existing["role"] = ExistingResource(name)
         if _POLICY in every(session.iam, "list_role_policies", "PolicyNames", RoleName=name):
-            found["role-policy"] = ExistingResource(name)
+            existing["role-policy"] = ExistingResource(name)
             with ignoring("AccessDenied"):  # the operator's policy of earlier releases lacks this call
                 document = session.iam.get_role_policy(RoleName=name, PolicyName=_POLICY)["PolicyDocument"]
-                found["role-policy"] = ExistingResource(name, has=frozenset([policy_text(document)]))
+                existing["role-policy"] = ExistingResource(name, has=frozenset([policy_text(document)]))
     if profile := _get_or_none(lambda: session.iam.get_instance_profile(InstanceProfileName=name)):
-        found["profile"] = ExistingResource(name)
+        existing["profile"] = ExistingResource(name)
         if profile["InstanceProfile"]["Roles"]:
-            found["role-in-profile"] = ExistingResource(name)
-    return found
+            existing["role-in-profile"] = ExistingResource(name)
+    return existing
 
 
 def observe_given(session: Session, machines: Mapping[str, ExistingResource]) -> dict[str, ExistingResource]:
     """Return the profile associations of `machines`, which maps resource names to existing instances."""
     names = {
-        found.id: name.partition("/")[2] for name, found in machines.items() if found.state not in TERMINATING_STATES
+        machine.id: name.partition("/")[2]
+        for name, machine in machines.items()
+        if machine.state not in TERMINATING_STATES
     }
     if not names:
         return {}
     requested = [{"Name": "instance-id", "Values": sorted(names)}]
     pages = session.ec2.get_paginator("describe_iam_instance_profile_associations").paginate(Filters=requested)
-    given = [one["InstanceId"] for page in pages for one in page["IamInstanceProfileAssociations"]]
-    return {f"role-of/{names[one]}": ExistingResource(one) for one in given if one in names}
+    given = [association["InstanceId"] for page in pages for association in page["IamInstanceProfileAssociations"]]
+    return {
+        f"role-of/{names[instance_id]}": ExistingResource(instance_id) for instance_id in given if instance_id in names
+    }
 
 
 def _get_or_none(call: Any) -> Any:

@@ -26,24 +26,24 @@ def find_image(session: Session, image_id: str) -> Mapping[str, Any] | None:
     # A filter, because a query by ID fails in several ways if there is no such image.
     wanted = [{"Name": "image-id", "Values": [image_id]}, {"Name": "state", "Values": ["available"]}]
     with translate_errors("list images"):
-        found = every(session.ec2, "describe_images", "Images", Filters=wanted, IncludeDeprecated=True)
-    return found[0] if found else None
+        images = every(session.ec2, "describe_images", "Images", Filters=wanted, IncludeDeprecated=True)
+    return images[0] if images else None
 
 
 def require_image(session: Session, image_id: str) -> Mapping[str, Any]:
     """Return the image. Raises InventoryError if it does not exist, and CloudError."""
-    if (found := find_image(session, image_id)) is None:
+    if (image := find_image(session, image_id)) is None:
         raise InventoryError(
             f"the image {image_id} is not available in {session.region}",
             why="it belongs to another region or account, or its owner deregistered it",
             next_step=_ADVICE,
         )
-    return found
+    return image
 
 
 def newest_image(session: Session, name: str, architecture: str) -> Mapping[str, Any]:
     """Return the newest official image for a name such as debian-13. Raises InventoryError, CloudError."""
-    found: list[Any] = []
+    images: list[Any] = []
     if (match := _NAME.fullmatch(name)) and session.ec2.meta.partition == "aws":
         owner, pattern = _PUBLISHED[match[1]]
         wanted = [
@@ -51,14 +51,14 @@ def newest_image(session: Session, name: str, architecture: str) -> Mapping[str,
             {"Name": "state", "Values": ["available"]},
         ]
         with translate_errors("list images"):
-            found = every(session.ec2, "describe_images", "Images", Owners=[owner], Filters=wanted)
-    if not found:
+            images = every(session.ec2, "describe_images", "Images", Owners=[owner], Filters=wanted)
+    if not images:
         raise InventoryError(
             f"the image {name} is not available in {session.region}",
             why=f"no official {architecture} image has that name",
             next_step=_ADVICE,
         )
-    newest: Mapping[str, Any] = max(found, key=lambda image: str(image["CreationDate"]))
+    newest: Mapping[str, Any] = max(images, key=lambda image: str(image["CreationDate"]))
     return newest
 
 

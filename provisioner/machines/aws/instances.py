@@ -30,7 +30,7 @@ def launch(
         "AssociatePublicIpAddress": wanted["has_public_address"],
     }
     try:
-        made = session.ec2_once.run_instances(
+        launched = session.ec2_once.run_instances(
             ClientToken=token,
             ImageId=wanted["image"],
             InstanceType=wanted["type"],
@@ -49,16 +49,16 @@ def launch(
         if code_of(error) == "InvalidIPAddress.InUse":
             _raise_if_taken(session, subnet, wanted["address"], existing)
         raise
-    return ExistingResource(made["InstanceId"], "pending")
+    return ExistingResource(launched["InstanceId"], "pending")
 
 
 def _raise_if_taken(session: Session, subnet: str, address: str, existing: Mapping[str, ExistingResource]) -> None:
     """Return if one of the cluster's instances has the address, which it releases when it has terminated."""
-    interfaces, own = interfaces_in(session, [subnet]), {one.id for one in existing.values()}
-    for one in interfaces:
-        if address in addresses_of(one) and one.get("Attachment", {}).get("InstanceId") not in own:
-            in_use = {taken for each in interfaces for taken in addresses_of(each)}
-            raise AddressTakenError(address, one["NetworkInterfaceId"], in_use)
+    interfaces, own = interfaces_in(session, [subnet]), {resource.id for resource in existing.values()}
+    for interface in interfaces:
+        if address in addresses_of(interface) and interface.get("Attachment", {}).get("InstanceId") not in own:
+            in_use = {taken for candidate in interfaces for taken in addresses_of(candidate)}
+            raise AddressTakenError(address, interface["NetworkInterfaceId"], in_use)
 
 
 def _disks(image: Mapping[str, Any], gib: int, etcd_gib: int) -> list[dict[str, Any]]:
@@ -67,7 +67,9 @@ def _disks(image: Mapping[str, Any], gib: int, etcd_gib: int) -> list[dict[str, 
     """
     root = image["RootDeviceName"]
     # A disk cannot be smaller than the snapshot that it is created from.
-    snapshots = [one["Ebs"]["VolumeSize"] for one in image["BlockDeviceMappings"] if one["DeviceName"] == root]
+    snapshots = [
+        mapping["Ebs"]["VolumeSize"] for mapping in image["BlockDeviceMappings"] if mapping["DeviceName"] == root
+    ]
     sizes = {root: max([gib, *snapshots])} | ({ETCD_DEVICE: etcd_gib} if etcd_gib else {})
     disk = {"VolumeType": "gp3", "Encrypted": True}
     return [

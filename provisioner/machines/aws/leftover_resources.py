@@ -24,19 +24,19 @@ def volumes(session: Session, cluster: str, cluster_id: str, known: Collection[s
     ]
     if known:
         ways.append({"Name": "volume-id", "Values": sorted(known)})
-    found: dict[str, Volume] = {}
+    by_id: dict[str, Volume] = {}
     with translate_errors("list volumes"):
         for way in ways:
             for page in session.ec2.get_paginator("describe_volumes").paginate(Filters=[way]):
-                for one in page["Volumes"]:
-                    tags = {tag["Key"]: tag["Value"] for tag in one.get("Tags", ())}
-                    if THING_TAG not in tags and one["State"] != "deleting":
+                for volume in page["Volumes"]:
+                    tags = {tag["Key"]: tag["Value"] for tag in volume.get("Tags", ())}
+                    if THING_TAG not in tags and volume["State"] != "deleting":
                         claim = [tags[_OF_CLAIM + part] for part in ("namespace", "name") if _OF_CLAIM + part in tags]
                         is_owned = tags.get(CLUSTER_TAG) == cluster_id
-                        found[one["VolumeId"]] = Volume(
-                            one["VolumeId"], one["Size"], "/".join(claim), is_owned, volume_cost(one["Size"])
+                        by_id[volume["VolumeId"]] = Volume(
+                            volume["VolumeId"], volume["Size"], "/".join(claim), is_owned, volume_cost(volume["Size"])
                         )
-    return [found[name] for name in sorted(found)]
+    return [by_id[name] for name in sorted(by_id)]
 
 
 def own_disks(session: Session, cluster_id: str, states: Collection[str]) -> list[Volume]:
@@ -45,10 +45,10 @@ def own_disks(session: Session, cluster_id: str, states: Collection[str]) -> lis
     with translate_errors("list volumes"):
         pages = session.ec2.get_paginator("describe_volumes").paginate(Filters=owned)
         return [
-            Volume(one["VolumeId"], one["Size"], is_owned=True, cost=volume_cost(one["Size"]))
+            Volume(volume["VolumeId"], volume["Size"], is_owned=True, cost=volume_cost(volume["Size"]))
             for page in pages
-            for one in page["Volumes"]
-            if one["State"] in states
+            for volume in page["Volumes"]
+            if volume["State"] in states
         ]
 
 
@@ -63,25 +63,25 @@ def leftovers(session: Session, vpc: str, cluster: str, cluster_id: str) -> list
     with translate_errors("list load balancers"):
         balancers = _list_in_vpc(elb, "describe_load_balancers", "LoadBalancers", vpc)
         targets = _list_in_vpc(elb, "describe_target_groups", "TargetGroups", vpc)
-        arns = [one["LoadBalancerArn"] for one in balancers if one["LoadBalancerName"] != own]
-        arns += [one["TargetGroupArn"] for one in targets if one["TargetGroupName"] != own]
+        arns = [balancer["LoadBalancerArn"] for balancer in balancers if balancer["LoadBalancerName"] != own]
+        arns += [target["TargetGroupArn"] for target in targets if target["TargetGroupName"] != own]
         tags = _tags(elb, arns)
         foreign = [{"Name": "vpc-id", "Values": [vpc]}, {"Name": "tag:elbv2.k8s.aws/cluster", "Values": [cluster]}]
         groups = every(session.ec2, "describe_security_groups", "SecurityGroups", Filters=foreign) if cluster else []
     owned = [arn for arn in arns if _is_of(tags.get(arn, {}), cluster, cluster_id)]
-    found = [Leftover("targets" if ":targetgroup/" in arn else "load-balancer", arn) for arn in owned]
-    return [*found, *(Leftover("group", one["GroupId"]) for one in groups)]
+    remaining = [Leftover("targets" if ":targetgroup/" in arn else "load-balancer", arn) for arn in owned]
+    return [*remaining, *(Leftover("group", group["GroupId"]) for group in groups)]
 
 
-def remove_leftover(session: Session, one: Leftover) -> None:
+def remove_leftover(session: Session, leftover: Leftover) -> None:
     """Delete a leftover resource if it exists. Raises InUseError, CloudError."""
     calls: Mapping[str, Callable[[], object]] = {
-        "volume": lambda: session.ec2.delete_volume(VolumeId=one.id),
-        "load-balancer": lambda: session.elb.delete_load_balancer(LoadBalancerArn=one.id),
-        "targets": lambda: session.elb.delete_target_group(TargetGroupArn=one.id),
-        "group": lambda: session.ec2.delete_security_group(GroupId=one.id),
+        "volume": lambda: session.ec2.delete_volume(VolumeId=leftover.id),
+        "load-balancer": lambda: session.elb.delete_load_balancer(LoadBalancerArn=leftover.id),
+        "targets": lambda: session.elb.delete_target_group(TargetGroupArn=leftover.id),
+        "group": lambda: session.ec2.delete_security_group(GroupId=leftover.id),
     }
-    _unless_gone(f"remove {one.id}", calls[one.kind])
+    _unless_gone(f"remove {leftover.id}", calls[leftover.kind])
 
 
 def is_gone(code: str) -> bool:
@@ -123,12 +123,12 @@ def _is_of(tags: Mapping[str, str], cluster: str, cluster_id: str) -> bool:
 
 def _list_in_vpc(client: Any, call: str, where: str, vpc: str) -> Iterator[Mapping[str, Any]]:
     for page in client.get_paginator(call).paginate():
-        yield from (one for one in page[where] if one.get("VpcId") == vpc)
+        yield from (item for item in page[where] if item.get("VpcId") == vpc)
 
 
 def _tags(elb: Any, arns: Sequence[str]) -> dict[str, dict[str, str]]:
-    found = {}
+    by_arn = {}
     for begin in range(0, len(arns), _TAG_BATCH_SIZE):
-        for one in elb.describe_tags(ResourceArns=arns[begin : begin + _TAG_BATCH_SIZE])["TagDescriptions"]:
-            found[one["ResourceArn"]] = {tag["Key"]: tag["Value"] for tag in one["Tags"]}
-    return found
+        for description in elb.describe_tags(ResourceArns=arns[begin : begin + _TAG_BATCH_SIZE])["TagDescriptions"]:
+            by_arn[description["ResourceArn"]] = {tag["Key"]: tag["Value"] for tag in description["Tags"]}
+    return by_arn

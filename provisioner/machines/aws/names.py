@@ -24,19 +24,19 @@ class ApiName:
     def observe(self, existing: Existing) -> dict[str, ExistingResource]:
         current = existing["load-balancer"].address if "load-balancer" in existing else ""
         for zone in self._zones() if current or self._recorded else ():
-            found = self._record(zone)
+            record = self._record(zone)
             for target in filter(None, (current, self._recorded)):
-                if found == self._pointing_to(target):
+                if record == self._pointing_to(target):
                     has = frozenset([CURRENT] if target == current else ())
                     return {"name": ExistingResource(zone, address=target, has=has)}
         return {}
 
     def require_free(self) -> None:
         """Raise ProvisionError if no hosted zone contains the name, or if the name is in use."""
-        if found := self._record(self._zone()):
+        if record := self._record(self._zone()):
             raise InventoryError(
                 f"the DNS name {self._name} is in use",
-                why=f"it has a record of type {found['Type']} that does not point to this cluster",
+                why=f"it has a record of type {record['Type']} that does not point to this cluster",
                 next_step="Delete the record, or specify another name with --dns-name.",
             )
 
@@ -47,10 +47,10 @@ class ApiName:
         return ExistingResource(zone, address=target)
 
     def remove(self, existing: Existing) -> None:
-        found = existing["name"]
-        if self._record(found.id) == self._pointing_to(found.address):
+        resource = existing["name"]
+        if self._record(resource.id) == self._pointing_to(resource.address):
             with ignoring("NoSuchHostedZone"):
-                self._change(found.id, "DELETE", found.address)
+                self._change(resource.id, "DELETE", resource.address)
 
     def _pointing_to(self, target: str) -> dict[str, Any]:
         return {"Name": f"{self._name}.", "Type": "CNAME", "TTL": _TTL, "ResourceRecords": [{"Value": target}]}
@@ -72,9 +72,9 @@ class ApiName:
         for begin in range(1, len(labels)):
             parent = f"{'.'.join(labels[begin:])}."
             listed = self._route53.list_hosted_zones_by_name(DNSName=parent)["HostedZones"]
-            if zones := [one for one in listed if one["Name"] == parent]:
-                zones.sort(key=lambda one: one["Config"]["PrivateZone"] == self._is_public)
-                return [one["Id"] for one in zones]
+            if zones := [zone for zone in listed if zone["Name"] == parent]:
+                zones.sort(key=lambda zone: zone["Config"]["PrivateZone"] == self._is_public)
+                return [zone["Id"] for zone in zones]
         return []
 
     def _zone(self) -> str:

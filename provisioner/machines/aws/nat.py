@@ -27,19 +27,19 @@ def nat_resources(zone: str, network: str) -> list[CloudResource]:
 
 def observe_nat(session: Session, filters: list[dict[str, Any]]) -> dict[str, ExistingResource]:
     """Return the NAT route table and gateway. The subnet and address are observed with the other resources."""
-    found: dict[str, ExistingResource] = {}
+    existing: dict[str, ExistingResource] = {}
     for table in every(session.ec2, "describe_route_tables", "RouteTables", Filters=filters):
-        found["nat-table"] = ExistingResource(table["RouteTableId"])
+        existing["nat-table"] = ExistingResource(table["RouteTableId"])
         if any(route.get("DestinationCidrBlock") == _ANYWHERE for route in table["Routes"]):
-            found["nat-table-way"] = ExistingResource(table["RouteTableId"])
-        for one in table.get("Associations", ()):
-            found["nat-table-of"] = ExistingResource(one["RouteTableAssociationId"])
+            existing["nat-table-way"] = ExistingResource(table["RouteTableId"])
+        for association in table.get("Associations", ()):
+            existing["nat-table-of"] = ExistingResource(association["RouteTableAssociationId"])
     for nat in every(session.ec2, "describe_nat_gateways", "NatGateways", Filter=filters):
         if nat["State"] in ("pending", "available"):
-            found["nat"] = ExistingResource(nat["NatGatewayId"])
+            existing["nat"] = ExistingResource(nat["NatGatewayId"])
         else:  # its successor needs a new token
-            found.setdefault("nat", ExistingResource(nat["NatGatewayId"], "gone"))
-    return found
+            existing.setdefault("nat", ExistingResource(nat["NatGatewayId"], "gone"))
+    return existing
 
 
 def make_nat(
@@ -48,27 +48,27 @@ def make_nat(
     ec2, once = session.ec2, session.ec2_once
     if resource.kind == "nat-subnet":
         placed = {"AvailabilityZone": resource.settings["zone"], "CidrBlock": resource.settings["network"]}
-        made = ec2.create_subnet(VpcId=existing["vpc"].id, TagSpecifications=tags, **placed)
-        return ExistingResource(made["Subnet"]["SubnetId"])
+        created = ec2.create_subnet(VpcId=existing["vpc"].id, TagSpecifications=tags, **placed)
+        return ExistingResource(created["Subnet"]["SubnetId"])
     if resource.kind == "nat-table":
-        made = once.create_route_table(VpcId=existing["vpc"].id, TagSpecifications=tags)
-        return ExistingResource(made["RouteTable"]["RouteTableId"])
+        created = once.create_route_table(VpcId=existing["vpc"].id, TagSpecifications=tags)
+        return ExistingResource(created["RouteTable"]["RouteTableId"])
     if resource.kind == "nat-table-way":
         table = existing["nat-table"].id
         ec2.create_route(RouteTableId=table, DestinationCidrBlock=_ANYWHERE, GatewayId=existing["gateway"].id)
         return ExistingResource(table)
     if resource.kind == "nat-table-of":
-        made = ec2.associate_route_table(RouteTableId=existing["nat-table"].id, SubnetId=existing["nat-subnet"].id)
-        return ExistingResource(made["AssociationId"])
+        created = ec2.associate_route_table(RouteTableId=existing["nat-table"].id, SubnetId=existing["nat-subnet"].id)
+        return ExistingResource(created["AssociationId"])
     if resource.kind == "nat-address":
         return ExistingResource(once.allocate_address(Domain="vpc", TagSpecifications=tags)["AllocationId"])
-    made = ec2.create_nat_gateway(
+    created = ec2.create_nat_gateway(
         ClientToken=token,
         SubnetId=existing["nat-subnet"].id,
         AllocationId=existing["nat-address"].id,
         TagSpecifications=tags,
     )
-    return ExistingResource(made["NatGateway"]["NatGatewayId"])
+    return ExistingResource(created["NatGateway"]["NatGatewayId"])
 
 
 def wait_available(session: Session, nat: str) -> None:

@@ -24,19 +24,19 @@ _STATES = {"shutting-down": "leaving", "terminated": "gone", "stopping": "stoppe
 def observe(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Return the existing resources by name. Raises CloudError."""
     with translate_errors("list the cluster's resources"):
-        found: dict[str, ExistingResource] = {}
+        existing: dict[str, ExistingResource] = {}
         for call, (where, key) in _TAGGED.items():
             listed = every(session.ec2, call, where, Filters=_filters(cluster_id))
-            names = {one[key]: _name(one) for one in listed}
-            for one in listed:
-                found[_name(one)] = ExistingResource(one[key])
-                found |= _attachments(one, names)
-        found |= _default_route(session, found)
-        if "nat-subnet" in found:
-            found |= observe_nat(session, _filters(cluster_id))
-        found |= _addresses(session, cluster_id)
-        found |= _machines(session, cluster_id)
-        return found | _load_balancer(session, cluster_id)
+            names = {entry[key]: _name(entry) for entry in listed}
+            for item in listed:
+                existing[_name(item)] = ExistingResource(item[key])
+                existing |= _attachments(item, names)
+        existing |= _default_route(session, existing)
+        if "nat-subnet" in existing:
+            existing |= observe_nat(session, _filters(cluster_id))
+        existing |= _addresses(session, cluster_id)
+        existing |= _machines(session, cluster_id)
+        return existing | _load_balancer(session, cluster_id)
 
 
 def own_name(cluster_id: str) -> str:
@@ -48,25 +48,25 @@ def _filters(cluster_id: str) -> list[dict[str, Any]]:
     return [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]}]
 
 
-def _name(one: Mapping[str, Any]) -> str:
-    return next((str(tag["Value"]) for tag in one.get("Tags", ()) if tag["Key"] == THING_TAG), "")
+def _name(item: Mapping[str, Any]) -> str:
+    return next((str(tag["Value"]) for tag in item.get("Tags", ()) if tag["Key"] == THING_TAG), "")
 
 
-def _attachments(one: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, ExistingResource]:
+def _attachments(item: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, ExistingResource]:
     """Return the untagged attachments and rules that belong to a tagged resource."""
-    if one.get("Attachments"):
-        return {"gateway-attached": ExistingResource(one["Attachments"][0]["VpcId"])}
-    if one.get("GroupId") and one.get("IpPermissions"):
-        has = reported_rules(one["IpPermissions"], names)
-        return {f"rules/{_name(one).partition('/')[2]}": ExistingResource(one["GroupId"], has=has)}
+    if item.get("Attachments"):
+        return {"gateway-attached": ExistingResource(item["Attachments"][0]["VpcId"])}
+    if item.get("GroupId") and item.get("IpPermissions"):
+        has = reported_rules(item["IpPermissions"], names)
+        return {f"rules/{_name(item).partition('/')[2]}": ExistingResource(item["GroupId"], has=has)}
     return {}
 
 
-def _default_route(session: Session, found: Mapping[str, ExistingResource]) -> dict[str, ExistingResource]:
+def _default_route(session: Session, existing: Mapping[str, ExistingResource]) -> dict[str, ExistingResource]:
     """Return the default route of the VPC's main route table, if it exists."""
-    if "vpc" not in found:
+    if "vpc" not in existing:
         return {}
-    table = main_table(session, found["vpc"].id)
+    table = main_table(session, existing["vpc"].id)
     ways = [route for route in table.get("Routes", ()) if route.get("DestinationCidrBlock") == "0.0.0.0/0"]
     states = frozenset(route["State"] for route in ways)
     return {"way-out": ExistingResource(table["RouteTableId"], has=states)} if ways else {}
@@ -80,30 +80,38 @@ def main_table(session: Session, vpc: str) -> Mapping[str, Any]:
 
 
 def _addresses(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
-    found = {}
-    for one in session.ec2.describe_addresses(Filters=_filters(cluster_id))["Addresses"]:
-        found[_name(one)] = ExistingResource(one["AllocationId"], address=one["PublicIp"])
-        if one.get("AssociationId") and one.get("InstanceId"):
-            found[f"address-of/{_name(one).partition('/')[2]}"] = ExistingResource(
-                one["AssociationId"], address=one["PublicIp"]
+    existing = {}
+    for address in session.ec2.describe_addresses(Filters=_filters(cluster_id))["Addresses"]:
+        existing[_name(address)] = ExistingResource(address["AllocationId"], address=address["PublicIp"])
+        if address.get("AssociationId") and address.get("InstanceId"):
+            existing[f"address-of/{_name(address).partition('/')[2]}"] = ExistingResource(
+                address["AssociationId"], address=address["PublicIp"]
             )
-    return found
+    return existing
 
 
 def _machines(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Return one instance per name: the live one if there is one, otherwise the newest."""
     pages = session.ec2.get_paginator("describe_instances").paginate(Filters=_filters(cluster_id))
-    listed = [one for page in pages for reservation in page["Reservations"] for one in reservation["Instances"]]
-    listed.sort(key=lambda one: (_state(one) != "gone", _state(one) not in TERMINATING_STATES, one["LaunchTime"]))
-    return {
-        _name(one): ExistingResource(
-            one["InstanceId"],
-            _state(one),
-            one.get("PublicIpAddress") or "",
-            f"aws:///{one['Placement']['AvailabilityZone']}/{one['InstanceId']}",
-            token=one.get("ClientToken") or "",
+    listed = [
+        instance for page in pages for reservation in page["Reservations"] for instance in reservation["Instances"]
+    ]
+    listed.sort(
+        key=lambda instance: (
+            _state(instance) != "gone",
+            _state(instance) not in TERMINATING_STATES,
+            instance["LaunchTime"],
         )
-        for one in listed
+    )
+    return {
+        _name(instance): ExistingResource(
+            instance["InstanceId"],
+            _state(instance),
+            instance.get("PublicIpAddress") or "",
+            f"aws:///{instance['Placement']['AvailabilityZone']}/{instance['InstanceId']}",
+            token=instance.get("ClientToken") or "",
+        )
+        for instance in listed
     }
 
 
@@ -114,31 +122,31 @@ def _state(instance: Mapping[str, Any]) -> str:
 
 def _load_balancer(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Look up the load balancer and target group by name, because these calls have no filters."""
-    name, found = own_name(cluster_id), {}
+    name, existing = own_name(cluster_id), {}
     if balancer := _describe_by_name(
         session.elb.describe_load_balancers, "LoadBalancers", "LoadBalancerNotFound", name
     ):
-        found["load-balancer"] = ExistingResource(balancer["LoadBalancerArn"], address=balancer["DNSName"])
+        existing["load-balancer"] = ExistingResource(balancer["LoadBalancerArn"], address=balancer["DNSName"])
         listeners = every(session.elb, "describe_listeners", "Listeners", LoadBalancerArn=balancer["LoadBalancerArn"])
-        if listener := next((one for one in listeners if one["Port"] == API_PORT), None):
-            found["listener"] = ExistingResource(listener["ListenerArn"])
+        if listener := next((candidate for candidate in listeners if candidate["Port"] == API_PORT), None):
+            existing["listener"] = ExistingResource(listener["ListenerArn"])
     if targets := _describe_by_name(session.elb.describe_target_groups, "TargetGroups", "TargetGroupNotFound", name):
-        found["targets"] = ExistingResource(targets["TargetGroupArn"])
+        existing["targets"] = ExistingResource(targets["TargetGroupArn"])
         health = session.elb.describe_target_health(TargetGroupArn=targets["TargetGroupArn"])
-        for one in health["TargetHealthDescriptions"]:
-            if one["TargetHealth"]["State"] != "draining":
-                found[f"registered/{one['Target']['Id']}"] = ExistingResource(targets["TargetGroupArn"])
-                found["registered"] = ExistingResource(targets["TargetGroupArn"])
-    return found
+        for description in health["TargetHealthDescriptions"]:
+            if description["TargetHealth"]["State"] != "draining":
+                existing[f"registered/{description['Target']['Id']}"] = ExistingResource(targets["TargetGroupArn"])
+                existing["registered"] = ExistingResource(targets["TargetGroupArn"])
+    return existing
 
 
 def _describe_by_name(call: Any, where: str, missing: str, name: str) -> Mapping[str, Any] | None:
     from botocore.exceptions import ClientError
 
     try:
-        found: Sequence[Mapping[str, Any]] = call(Names=[name])[where]
+        described: Sequence[Mapping[str, Any]] = call(Names=[name])[where]
     except ClientError as error:
         if code_of(error) in (missing, f"{missing}Exception"):
             return None
         raise
-    return found[0] if found else None
+    return described[0] if described else None

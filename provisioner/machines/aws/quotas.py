@@ -52,11 +52,13 @@ def find_shortages(session: Session, cloud_resources: Sequence[CloudResource]) -
     with translate_errors("read quota usage"):
         if types:
             reported = every(session.ec2, "describe_instance_types", "InstanceTypes", InstanceTypes=sorted(set(types)))
-            size = {one["InstanceType"]: one["VCpuInfo"]["DefaultVCpus"] for one in reported}
-            needed[CPUS] = sum(size[one] for one in types)
+            size = {description["InstanceType"]: description["VCpuInfo"]["DefaultVCpus"] for description in reported}
+            needed[CPUS] = sum(size[instance_type] for instance_type in types)
         used = {
             VPCS: len(every(session.ec2, "describe_vpcs", "Vpcs")),
-            ADDRESSES: sum(not one.get("ServiceManaged") for one in session.ec2.describe_addresses()["Addresses"]),
+            ADDRESSES: sum(
+                not address.get("ServiceManaged") for address in session.ec2.describe_addresses()["Addresses"]
+            ),
             CPUS: _cpus_in_use(session),
         }
     return shortages(needed, used, allowed)
@@ -80,8 +82,8 @@ def _cpus_in_use(session: Session) -> int:
     running = [{"Name": "instance-state-name", "Values": ["pending", "running"]}]
     cpus = 0
     for page in session.ec2.get_paginator("describe_instances").paginate(Filters=running):
-        for one in (one for reservation in page["Reservations"] for one in reservation["Instances"]):
-            cores = one.get("CpuOptions") or {}
-            if one.get("InstanceLifecycle") != "spot" and is_standard(one["InstanceType"]):
+        for instance in (candidate for reservation in page["Reservations"] for candidate in reservation["Instances"]):
+            cores = instance.get("CpuOptions") or {}
+            if instance.get("InstanceLifecycle") != "spot" and is_standard(instance["InstanceType"]):
                 cpus += int(cores.get("CoreCount", 1)) * int(cores.get("ThreadsPerCore", 1))
     return cpus

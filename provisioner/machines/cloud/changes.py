@@ -16,10 +16,10 @@ def missing(wanted: Sequence[CloudResource], existing: Mapping[str, ExistingReso
 
 def lacking(resource: CloudResource, existing: Mapping[str, ExistingResource]) -> frozenset[str]:
     """Return the parts that an existing resource needs and does not have."""
-    found = existing.get(resource.name)
-    if found is None or found.has is None or found.state in TERMINATING_STATES:
+    current = existing.get(resource.name)
+    if current is None or current.has is None or current.state in TERMINATING_STATES:
         return frozenset()
-    return resource.needs - found.has
+    return resource.needs - current.has
 
 
 def removal_order(names: Sequence[str], kinds: Sequence[str]) -> list[list[str]]:

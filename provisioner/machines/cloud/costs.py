@@ -11,8 +11,8 @@ from provisioner.machines.cloud.driver import CloudResource
 
 @cache
 def _prices() -> dict[str, Any]:
-    found: dict[str, Any] = json.loads(Path(__file__).with_name("prices.json").read_text())
-    return found
+    prices: dict[str, Any] = json.loads(Path(__file__).with_name("prices.json").read_text())
+    return prices
 
 
 def volume_cost(gib: int) -> str:

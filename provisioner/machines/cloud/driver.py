@@ -165,7 +165,7 @@ class CloudDriver(Protocol):
         Return the etcd disks of removed machines, which are kept until the cluster is destroyed. Raises CloudError.
         """
 
-    def remove_leftover(self, one: Leftover) -> None:
+    def remove_leftover(self, leftover: Leftover) -> None:
         """Delete a leftover resource if it exists. Raises InUseError, CloudError."""
 
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:

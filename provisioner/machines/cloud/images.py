@@ -21,11 +21,11 @@ def common_architecture(sources: Mapping[str, str]) -> str:
     `sources` maps a description, such as an instance type or an image, to its architecture or "".
     """
     known = {source: architecture for source, architecture in sources.items() if architecture}
-    found = set(known.values()) or {AMD64}
-    if len(found) > 1 or not found <= {AMD64, ARM64}:
+    architectures = set(known.values()) or {AMD64}
+    if len(architectures) > 1 or not architectures <= {AMD64, ARM64}:
         raise InventoryError(
             f"the machines must be either all {AMD64} or all {ARM64}",
             why=", ".join(f"{source} is {architecture}" for source, architecture in known.items()),
             next_step="Specify instance types and an image of one of these architectures.",
         )
-    return found.pop()
+    return architectures.pop()

@@ -25,7 +25,7 @@ def choose(options: CloudOptions) -> Choices:
     with translate_errors("list server types and locations"):
         types, locations = client.server_types.get_all(), client.locations.get_all()
     zones = _candidate_zones(locations, region, options.zones)
-    known = {one.name: one for one in types}
+    known = {server_type.name: server_type for server_type in types}
     if unknown := [kind for kind in options.instance_types if kind not in known]:
         raise InventoryError(
             f"Hetzner has no server type {', '.join(unknown)}",
@@ -36,11 +36,18 @@ def choose(options: CloudOptions) -> Choices:
     sources = {kind: known[kind] for kind in options.instance_types} | ({f"image {name}": image} if image else {})
     architecture = common_architecture(
         {"the requested architecture": options.architecture}
-        | {source: _ARCHITECTURES.get(one.architecture, one.architecture) for source, one in sources.items()}
+        | {
+            source: _ARCHITECTURES.get(source_image.architecture, source_image.architecture)
+            for source, source_image in sources.items()
+        }
     )
-    built_for = next(theirs for theirs, ours in _ARCHITECTURES.items() if ours == architecture)
+    built_for = next(hetzner_name for hetzner_name, ours in _ARCHITECTURES.items() if ours == architecture)
     image = image or _image(client, name, built_for)
-    fitting = [one for one in types if one.architecture == built_for and one.disk >= image.disk_size]
+    fitting = [
+        server_type
+        for server_type in types
+        if server_type.architecture == built_for and server_type.disk >= image.disk_size
+    ]
     names = options.instance_types or _cheapest(fitting, zones)
     if small := [kind for kind in names if known[kind].disk < image.disk_size]:
         raise InventoryError(
@@ -77,11 +84,11 @@ def _require_private(text: str) -> None:
 
 def _candidate_zones(locations: Sequence[Any], region: str, requested: Sequence[str]) -> Sequence[str]:
     """Return the requested locations, or all of the region. Raises InventoryError."""
-    zones = sorted(one.name for one in locations if one.network_zone == region)
+    zones = sorted(location.name for location in locations if location.network_zone == region)
     if not zones:
         raise InventoryError(
             f"Hetzner has no region {region}",
-            why=f"it has {', '.join(sorted({one.network_zone for one in locations}))}",
+            why=f"it has {', '.join(sorted({location.network_zone for location in locations}))}",
             next_step="Specify one of these with --region.",
         )
     if outside := [zone for zone in requested if zone not in zones]:
@@ -110,33 +117,33 @@ def _find_image(client: Any, name: str, architecture: str) -> Any:
 
 
 def _image(client: Any, name: str, architecture: str) -> Any:
-    found = _find_image(client, name, architecture)
-    if found is None or found.status != "available":
+    image = _find_image(client, name, architecture)
+    if image is None or image.status != "available":
         raise InventoryError(
             f"Hetzner has no image {name}",
             why="no available image has that name or ID; snapshots have no name",
             next_step="Specify --image debian-13, debian-12, ubuntu-24.04, or the numeric ID of a snapshot.",
         )
-    return found
+    return image
 
 
 def _offers(types: Sequence[Any], name: str, zone: str) -> bool:
     """Return whether the type is available in the zone and not deprecated."""
     return any(
         location.location.name == zone and location.deprecation is None and location.available is not False
-        for one in types
-        if one.name == name
-        for location in one.locations or ()
+        for server_type in types
+        if server_type.name == name
+        for location in server_type.locations or ()
     )
 
 
 def _cheapest(types: Sequence[Any], zones: Sequence[str]) -> tuple[str, ...]:
     """Return the two cheapest types that are large enough and available in the most zones."""
     fit = [
-        one
-        for one in types
-        if one.cores >= CORES and one.memory >= GIB
-        if any(_offers(types, one.name, zone) for zone in zones)
+        server_type
+        for server_type in types
+        if server_type.cores >= CORES and server_type.memory >= GIB
+        if any(_offers(types, server_type.name, zone) for zone in zones)
     ]
     if not fit:
         raise InventoryError(
@@ -144,8 +151,14 @@ def _cheapest(types: Sequence[Any], zones: Sequence[str]) -> tuple[str, ...]:
             why="no available type meets the minimum requirements",
             next_step="Specify one with --instance-type.",
         )
-    fit.sort(key=lambda one: (-sum(_offers(types, one.name, zone) for zone in zones), monthly_price(one), one.name))
-    return tuple(one.name for one in fit[:2])
+    fit.sort(
+        key=lambda server_type: (
+            -sum(_offers(types, server_type.name, zone) for zone in zones),
+            monthly_price(server_type),
+            server_type.name,
+        )
+    )
+    return tuple(server_type.name for server_type in fit[:2])
 
 
 def monthly_price(kind: Any) -> float:

@@ -52,7 +52,7 @@ def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) ->
     """
     Return the resources of one server, which stays off until it is attached. `identity` is its private SSH host key.
     """
-    made = {
+    machine_settings = {
         "zone": host.labels[ZONE_LABEL],
         "type": host.labels[TYPE_LABEL],
         "image": machine_of(settings, host.name).image,
@@ -61,6 +61,6 @@ def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) ->
     needs = {"firewall", *(["address"] if settings.is_public and host.serves_api else ())}
     attachment = {"address": host.address}
     return [
-        CloudResource(f"machine/{host.name}", made, frozenset(needs)),
+        CloudResource(f"machine/{host.name}", machine_settings, frozenset(needs)),
         CloudResource(f"attached/{host.name}", attachment, frozenset(["target"] if host.serves_api else ())),
     ]

@@ -90,14 +90,14 @@ class HetznerDriver:
             except Exception as error:
                 if code_of(error) != "uniqueness_error":
                     raise
-                made = getattr(self._client, _CLIENTS[resource.kind]).get_by_name(name)
-                if made is None or (made.labels or {}).get(CLUSTER_LABEL) != self._cluster_id:
+                existing_object = getattr(self._client, _CLIENTS[resource.kind]).get_by_name(name)
+                if existing_object is None or (existing_object.labels or {}).get(CLUSTER_LABEL) != self._cluster_id:
                     raise
-                if resource.kind == "load-balancer" and not found_resource(resource.kind, made).address:
+                if resource.kind == "load-balancer" and not found_resource(resource.kind, existing_object).address:
                     raise NotYetError(
                         f"{name} has no address", why="it is being created", next_step="Run again."
                     ) from error
-                return found_resource(resource.kind, made)
+                return found_resource(resource.kind, existing_object)
 
     def _name(self, resource: CloudResource) -> str:
         if resource.kind == "machine":
@@ -136,7 +136,7 @@ class HetznerDriver:
         from hcloud.locations import Location
         from hcloud.networks import Network
 
-        made = self._client.load_balancers.create(
+        created = self._client.load_balancers.create(
             name=name,
             load_balancer_type=LoadBalancerType(name=BALANCER),
             algorithm=LoadBalancerAlgorithm(type="round_robin"),
@@ -147,7 +147,7 @@ class HetznerDriver:
             network=Network(id=int(existing["network"].id)),
             labels=self._labels(resource),
         )
-        return _when_created(made.load_balancer, [made.action])
+        return _when_created(created.load_balancer, [created.action])
 
     def _machine(self, resource: CloudResource, existing: Existing, name: str) -> Any:
         from hcloud.firewalls import Firewall
@@ -159,7 +159,7 @@ class HetznerDriver:
         from hcloud.ssh_keys import SSHKey
 
         wanted, address = resource.settings, existing.get(f"address/{name}")
-        made = self._client.servers.create(
+        created = self._client.servers.create(
             name=name,
             server_type=ServerType(name=wanted["type"]),
             image=Image(id=int(wanted["image"])),
@@ -173,7 +173,7 @@ class HetznerDriver:
             ),
             start_after_create=False,  # attach it to the network first
         )
-        return _when_created(made.server, [made.action, *made.next_actions])
+        return _when_created(created.server, [created.action, *created.next_actions])
 
     def _attach(self, resource: CloudResource, existing: Existing) -> ExistingResource:
         from hcloud.networks import Network
@@ -203,9 +203,9 @@ class HetznerDriver:
     def _private_addresses(self, network: int) -> dict[str, Any]:
         """Return the server or load balancer that has each address of the network."""
         return {
-            address: one
-            for one in (*self._client.load_balancers.get_all(), *self._client.servers.get_all())
-            for part in one.private_net or ()
+            address: attached
+            for attached in (*self._client.load_balancers.get_all(), *self._client.servers.get_all())
+            for part in attached.private_net or ()
             if part.network.id == network
             for address in (part.ip, *getattr(part, "alias_ips", ()))
         }
@@ -223,12 +223,12 @@ class HetznerDriver:
         with translate_errors(f"update {resource.name}"):
             # A load balancer needs its network before its targets.
             for part in sorted(lacking(resource, existing), key=lambda part: part != "network"):
-                one = client.get_by_id(int(existing[resource.name].id))
-                for action in self._restore(resource, part, one, existing):
+                obj = client.get_by_id(int(existing[resource.name].id))
+                for action in self._restore(resource, part, obj, existing):
                     action.wait_until_finished()
 
-    def _restore(self, resource: CloudResource, part: str, one: Any, existing: Existing) -> Sequence[Any]:
-        """Request one missing part of `one`, and return the actions to wait for."""
+    def _restore(self, resource: CloudResource, part: str, obj: Any, existing: Existing) -> Sequence[Any]:
+        """Request one missing part of `obj`, and return the actions to wait for."""
         from hcloud.firewalls import Firewall, FirewallResource
         from hcloud.networks import Network, NetworkSubnet
 
@@ -236,28 +236,28 @@ class HetznerDriver:
         match resource.kind, part:
             case "network", _:
                 region = resource.settings["region"]
-                actions = [one.add_subnet(NetworkSubnet(ip_range=part, type="cloud", network_zone=region))]
+                actions = [obj.add_subnet(NetworkSubnet(ip_range=part, type="cloud", network_zone=region))]
             case "firewall", _:
-                actions = one.set_rules([*one.rules, *_public_rules([part])])
+                actions = obj.set_rules([*obj.rules, *_public_rules([part])])
             case "load-balancer", "network":
-                actions = [one.attach_to_network(Network(id=int(existing["network"].id)))]
+                actions = [obj.attach_to_network(Network(id=int(existing["network"].id)))]
             case "load-balancer", "service":
-                actions = [one.add_service(_api_service(resource.settings["port"]))]
+                actions = [obj.add_service(_api_service(resource.settings["port"]))]
             case "load-balancer", "masters":
-                actions = [one.add_target(self._masters())]
+                actions = [obj.add_target(self._masters())]
             case "load-balancer", _:
                 raise NotYetError("the load balancer has no address", why="it is being created", next_step="Run again.")
             case "machine", "firewall":
-                firewall, server = Firewall(id=int(existing["firewall"].id)), FirewallResource("server", server=one)
+                firewall, server = Firewall(id=int(existing["firewall"].id)), FirewallResource("server", server=obj)
                 actions = self._client.firewalls.apply_to_resources(firewall, [server])
             case "machine", _:
                 raise CloudError(
-                    f"the server {one.name} does not have its Primary IP",
+                    f"the server {obj.name} does not have its Primary IP",
                     why="Hetzner assigns addresses only to servers that are powered off",
-                    next_step=f"Power it off, assign hanse-{self._cluster}-address-{one.name} to it, and run again.",
+                    next_step=f"Power it off, assign hanse-{self._cluster}-address-{obj.name} to it, and run again.",
                 )
             case _:  # only now, because a load balancer rejects targets that are not in its network
-                one.update(labels={**one.labels, MASTER_LABEL: "yes"})
+                obj.update(labels={**obj.labels, MASTER_LABEL: "yes"})
         return actions
 
     def start(self, machine: str) -> None:
@@ -269,8 +269,8 @@ class HetznerDriver:
     def admits(self, networks: Collection[str], existing: Existing) -> bool:
         if (firewall := self._bound_firewall(existing)) is None:
             return True
-        found = {rule.port: {*rule.source_ips} for rule in firewall.rules if rule.port in _ADMIN}
-        return found == ({port: {*networks} for port in _ADMIN} if networks else {})
+        sources = {rule.port: {*rule.source_ips} for rule in firewall.rules if rule.port in _ADMIN}
+        return sources == ({port: {*networks} for port in _ADMIN} if networks else {})
 
     def admit(self, networks: Collection[str], existing: Existing) -> None:
         if (firewall := self._bound_firewall(existing)) is None:
@@ -310,23 +310,23 @@ class HetznerDriver:
             balancers = self._client.load_balancers.get_all(label_selector=_OF_SERVICE)
         owned = existing["network"].id
         return [
-            Leftover("load-balancer", str(one.id))
-            for one in balancers
-            if any(str(part.network.id) == owned for part in one.private_net or ())
+            Leftover("load-balancer", str(balancer.id))
+            for balancer in balancers
+            if any(str(part.network.id) == owned for part in balancer.private_net or ())
         ]
 
     def former_disks(self) -> Sequence[Volume]:
         return ()
 
-    def remove_leftover(self, one: Leftover) -> None:
-        self._delete(_CLIENTS[one.kind], one.id, f"{one.kind} {one.id}")
+    def remove_leftover(self, leftover: Leftover) -> None:
+        self._delete(_CLIENTS[leftover.kind], leftover.id, f"{leftover.kind} {leftover.id}")
 
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:
         with translate_errors("list volumes"):
             every = self._client.volumes.get_all()
-        owned = {one.id for one in every if (one.labels or {}).get(CLUSTER_LABEL) == self._cluster_id}
-        listed = [one for one in every if one.id in owned or str(one.id) in known]
-        return [Volume(str(one.id), one.size, is_owned=one.id in owned) for one in listed]
+        owned = {volume.id for volume in every if (volume.labels or {}).get(CLUSTER_LABEL) == self._cluster_id}
+        listed = [volume for volume in every if volume.id in owned or str(volume.id) in known]
+        return [Volume(str(volume.id), volume.size, is_owned=volume.id in owned) for volume in listed]
 
     def delete_volume(self, volume: str) -> None:
         self._delete("volumes", volume, f"volume {volume}")
@@ -334,7 +334,7 @@ class HetznerDriver:
     # --- costs and limits ---
 
     def check(self, cloud_resources: Sequence[CloudResource], existing: Existing) -> None:
-        for image in sorted({one.settings["image"] for one in cloud_resources if one.kind == "machine"}):
+        for image in sorted({resource.settings["image"] for resource in cloud_resources if resource.kind == "machine"}):
             if not image_exists(image):
                 raise InventoryError(
                     f"the image {image} is not available",
@@ -349,7 +349,7 @@ class HetznerDriver:
         for kind in sorted({resource.kind for resource in cloud_resources} & _CLIENTS.keys()):
             with translate_errors("list the project's resources"):
                 listed = getattr(self._client, _CLIENTS[kind]).get_all()
-            foreign = {one.name for one in listed if (one.labels or {}).get(CLUSTER_LABEL) != self._cluster_id}
+            foreign = {obj.name for obj in listed if (obj.labels or {}).get(CLUSTER_LABEL) != self._cluster_id}
             names = {self._name(resource) for resource in cloud_resources if resource.kind == kind}
             problems += [f"the name {name} is already used" for name in sorted(names & foreign)]
         if problems:
@@ -366,7 +366,9 @@ class HetznerDriver:
     def monthly_cost(self, cloud_resources: Sequence[CloudResource]) -> str:
         kinds = [resource.settings["type"] for resource in cloud_resources if resource.kind == "machine"]
         with translate_errors("read prices"):
-            prices = {one.name: monthly_price(one) for one in self._client.server_types.get_all()}
+            prices = {
+                server_type.name: monthly_price(server_type) for server_type in self._client.server_types.get_all()
+            }
         if unknown := sorted({*kinds} - prices.keys()):
             raise CloudError(
                 f"Hetzner has no server type {', '.join(unknown)}",
@@ -381,16 +383,16 @@ class HetznerDriver:
         )
 
 
-def _when_created(one: Any, actions: Sequence[Any]) -> Any:
+def _when_created(obj: Any, actions: Sequence[Any]) -> Any:
     """Wait for an accepted request, and return the resource with its assigned addresses."""
     try:
-        with translate_errors(f"create {one.name}"):
+        with translate_errors(f"create {obj.name}"):
             for action in actions:
                 action.wait_until_finished()
-            one.reload()
+            obj.reload()
     except RejectedError as error:  # only a read was rejected, and the resource exists
         raise CloudError(error.what, why=error.why, next_step=error.next_step) from error
-    return one
+    return obj
 
 
 def _admin_rules(networks: Collection[str]) -> list[Any]:

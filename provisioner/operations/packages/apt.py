@@ -28,8 +28,10 @@ find . -maxdepth 1 \( -name 'libc6*.list' -o -name systemd.list -o -name dbus.li
 
 def parse_simulation(simulated: str) -> tuple[Package, ...]:
     """Parse the output of `apt-get --simulate` in the C locale, which omits held packages."""
-    found = (_LINE.match(line) for line in simulated.splitlines())
-    return tuple(sorted((Package(m["name"], m["before"] or "", m["after"]) for m in found if m), key=lambda p: p.name))
+    matches = (_LINE.match(line) for line in simulated.splitlines())
+    return tuple(
+        sorted((Package(m["name"], m["before"] or "", m["after"]) for m in matches if m), key=lambda p: p.name)
+    )
 
 
 async def list_updates(transport: Transport, *, dry: bool = False) -> tuple[Package, ...]:

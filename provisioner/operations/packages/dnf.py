@@ -30,8 +30,8 @@ class Installed(NamedTuple):
 def parse_installed(output: str) -> list[Installed]:
     """Parse the output of the rpm query. The result is ordered by installation time; kernels occur several times."""
     rows = [line.split() for line in output.splitlines()]
-    found = [Installed(name, version.removeprefix("0:"), int(time)) for name, version, time in rows]
-    return sorted(found, key=lambda package: package.time)
+    packages = [Installed(name, version.removeprefix("0:"), int(time)) for name, version, time in rows]
+    return sorted(packages, key=lambda package: package.time)
 
 
 def parse_updates(output: str, installed: Sequence[Installed]) -> tuple[Package, ...]:

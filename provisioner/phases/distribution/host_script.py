@@ -40,7 +40,7 @@ def call(function: "Callable[..., object]", arguments: "dict[str, Any]") -> None
 
 def hash_files(release: str) -> "dict[str, str]":
     """Return the SHA-256 of each readable regular file, by relative path."""
-    found = {}
+    digests = {}
     for directory, _, names in os.walk(release):
         for path in (os.path.join(directory, name) for name in names):
             digest = hashlib.sha256()
@@ -49,8 +49,8 @@ def hash_files(release: str) -> "dict[str, str]":
                     digest.update(chunk)
             except (OSError, TransferError):
                 continue  # it cannot be reused, so the operator's machine sends it
-            found[os.path.relpath(path, release)] = digest.hexdigest()
-    return found
+            digests[os.path.relpath(path, release)] = digest.hexdigest()
+    return digests
 
 
 def copy_reused(base: str, tree: str) -> None:
@@ -110,7 +110,7 @@ def _accept_authenticated(listener: socket.socket, key: str, seconds: float) -> 
         selector.register(listener, selectors.EVENT_READ)
         while (left := deadline - time.monotonic()) > 0:
             ready = {selected.fileobj for selected, _ in selector.select(left)}
-            for connection in [one for one in pending if one in ready]:
+            for connection in [sock for sock in pending if sock in ready]:
                 expected, response = pending[connection]
                 try:
                     piece = connection.recv(_PROOF_SIZE - len(response))
@@ -118,7 +118,7 @@ def _accept_authenticated(listener: socket.socket, key: str, seconds: float) -> 
                     piece = b""
                 response += piece
                 if hmac.compare_digest(response, expected):
-                    for other in [one for one in pending if one is not connection]:
+                    for other in [sock for sock in pending if sock is not connection]:
                         drop(other)
                     return connection
                 if not piece or len(response) == _PROOF_SIZE:

@@ -27,19 +27,19 @@ def read_settings_files(spec: ClusterSpec) -> dict[str, bytes]:
     certificates = [registry.ca for registry in settings.registries.values()]
     certificates += [settings.oidc.ca] if settings.oidc else []
     certificates += [settings.ca.certificate] if settings.ca else []
-    found = {stored_name(name): _certificates(local_path(spec, name)) for name in certificates if name}
+    files = {stored_name(name): _certificates(local_path(spec, name)) for name in certificates if name}
     sources = {file.source for host in spec.hosts for file in host.settings.files if file.source}
-    found |= {stored_name(name): read_file(local_path(spec, name)) for name in sorted(sources)}
+    files |= {stored_name(name): read_file(local_path(spec, name)) for name in sorted(sources)}
     if settings.audit and settings.audit.policy:
-        found[stored_name(settings.audit.policy)] = _audit_policy(local_path(spec, settings.audit.policy))
+        files[stored_name(settings.audit.policy)] = _audit_policy(local_path(spec, settings.audit.policy))
     logins = {
         host: _login(local_path(spec, registry.credentials))
         for host, registry in settings.registries.items()
         if registry.credentials
     }
     if logins:
-        found[REGISTRY_LOGINS] = login_tables(logins).encode()
-    return found
+        files[REGISTRY_LOGINS] = login_tables(logins).encode()
+    return files
 
 
 def runtime_classes(spec: ClusterSpec) -> bytes:

@@ -72,6 +72,7 @@ def _image_names(archive: tarfile.TarFile) -> list[str]:
         return [full_name(tag) for image in document("manifest.json") for tag in image.get("RepoTags") or ()]
     annotations = (manifest.get("annotations") or {} for manifest in document("index.json")["manifests"])
     names = (
-        one.get("io.containerd.image.name") or one.get("org.opencontainers.image.ref.name", "") for one in annotations
+        annotation.get("io.containerd.image.name") or annotation.get("org.opencontainers.image.ref.name", "")
+        for annotation in annotations
     )
     return [name for name in names if "/" in name]  # a bare tag names no image

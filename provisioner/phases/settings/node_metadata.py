@@ -61,12 +61,12 @@ def _labels(host: HostSpec) -> dict[str, str]:
 
 
 def _taints(host: HostSpec) -> dict[str, Object]:
-    found = {}
+    taints = {}
     for text in (text for text in host.taints if text != CONTROL_PLANE_TAINT):
         body, _, effect = text.rpartition(":")
         key, _, value = body.partition("=")
-        found[f"{key}:{effect}"] = {"key": key, **({"value": value} if value else {}), "effect": effect}
-    return found
+        taints[f"{key}:{effect}"] = {"key": key, **({"value": value} if value else {}), "effect": effect}
+    return taints
 
 
 def _identity(taint: Object) -> str:
