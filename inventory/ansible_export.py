@@ -152,22 +152,22 @@ def _monitoring(spec: ClusterSpec) -> dict[str, Any]:
 
 def _targets(spec: ClusterSpec) -> dict[str, list[dict[str, str]]]:
     def named(hosts: Sequence[HostSpec]) -> list[dict[str, str]]:
-        return [{"name": one.name, "address": url_host(one.address)} for one in hosts]
+        return [{"name": host.name, "address": url_host(host.address)} for host in hosts]
 
     return {
         "masters": named(spec.with_role(Role.CONTROL_PLANE)),
-        "etcd": named([one for one in spec.with_role(Role.ETCD) if one.has(Role.NODE)]),
-        "ingress": named([one for one in spec.with_role(Role.INGRESS) if one.has(Role.NODE)]),
-        "log_shippers": named([one for one in spec.hosts if one.ships_logs and one.has(Role.NODE)]),
+        "etcd": named([host for host in spec.with_role(Role.ETCD) if host.has(Role.NODE)]),
+        "ingress": named([host for host in spec.with_role(Role.INGRESS) if host.has(Role.NODE)]),
+        "log_shippers": named([host for host in spec.hosts if host.ships_logs and host.has(Role.NODE)]),
     }
 
 
 def _receiver(url: str) -> dict[str, str]:
     """Split the credentials off a remote write URL, because Prometheus logs URLs including their passwords."""
-    found = _WITH_LOGIN.fullmatch(url)
-    if not found:
+    match = _WITH_LOGIN.fullmatch(url)
+    if not match:
         return {"url": url}
-    scheme, username, password, location = found.groups(default="")
+    scheme, username, password, location = match.groups(default="")
     return {"url": scheme + location, "username": unquote(username), "password": unquote(password)}
 
 

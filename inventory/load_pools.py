@@ -66,11 +66,11 @@ def as_declared(pool: NodePool) -> dict[str, Any]:
 
 def _checked(value: Any) -> tuple[tuple[NodePool, ...], list[FieldError]]:
     for_hosts = [key for key in value if key in fields.CLUSTER and key not in _KEYS]
-    given, errors = checked_section({key: one for key, one in value.items() if key not in for_hosts}, _KEYS)
+    given, errors = checked_section({key: setting for key, setting in value.items() if key not in for_hosts}, _KEYS)
     errors += [FieldError((key,), "this key applies only to an inventory with `hosts`") for key in for_hosts]
     if errors:
         return (), errors
-    pools = tuple(_pool(name, one) for name, one in given.get("pools", {}).items())
+    pools = tuple(_pool(name, pool_fields) for name, pool_fields in given.get("pools", {}).items())
     for pool in pools:
         path = ("pools", pool.name)
         errors += label_and_taint_errors(pool.labels, pool.taints, path)

@@ -173,10 +173,10 @@ def _is_taint(text: str) -> bool:
 def _networks(spec: ClusterSpec) -> list[FieldError]:
     services, every_pods = spec.network.service_networks, spec.network.pod_networks
     errors = _families(spec)
-    named = [("service_cidr", one) for one in services] + [("pod_cidr", one) for one in every_pods]
-    for one, other in combinations(named, 2):
-        if _overlap(one[1], other[1]):
-            errors.append(FieldError(("network", other[0]), f"{other[1]} overlaps {one[0]} {one[1]}"))
+    named = [("service_cidr", cidr) for cidr in services] + [("pod_cidr", cidr) for cidr in every_pods]
+    for first, other in combinations(named, 2):
+        if _overlap(first[1], other[1]):
+            errors.append(FieldError(("network", other[0]), f"{other[1]} overlaps {first[0]} {first[1]}"))
     for service in services:
         if service.num_addresses < MIN_SERVICE_ADDRESSES:
             why = f"{service} has fewer than {MIN_SERVICE_ADDRESSES} addresses"
@@ -305,5 +305,5 @@ def _node_subnets(spec: ClusterSpec, pods: Network) -> list[FieldError]:
     return []
 
 
-def _overlap(one: Network, other: Network) -> bool:
-    return one.version == other.version and one.overlaps(other)
+def _overlap(first: Network, other: Network) -> bool:
+    return first.version == other.version and first.overlaps(other)

@@ -120,19 +120,19 @@ class _Builder:
         return self._scalar(node, path)
 
     def _mapping(self, node: yaml.MappingNode, path: Path) -> dict[str, Value]:
-        found: dict[str, Value] = {}
+        mapping: dict[str, Value] = {}
         for key_node, value_node in node.value:
             if not isinstance(key_node, yaml.ScalarNode):
                 self._add_error(path, key_node, "a key must be a string")
                 continue
             key = str(key_node.value)
             here = (*path, key)
-            if key in found:
+            if key in mapping:
                 self._add_error(here, key_node, "duplicate key")
                 continue
             self._document.marks[here] = (key_node.start_mark.line + 1, key_node.start_mark.column + 1)
-            found[key] = self._value(value_node, here)
-        return found
+            mapping[key] = self._value(value_node, here)
+        return mapping
 
     def _scalar(self, node: yaml.Node, path: Path) -> Value:
         kind = node.tag.rpartition(":")[2]

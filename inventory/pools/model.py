@@ -91,13 +91,16 @@ def machine_from_json(stored: Mapping[str, Any]) -> MachineSettings:
 def pools_from_json(stored: Mapping[str, Any]) -> NodePools:
     """Reverse `dataclasses.asdict`. Raises TypeError, KeyError or ValueError if the data is malformed."""
 
-    def converted(one: Mapping[str, Any]) -> dict[str, Any]:
-        return _with_tuples(one) | {key: machine_from_json(one[key]) for key in ("requested", "machine") if key in one}
+    def converted(fields: Mapping[str, Any]) -> dict[str, Any]:
+        return _with_tuples(fields) | {
+            key: machine_from_json(fields[key]) for key in ("requested", "machine") if key in fields
+        }
 
     return NodePools(
-        pools=tuple(NodePool(**converted(one)) for one in stored.get("pools", ())),
+        pools=tuple(NodePool(**converted(pool)) for pool in stored.get("pools", ())),
         members=tuple(
-            PoolMember(**converted(one) | {"state": MemberState(one["state"])}) for one in stored.get("members", ())
+            PoolMember(**converted(member) | {"state": MemberState(member["state"])})
+            for member in stored.get("members", ())
         ),
         created=stored.get("created", 0),
     )

@@ -49,11 +49,11 @@ class AnsibleInventory:
 
 def inventory_file_in(folder: Path) -> Path:
     """Return the inventory file in a directory. Raises InvalidInventoryError unless there is exactly one."""
-    found = [folder / name for name in _FILE_NAMES if (folder / name).is_file()]
-    if len(found) != 1:
-        has = " and ".join(path.name for path in found) or "no file such as inventory.ini or hosts.yaml"
+    files = [folder / name for name in _FILE_NAMES if (folder / name).is_file()]
+    if len(files) != 1:
+        has = " and ".join(path.name for path in files) or "no file such as inventory.ini or hosts.yaml"
         raise _invalid(str(folder), f"cannot read the file: it is a directory that contains {has}; specify one file")
-    return found[0]
+    return files[0]
 
 
 def is_ansible_inventory(text: str) -> bool:
@@ -109,7 +109,7 @@ def read_variable_files(folder: Path, name: str, read: ReadText) -> tuple[dict[s
     """Return the variables for a name in group_vars or host_vars, and the files that Ansible Vault has encrypted."""
     wanted = [name + suffix for suffix in _VARIABLE_SUFFIXES]
     entries = {path.name.lower(): path for path in folder.iterdir()} if folder.is_dir() else {}
-    entry = next((entries[one] for one in wanted if one in entries), None)
+    entry = next((entries[entry_name] for entry_name in wanted if entry_name in entries), None)
     variables: dict[str, Any] = {}
     encrypted = []
     for path in _variable_files(entry) if entry else ():
@@ -124,8 +124,10 @@ def read_variable_files(folder: Path, name: str, read: ReadText) -> tuple[dict[s
 def _variable_files(path: Path) -> list[Path]:
     if not path.is_dir():
         return [path]
-    entries = sorted(one for one in path.iterdir() if not one.name.startswith(".") and not one.name.endswith("~"))
-    return [file for one in entries if one.suffix.lower() in _VARIABLE_SUFFIXES for file in _variable_files(one)]
+    entries = sorted(
+        child for child in path.iterdir() if not child.name.startswith(".") and not child.name.endswith("~")
+    )
+    return [file for entry in entries if entry.suffix.lower() in _VARIABLE_SUFFIXES for file in _variable_files(entry)]
 
 
 class _Loader(yaml.SafeLoader):
@@ -138,7 +140,9 @@ for _tag in ("!vault", "!unsafe"):
 
 def _load_yaml(text: str, source: str) -> dict[Any, Any]:
     checked = parse(text)  # enforces the limits on size, depth and aliases
-    if checked.value is None and (faults := [one for one in checked.faults if one.message != "the file is empty"]):
+    if checked.value is None and (
+        faults := [fault for fault in checked.faults if fault.message != "the file is empty"]
+    ):
         raise InvalidInventoryError(source, faults)
     try:
         document = yaml.load(text, _Loader)  # noqa: S506 - a SafeLoader
@@ -160,8 +164,11 @@ def _lower_groups(groups: Any) -> Any:
     """Convert the names of groups and hosts. Malformed parts are left for Ansible to report."""
     if not isinstance(groups, dict):
         return groups
-    lowered = {name: _lower_keys(one) if isinstance(one, dict) else one for name, one in _lower_keys(groups).items()}
-    for group in (one for one in lowered.values() if isinstance(one, dict)):
+    lowered = {
+        name: _lower_keys(content) if isinstance(content, dict) else content
+        for name, content in _lower_keys(groups).items()
+    }
+    for group in (content for content in lowered.values() if isinstance(content, dict)):
         if "children" in group:
             group["children"] = _lower_groups(group["children"])
         if isinstance(group.get("hosts"), dict):

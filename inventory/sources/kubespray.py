@@ -91,20 +91,22 @@ class _Conversion:
         return {**document, "hosts": [self._host(name) for name in hosts]}
 
     def warnings(self) -> tuple[str, ...]:
-        found = [f"{path} is encrypted with Ansible Vault and was not read" for path in sorted(self._encrypted)]
+        messages = [f"{path} is encrypted with Ansible Vault and was not read" for path in sorted(self._encrypted)]
         ignored = {name for variables in self._variables.values() for name in variables} - self._used
         for option, names in _PASSWORDS.items():
-            found += [
+            messages += [
                 f"{name} is not read, because the inventory is stored; use {option}"
                 for name in names
                 if name in ignored
             ]
             ignored -= set(names)
         if ignored:
-            names_shown = sorted(ignored, key=lambda name: ([not name.startswith(one) for one in _SHOWN_FIRST], name))
+            names_shown = sorted(
+                ignored, key=lambda name: ([not name.startswith(prefix) for prefix in _SHOWN_FIRST], name)
+            )
             more = f" and {len(ignored) - _MAX_SHOWN} more" if len(ignored) > _MAX_SHOWN else ""
-            found.append(f"these variables have no effect: {', '.join(names_shown[:_MAX_SHOWN])}{more}")
-        return tuple(found)
+            messages.append(f"these variables have no effect: {', '.join(names_shown[:_MAX_SHOWN])}{more}")
+        return tuple(messages)
 
     def _host(self, name: str) -> dict[str, Any]:
         ssh = self._ssh(name)
@@ -158,7 +160,7 @@ class _Conversion:
         """Return the first of these variables that is set. A plain `{{ other }}` is the only supported template."""
         variables = self._variables_of(host)
         self._used.update(names)
-        name = next((one for one in names if variables.get(one) is not None), "")
+        name = next((candidate for candidate in names if variables.get(candidate) is not None), "")
         value, seen = variables.get(name), {name}
         while isinstance(value, str) and (other := _REFERENCE.fullmatch(value)) and other[1] in variables.keys() - seen:
             value = variables[other[1]]
@@ -197,7 +199,7 @@ class _Conversion:
 
 def _scalars(value: Any) -> list[Any]:
     if isinstance(value, dict | list):
-        return [one for item in (value.values() if isinstance(value, dict) else value) for one in _scalars(item)]
+        return [scalar for item in (value.values() if isinstance(value, dict) else value) for scalar in _scalars(item)]
     return [value]
 
 

@@ -61,7 +61,7 @@ def placed_evenly(settings: CloudSettings, hosts: Sequence[HostSpec], new: Colle
     homes = dict(settings.home_of_host)
     placed = [host for host in hosts if host.name not in new]
     for host in (host for host in hosts if host.name in new):
-        taken = Counter(one.labels[ZONE_LABEL] for one in placed if is_control(one) == is_control(host))
+        taken = Counter(other.labels[ZONE_LABEL] for other in placed if is_control(other) == is_control(host))
         by_number = home_zone(settings, host.name)
         homes[host.name] = min((by_number, *settings.zones), key=taken.__getitem__)
         placed.append(dataclasses.replace(host, labels={**host.labels, ZONE_LABEL: homes[host.name]}))
