@@ -38,7 +38,7 @@ from federation.membership.ownership.claim import Claim
 @click.option(
     "--image",
     default=None,
-    help="With --pull: agent image (default: this version's, preloaded on Hanse clusters); "
+    help="With --pull: agent image (default: the one preloaded on Hanse clusters); "
     "--image= omits the Deployment so that you can run the agent elsewhere.",
 )
 @click.option("--take-over", is_flag=True, help="Register a member of another federation, and lock that one out.")
