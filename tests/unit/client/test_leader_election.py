@@ -29,8 +29,7 @@ class FullStore:
 
 
 @pytest.mark.parametrize("keeps", [True, False])
-@pytest.mark.timing_sensitive(reason="the lease deadlines are fractions of a second")
-async def test_leader_keeps_lease_on_full_store_only_if_configured(keeps: bool) -> None:
+def test_leader_keeps_lease_on_full_store_only_if_configured(keeps: bool) -> None:
     store = FullStore()
     settings = ElectionSettings(lease_duration=0.3, renew_deadline=0.2, retry_period=0.05, keeps_when_full=keeps)
     elector = LeaderElector(store, namespace="n", name="x", identity="me", settings=settings)  # type: ignore[arg-type]
@@ -41,22 +40,25 @@ async def test_leader_keeps_lease_on_full_store_only_if_configured(keeps: bool) 
         store.full = False
 
     if keeps:
-        await elector.run(lead)
+        virtual_time.run(elector.run(lead))
     else:
         with pytest.raises(LeadershipLost):
-            await elector.run(lead)
+            virtual_time.run(elector.run(lead))
 
 
-@pytest.mark.timing_sensitive(reason="the lease deadlines are fractions of a second")
-async def test_follower_cannot_acquire_lease_on_full_store() -> None:
+def test_follower_cannot_acquire_lease_on_full_store() -> None:
     store = FullStore()
     store.lease["spec"] = {"holderIdentity": "other", "leaseDurationSeconds": 1}
     store.full = True
     settings = ElectionSettings(lease_duration=0.3, renew_deadline=0.2, retry_period=0.05, keeps_when_full=True)
     elector = LeaderElector(store, namespace="n", name="x", identity="me", settings=settings)  # type: ignore[arg-type]
+
+    async def follow() -> None:
+        async with asyncio.timeout(60):
+            await elector.run(lambda: pytest.fail("the follower acquired the Lease"))
+
     with pytest.raises(TimeoutError):
-        async with asyncio.timeout(1.5):
-            await elector.run(asyncio.Event().wait)  # type: ignore[arg-type]
+        virtual_time.run(follow())
 
 
 class LateStore:
@@ -81,8 +83,7 @@ class LateStore:
 
 
 @pytest.mark.parametrize(("meanwhile", "left"), [("me", ""), ("other", "other")])
-@pytest.mark.timing_sensitive(reason="the lease deadlines are fractions of a second")
-async def test_lease_is_released_when_cancelled_during_renewal(meanwhile: str, left: str) -> None:
+def test_lease_is_released_when_cancelled_during_renewal(meanwhile: str, left: str) -> None:
     store = LateStore()
     settings = ElectionSettings(lease_duration=30, renew_deadline=20, retry_period=0.01)
     elector = LeaderElector(store, namespace="n", name="x", identity="me", settings=settings)  # type: ignore[arg-type]
@@ -91,7 +92,7 @@ async def test_lease_is_released_when_cancelled_during_renewal(meanwhile: str, l
         await store.is_late.wait()
         store.lease["spec"]["holderIdentity"] = meanwhile
 
-    await elector.run(lead)
+    virtual_time.run(elector.run(lead))
     assert store.lease["spec"]["holderIdentity"] == left
 
 
