@@ -39,16 +39,16 @@ def decode(data: bytes) -> str:
     except UnicodeDecodeError as error:
         line = _LINE_END.sub("\n", body[: error.start].decode(encoding, "replace")).count("\n") + 1
         if mark[:1] in (b"\xff", b"\xfe", b"\0"):
-            why = f"the file is {encoding[:6].upper()} and ends in the middle of a character; save it again"
+            detail = f"the file is {encoding[:6].upper()} and ends in the middle of a character; save it again"
         else:
-            why = f"byte 0x{body[error.start]:02x} is not valid UTF-8; save the file as UTF-8"
-        raise TextError(line, why) from None
+            detail = f"byte 0x{body[error.start]:02x} is not valid UTF-8; save the file as UTF-8"
+        raise TextError(line, detail) from None
     text = _LINE_END.sub("\n", text)
     if match := _CONTROL.search(text):
-        why = f"control character 0x{ord(match[0]):02x}; delete it"
+        detail = f"control character 0x{ord(match[0]):02x}; delete it"
         if match[0] == "\0":
-            why = "there is a zero byte, as in UTF-16 without a byte-order mark; save the file as UTF-8"
-        raise TextError(text.count("\n", 0, match.start()) + 1, why)
+            detail = "there is a zero byte, as in UTF-16 without a byte-order mark; save the file as UTF-8"
+        raise TextError(text.count("\n", 0, match.start()) + 1, detail)
     return text
 
 

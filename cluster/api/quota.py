@@ -68,9 +68,9 @@ def missing_compute(hard: Iterable[str], pod: Object) -> dict[str, list[str]]:
             wanted.append((name, "limits" if name.startswith("limits.") else "requests", base))
     missing: dict[str, list[str]] = {}
     for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
-        given = container.get("resources") or {}
+        resources = container.get("resources") or {}
         for name, kind, base in wanted:
-            if base not in (given.get(kind) or {}):
+            if base not in (resources.get(kind) or {}):
                 missing.setdefault(name, []).append(str(container.get("name")))
     return missing
 
@@ -129,8 +129,8 @@ def pod_amounts(spec: Object, kind: str) -> Usage:
 
 
 def _amounts(container: Object, kind: str) -> Usage:
-    given = (container.get("resources") or {}).get(kind) or {}
-    return {name: Quantity.parse(text) for name, text in given.items()}
+    quantities = (container.get("resources") or {}).get(kind) or {}
+    return {name: Quantity.parse(text) for name, text in quantities.items()}
 
 
 def _add(total: Usage, amounts: Usage) -> None:

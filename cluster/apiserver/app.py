@@ -454,10 +454,10 @@ def _recorder(options: Options, in_flight: InFlight, share: Share) -> "Recorder 
     return recorder.build(options.audit, in_flight.delay_drain, share)
 
 
-def _converting_stream(*given: Any) -> WatchStream:
+def _converting_stream(*stream: Any) -> WatchStream:
     from cluster.apiserver.custom_resources.watching import ConvertingStream  # few CRDs use conversion webhooks
 
-    return ConvertingStream(*given)
+    return ConvertingStream(*stream)
 
 
 def _request(message: Any, payload: Any, protocol: Any, writer: Any, task: Any) -> web.BaseRequest:

@@ -74,9 +74,9 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
     def apply(old: Object) -> Object:
         result = patched(media, call, copy_for_update(old, shared), document)
 
-        def invalid_patch(why: str) -> ApiError:
+        def invalid_patch(detail: str) -> ApiError:
             unpruned = patched(media, call, copy_object(old), document)  # includes the fields that `normalize` removed
-            return _invalid_patch(resource, media, document, unpruned, why)
+            return _invalid_patch(resource, media, document, unpruned, detail)
 
         try:
             errors = _normalize(call, result, document)
@@ -160,13 +160,13 @@ def patched(media: str, call: Call, old: Object, document: Any) -> Object:
     return result
 
 
-def _invalid_patch(resource: Resource, media: str, document: Any, patched: Object, why: str) -> ApiError:
+def _invalid_patch(resource: Resource, media: str, document: Any, patched: Object, detail: str) -> ApiError:
     """Return the error for a patch whose result is not a valid object of its kind."""
     if media == STRATEGIC:
         shown = quoted(format_go_value(document))
     else:
         shown = quoted(patched_text.as_json(resource.shape, patched, document))
-    return invalid("", "", "", [("FieldValueInvalid", f"Invalid value: {shown}: {why}", "patch")])
+    return invalid("", "", "", [("FieldValueInvalid", f"Invalid value: {shown}: {detail}", "patch")])
 
 
 async def _apply(
@@ -180,8 +180,8 @@ async def _apply(
     except ValueError as error:
         raise BadRequest(f"error decoding YAML: {error}") from None
     if not isinstance(applied, dict):
-        why = f"json: cannot unmarshal {go_kind(applied)} into Go value of type map[string]interface {{}}"
-        raise BadRequest(f"error decoding YAML: {why}")
+        detail = f"json: cannot unmarshal {go_kind(applied)} into Go value of type map[string]interface {{}}"
+        raise BadRequest(f"error decoding YAML: {detail}")
     # Not normalized, so that the applier does not own fields the server fills in. Apply rejects unknown fields.
     write_options.check_strictness(resource, options, duplicates, call.warnings)
     if (applied.get("metadata") or {}).get("name"):
@@ -211,8 +211,8 @@ async def _apply(
             if subresource:
                 raise
         if uid := (applied.get("metadata") or {}).get("uid"):
-            why = f"uid mismatch: the provided object specified uid {uid}, and no existing object was found"
-            raise conflict(resource.group, resource.plural, route.name, why)
+            detail = f"uid mismatch: the provided object specified uid {uid}, and no existing object was found"
+            raise conflict(resource.group, resource.plural, route.name, detail)
         obj = await threads.run_if(context.large, call.user, merge, None)
         obj.setdefault("metadata", {})["name"] = route.name
         try:

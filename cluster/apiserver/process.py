@@ -46,8 +46,8 @@ def run(
     if count == 1:
         return _exit_code(program, lambda: uvloop.run(app.serve(parsed, selected)))
     if selected is not CLUSTER or sys.platform != "linux":
-        why = "it needs Linux" if selected is CLUSTER else "each connection from a member belongs to one process"
-        sys.stderr.write(f"{program} cannot run with --workers={count}: {why}\n")
+        reason = "it needs Linux" if selected is CLUSTER else "each connection from a member belongs to one process"
+        sys.stderr.write(f"{program} cannot run with --workers={count}: {reason}\n")
         return 2
     from cluster.apiserver.worker_processes import supervisor
 

@@ -18,6 +18,6 @@ def seconds_allowed(route: Route, longest: float) -> float:
     try:
         wanted = -duration(text[1:] or text) if text[0] == "-" else duration(text.removeprefix("+") or text)
     except ValueError:
-        why = f"time: {'missing unit in' if text[-1].isdigit() else 'invalid'} duration {quoted(text)}"
-        raise BadRequest(f"invalid timeout specified in the request URL - {why}") from None
+        detail = f"time: {'missing unit in' if text[-1].isdigit() else 'invalid'} duration {quoted(text)}"
+        raise BadRequest(f"invalid timeout specified in the request URL - {detail}") from None
     return wanted if 0 < wanted < longest else longest

@@ -177,11 +177,11 @@ def user_info(user: UserInfo) -> Object:
     return info
 
 
-def refuse(request: AdmissionRequest, why: str) -> Forbidden:
+def refuse(request: AdmissionRequest, detail: str) -> Forbidden:
     """Return the error `pods "x" is forbidden: why` for the request's object, using generateName if it has no name."""
     metadata = metadata_of(request)
     name = request.name or metadata.get("name") or metadata.get("generateName") or "Unknown"
-    return forbidden(request.resource.group, request.resource.plural, name, why)
+    return forbidden(request.resource.group, request.resource.plural, name, detail)
 
 
 def metadata_of(request: AdmissionRequest) -> Object:

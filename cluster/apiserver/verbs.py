@@ -220,12 +220,12 @@ class Verbs:
         data = await call.body()
 
         def decode() -> Object:
-            given: Object | None = None
+            body_options: Object | None = None
             if data:
                 document = b"{}" if data.strip() == b"null" else data  # Go decodes null as a struct without values
-                given = decode_body(document, call.request.headers.get("Content-Type", ""), "DeleteOptions").obj
-                write_options.normalize_delete(given)
-            return write_options.check_delete(call.route, given)
+                body_options = decode_body(document, call.request.headers.get("Content-Type", ""), "DeleteOptions").obj
+                write_options.normalize_delete(body_options)
+            return write_options.check_delete(call.route, body_options)
 
         return await threads.run_if(call.large, call.user, decode)
 

@@ -35,8 +35,8 @@ def _manager_causes(manager: str) -> Causes:
     position = 0
     for character in manager[:_MANAGER_LIMIT]:
         if not character.isprintable():
-            where = f"invalid character U+{ord(character):04X} (at position {position})"
-            causes.append(("FieldValueInvalid", f"Invalid value: {quoted(manager)}: {where}", "fieldManager"))
+            detail = f"invalid character U+{ord(character):04X} (at position {position})"
+            causes.append(("FieldValueInvalid", f"Invalid value: {quoted(manager)}: {detail}", "fieldManager"))
         position += len(character.encode())
     return causes
 
@@ -111,8 +111,8 @@ def _delete_options_in(query: Query) -> Object:
 def check_delete(route: Route, body: Object | None) -> Object:
     """Return DeleteOptions from the normalized body, or from the URL if there is none. Raises BadRequest or Invalid."""
     options: Object = {"kind": "DeleteOptions", "apiVersion": "meta.k8s.io/v1"}
-    given = _delete_options_in(route.query) if body is None else body
-    options.update({name: value for name, value in given.items() if value is not None})
+    sent = _delete_options_in(route.query) if body is None else body
+    options.update({name: value for name, value in sent.items() if value is not None})
     causes: Causes = []
     policy = options.get("propagationPolicy")
     if policy is not None and options.get("orphanDependents") is not None:
@@ -129,11 +129,11 @@ def check_delete(route: Route, body: Object | None) -> Object:
 
 def check_name(name: str, obj: Object) -> None:
     """Raise BadRequest if the object's name does not match the URL."""
-    given = (obj.get("metadata") or {}).get("name") or ""
-    if not given:
+    body_name = (obj.get("metadata") or {}).get("name") or ""
+    if not body_name:
         raise BadRequest(f"the name of the object ({name} based on URL) was undeterminable: name must be provided")
-    if given != name:
-        raise BadRequest(f"the name of the object ({given}) does not match the name on the URL ({name})")
+    if body_name != name:
+        raise BadRequest(f"the name of the object ({body_name}) does not match the name on the URL ({name})")
 
 
 def check_strictness(resource: Resource, options: Object, errors: list[str], warnings: list[str]) -> None:

@@ -21,10 +21,10 @@ def install_command(extra: str) -> str:
     return f'pip install "hanse[{extra}]"'
 
 
-def require_extra(extra: str, who: str) -> None:
+def require_extra(extra: str, requester: str) -> None:
     """Exit with a one-line message if the extra is not installed. Call this before importing its packages."""
     if missing_packages(extra):
-        raise SystemExit(f"{who} needs more packages: {install_command(extra)}")
+        raise SystemExit(f"{requester} needs more packages: {install_command(extra)}")
 
 
 def _is_installed(package: str) -> bool:

@@ -33,8 +33,8 @@ class NoHomeError(OSError):
 
 def state_folder() -> Path:
     """$HANSE_HOME, else ~/.hanse. Raises NoHomeError."""
-    given = os.environ.get("HANSE_HOME", "")
-    return _expand_user(Path(given)).absolute() if given else home_folder() / ".hanse"
+    configured = os.environ.get("HANSE_HOME", "")
+    return _expand_user(Path(configured)).absolute() if configured else home_folder() / ".hanse"
 
 
 def home_folder() -> Path:
@@ -57,15 +57,15 @@ def describe_local_error(error: OSError) -> LocalFileProblem | None:
         return None
     folder = state_folder()
     named = Path(os.fsdecode(error.filename)) if isinstance(error.filename, str | bytes) else None
-    why = f"{named}: {error.strerror}" if named else error.strerror or str(error)
+    detail = f"{named}: {error.strerror}" if named else error.strerror or str(error)
     if named is None:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             return None
-        return LocalFileProblem("cannot write to the local disk", why, f"Check the free space under {folder}.")
+        return LocalFileProblem("cannot write to the local disk", detail, f"Check the free space under {folder}.")
     if named == folder or folder in named.parents or named in folder.parents:
         hint = "Make it a writable directory, or set HANSE_HOME to one."
-        return LocalFileProblem(f"{folder} cannot be used", why, hint)
-    return LocalFileProblem(f"{named} cannot be used", why, "Correct that, then run again.")
+        return LocalFileProblem(f"{folder} cannot be used", detail, hint)
+    return LocalFileProblem(f"{named} cannot be used", detail, "Correct that, then run again.")
 
 
 def run_command(command: Callable[[], object]) -> None:

@@ -203,12 +203,12 @@ class ApiClient(ServerPool):
 
 
 def _selection(label_selector: str, field_selector: str, resource_version: str) -> dict[str, str]:
-    given = {
+    params = {
         "labelSelector": label_selector,
         "fieldSelector": field_selector,
         "resourceVersion": resource_version,
     }
-    return {key: value for key, value in given.items() if value}
+    return {key: value for key, value in params.items() if value}
 
 
 async def _lines(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:

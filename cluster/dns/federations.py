@@ -81,20 +81,20 @@ def _require_servers(zone: str, servers: list[Resolver]) -> list[Resolver]:
     return servers
 
 
-def read_resolvers(what: str, given: object) -> list[Resolver]:
+def read_resolvers(setting: str, value: object) -> list[Resolver]:
     """Parse one server address or a list of them. Raises ConfigError."""
-    if isinstance(given, str):
-        given = [given]
-    if not isinstance(given, list):
-        raise ConfigError(f"{what}: expected a list of servers, got {given!r}")
-    return [_resolver(what, str(entry).strip()) for entry in given if str(entry).strip()]
+    if isinstance(value, str):
+        value = [value]
+    if not isinstance(value, list):
+        raise ConfigError(f"{setting}: expected a list of servers, got {value!r}")
+    return [_resolver(setting, str(entry).strip()) for entry in value if str(entry).strip()]
 
 
-def _resolver(what: str, text: str) -> Resolver:
+def _resolver(setting: str, text: str) -> Resolver:
     try:
         return read_server(text)
     except ValueError:
-        raise ConfigError(f"{what}: {text!r} is not ADDRESS or ADDRESS:PORT, e.g. 192.0.2.1:53") from None
+        raise ConfigError(f"{setting}: {text!r} is not ADDRESS or ADDRESS:PORT, e.g. 192.0.2.1:53") from None
 
 
 def _json(data: Mapping[str, str], key: str) -> object:
@@ -106,14 +106,14 @@ def _json(data: Mapping[str, str], key: str) -> object:
         raise ConfigError(f"{key} is not JSON: {error}") from None
 
 
-def _zone(what: str, text: str) -> str:
+def _zone(setting: str, text: str) -> str:
     stripped = text.strip().rstrip(".").lower()
     try:
         encode_name(stripped)
     except ValueError as error:
-        raise ConfigError(f"{what}: {error}") from None
+        raise ConfigError(f"{setting}: {error}") from None
     if not stripped:
-        raise ConfigError(f"{what}: the name of a zone is empty")
+        raise ConfigError(f"{setting}: the name of a zone is empty")
     return stripped
 
 

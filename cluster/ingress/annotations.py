@@ -68,13 +68,13 @@ Reader = Callable[[AnnotationSettings, Given, Secret], AnnotationSettings]
 
 def read_annotations(annotations: Mapping[str, str], secret: Secret) -> AnnotationSettings:
     """Parse the annotations. `secret` returns the data of a Secret in the same namespace, empty if it is missing."""
-    given = {name.removeprefix(NGINX): value for name, value in annotations.items() if name.startswith(NGINX)}
+    by_name = {name.removeprefix(NGINX): value for name, value in annotations.items() if name.startswith(NGINX)}
     settings = AnnotationSettings()
     denials: list[str] = []
     problems: list[str] = []
-    for name in sorted(given):
+    for name in sorted(by_name):
         try:
-            settings = PARSERS.get(name, _unparsed(name))(settings, given, secret)
+            settings = PARSERS.get(name, _unparsed(name))(settings, by_name, secret)
         except ValueError as why:
             if name in _FAIL_CLOSED:
                 denials.append(f"{name}: {why}, so all requests are denied")
@@ -91,7 +91,7 @@ def read_annotations(annotations: Mapping[str, str], secret: Secret) -> Annotati
     problems += [
         f"{name}: this prefix is ignored; use {NGINX}"
         for name in sorted(annotations)
-        if name.startswith(catalog.OTHER_PREFIXES) and name.partition("/")[2] not in given
+        if name.startswith(catalog.OTHER_PREFIXES) and name.partition("/")[2] not in by_name
     ]
     reported = [*denials, *settings.problems, *problems][:MAX_PROBLEMS]
     return replace(settings, closed=bool(denials), problems=tuple(map(shortened, reported)))
@@ -100,16 +100,16 @@ def read_annotations(annotations: Mapping[str, str], secret: Secret) -> Annotati
 def _unparsed(name: str) -> Reader:
     """Return a reader that changes nothing and raises ValueError unless the annotation needs no parser."""
 
-    def read(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
+    def read(settings: AnnotationSettings, annotations: Given, _: Secret) -> AnnotationSettings:
         built_in = catalog.BUILT_IN.get(name, ())
         if name in catalog.MAIN_OF:
-            if catalog.MAIN_OF[name] not in given:
+            if catalog.MAIN_OF[name] not in annotations:
                 raise ValueError(f"has no effect without {catalog.MAIN_OF[name]}")
         elif name in catalog.SNIPPETS:
             raise ValueError(f"configuration snippets are not allowed; see {OWN}request-headers")
-        elif name not in catalog.BUFFER_TUNING and given[name].strip().lower() not in built_in:
-            why = f"only {' or '.join(map(repr, built_in))} is supported" if built_in else "not supported"
-            raise ValueError(why if name in catalog.ACCESS_CONTROLS else f"{why}; the annotation is ignored")
+        elif name not in catalog.BUFFER_TUNING and annotations[name].strip().lower() not in built_in:
+            message = f"only {' or '.join(map(repr, built_in))} is supported" if built_in else "not supported"
+            raise ValueError(message if name in catalog.ACCESS_CONTROLS else f"{message}; the annotation is ignored")
         return settings
 
     return read
@@ -132,13 +132,13 @@ def _adding(settings: AnnotationSettings, *filters: Filter) -> AnnotationSetting
 
 
 def _option(option: str, name: str, read: Callable[[str], object]) -> Reader:
-    return lambda settings, given, _: _with(settings, **{option: read(given[name])})
+    return lambda settings, annotations, _: _with(settings, **{option: read(annotations[name])})
 
 
 def _networks(option: str, name: str, older_name: str) -> Reader:
     """Return a reader for a list of networks that has two names. The newer name takes precedence."""
-    return lambda settings, given, _: _with(
-        settings, **{option: values.networks(given[name if name in given else older_name])}
+    return lambda settings, annotations, _: _with(
+        settings, **{option: values.networks(annotations[name if name in annotations else older_name])}
     )
 
 
@@ -151,9 +151,9 @@ def _one_of(known: Mapping[str, str]) -> Callable[[str], str]:
     return read
 
 
-def _rewrite(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
+def _rewrite(settings: AnnotationSettings, annotations: Given, _: Secret) -> AnnotationSettings:
     """Parse `rewrite-target`. As in ingress-nginx, it replaces the entire path, and a URL causes a redirect."""
-    target = given["rewrite-target"]
+    target = annotations["rewrite-target"]
     if not target:
         return settings
     if "\\" in target or " " in target:
@@ -171,101 +171,103 @@ def _rewrite(settings: AnnotationSettings, given: Given, _: Secret) -> Annotatio
 
 
 def _redirect(name: str, default: int) -> Reader:
-    def read(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-        code = given.get(f"{name}-code", str(default))
+    def read(settings: AnnotationSettings, annotations: Given, _: Secret) -> AnnotationSettings:
+        code = annotations.get(f"{name}-code", str(default))
         if code not in map(str, _REDIRECT_CODES):
-            why = f"{name}-code: expected one of {_REDIRECT_CODES}, got {code!r}; using {default}"
-            settings, code = replace(settings, problems=(*settings.problems, why)), str(default)
+            message = f"{name}-code: expected one of {_REDIRECT_CODES}, got {code!r}; using {default}"
+            settings, code = replace(settings, problems=(*settings.problems, message)), str(default)
         # The first redirect ends processing. As in ingress-nginx, temporal-redirect overrides permanent-redirect.
-        return replace(settings, filters=(Redirect(int(code), url=variables.checked(given[name])), *settings.filters))
+        return replace(
+            settings, filters=(Redirect(int(code), url=variables.checked(annotations[name])), *settings.filters)
+        )
 
     return read
 
 
-def _app_root(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    if not given["app-root"].startswith("/"):
-        raise ValueError(f"{given['app-root']!r} is not an absolute path")
-    return replace(settings, app_root=variables.checked(given["app-root"]))
+def _app_root(settings: AnnotationSettings, annotations: Given, _: Secret) -> AnnotationSettings:
+    if not annotations["app-root"].startswith("/"):
+        raise ValueError(f"{annotations['app-root']!r} is not an absolute path")
+    return replace(settings, app_root=variables.checked(annotations["app-root"]))
 
 
-def _aliases(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    names = values.items(given["server-alias"].lower().replace(" ", ","), MAX_ALIASES)
+def _aliases(settings: AnnotationSettings, annotations: Given, _: Secret) -> AnnotationSettings:
+    names = values.items(annotations["server-alias"].lower().replace(" ", ","), MAX_ALIASES)
     if invalid := [name for name in names if len(name) > 253 or dns_subdomain(name.removeprefix("*."))]:
         raise ValueError(f"{invalid[0]!r} is not a host name")
     return replace(settings, aliases=names)
 
 
-def _cors(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    if not values.boolean(given["enable-cors"]):
+def _cors(settings: AnnotationSettings, annotations: Given, _: Secret) -> AnnotationSettings:
+    if not values.boolean(annotations["enable-cors"]):
         return settings
     usual = Cors()
     cors = Cors(
-        origins=values.items(given.get("cors-allow-origin", "*"), MAX_ORIGINS) or ("*",),
-        methods=given.get("cors-allow-methods", usual.methods).strip(),
-        headers=given.get("cors-allow-headers", usual.headers).strip(),
-        exposed=given.get("cors-expose-headers", "").strip(),
-        credentials=values.boolean(given.get("cors-allow-credentials", "true")),
-        max_age=values.number(given.get("cors-max-age", str(usual.max_age))),
+        origins=values.items(annotations.get("cors-allow-origin", "*"), MAX_ORIGINS) or ("*",),
+        methods=annotations.get("cors-allow-methods", usual.methods).strip(),
+        headers=annotations.get("cors-allow-headers", usual.headers).strip(),
+        exposed=annotations.get("cors-expose-headers", "").strip(),
+        credentials=values.boolean(annotations.get("cors-allow-credentials", "true")),
+        max_age=values.number(annotations.get("cors-max-age", str(usual.max_age))),
         as_nginx=True,
     )
     return _with(settings, cors=cors)
 
 
-def _affinity(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    if given["affinity"] != "cookie":
-        raise ValueError(f"{given['affinity']!r} is not supported; use `cookie`")
-    name = given.get("session-cookie-name") or "INGRESSCOOKIE"
-    return _with(settings, cookie=name, cookie_attributes=tuple(_cookie_attributes(given)))
+def _affinity(settings: AnnotationSettings, annotations: Given, _: Secret) -> AnnotationSettings:
+    if annotations["affinity"] != "cookie":
+        raise ValueError(f"{annotations['affinity']!r} is not supported; use `cookie`")
+    name = annotations.get("session-cookie-name") or "INGRESSCOOKIE"
+    return _with(settings, cookie=name, cookie_attributes=tuple(_cookie_attributes(annotations)))
 
 
-def _cookie_attributes(given: Given) -> Iterator[str]:
+def _cookie_attributes(annotations: Given) -> Iterator[str]:
     for attribute in ("Path", "Domain", "SameSite"):
-        if value := given.get(f"session-cookie-{attribute.lower()}"):
+        if value := annotations.get(f"session-cookie-{attribute.lower()}"):
             if not _COOKIE_VALUE.fullmatch(value):
                 raise ValueError(f"session-cookie-{attribute.lower()} is not a valid cookie attribute: {value!r}")
             yield f"{attribute}={value}"
     # Both are in seconds from now, and browsers prefer Max-Age.
-    if lifetime := given.get("session-cookie-max-age") or given.get("session-cookie-expires"):
+    if lifetime := annotations.get("session-cookie-max-age") or annotations.get("session-cookie-expires"):
         yield f"Max-Age={values.number(lifetime, 999_999_999)}"
-    if values.boolean(given.get("session-cookie-secure", "false")):
+    if values.boolean(annotations.get("session-cookie-secure", "false")):
         yield "Secure"
 
 
-def _canary(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    if not values.boolean(given["canary"]):
+def _canary(settings: AnnotationSettings, annotations: Given, _: Secret) -> AnnotationSettings:
+    if not values.boolean(annotations["canary"]):
         return settings
-    value, pattern = given.get("canary-by-header-value", ""), given.get("canary-by-header-pattern", "")
+    value, pattern = annotations.get("canary-by-header-value", ""), annotations.get("canary-by-header-pattern", "")
     is_regex = bool(pattern) and not value
     canary = Canary(
-        weight=values.number(given.get("canary-weight", "0")),
-        total=max(100, values.number(given.get("canary-weight-total", "100"))),
-        header=given.get("canary-by-header", "").lower(),
+        weight=values.number(annotations.get("canary-weight", "0")),
+        total=max(100, values.number(annotations.get("canary-weight-total", "100"))),
+        header=annotations.get("canary-by-header", "").lower(),
         value=f".*(?:{pattern}).*" if is_regex else value,  # the pattern may match any part of the header
         is_regex=is_regex,
-        cookie=given.get("canary-by-cookie", ""),
+        cookie=annotations.get("canary-by-cookie", ""),
     )
     return replace(settings, canary=canary)
 
 
-def _send_timeout(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
+def _send_timeout(settings: AnnotationSettings, annotations: Given, _: Secret) -> AnnotationSettings:
     """Check `proxy-send-timeout`. It is parsed after `proxy-read-timeout`, which sets the timeout for both."""
     applied = settings.options.response_timeout or DEFAULT_TIMEOUT
-    if values.seconds(given["proxy-send-timeout"]) != applied:
+    if values.seconds(annotations["proxy-send-timeout"]) != applied:
         raise ValueError(f"sending uses the same timeout as reading, {applied:g} s; set proxy-read-timeout")
     return settings
 
 
-def _server_name(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    if _one_of({"ON": "on", "OFF": ""})(given["proxy-ssl-server-name"]) == "":
+def _server_name(settings: AnnotationSettings, annotations: Given, _: Secret) -> AnnotationSettings:
+    if _one_of({"ON": "on", "OFF": ""})(annotations["proxy-ssl-server-name"]) == "":
         return settings
-    name = given.get("proxy-ssl-name", "$host").lower()
+    name = annotations.get("proxy-ssl-name", "$host").lower()
     if name != "$host" and dns_subdomain(name):
         raise ValueError(f"proxy-ssl-name is {name!r}, not a host name or $host")
     return _with(settings, server_name=name)
 
 
-def _header_buffer(settings: AnnotationSettings, given: Given, _: Secret) -> AnnotationSettings:
-    if values.size(given["proxy-buffer-size"]) > MAX_HEADER_BYTES:
+def _header_buffer(settings: AnnotationSettings, annotations: Given, _: Secret) -> AnnotationSettings:
+    if values.size(annotations["proxy-buffer-size"]) > MAX_HEADER_BYTES:
         raise ValueError(f"responses with more than {MAX_HEADER_BYTES >> 10}k of headers fail with 502")
     return settings
 
@@ -278,18 +280,20 @@ PARSERS: Mapping[str, Reader] = {
     "affinity": _affinity,
     "allowlist-source-range": _ALLOWED,
     "app-root": _app_root,
-    "auth-tls-secret": lambda settings, given, secret: _with(settings, client_auth=access.client_auth(given, secret)),
-    "auth-type": lambda settings, given, secret: _with(settings, login=access.basic_auth(given, secret)),
-    "auth-url": lambda settings, given, _: _with(settings, external_auth=access.external_auth(given)),
+    "auth-tls-secret": lambda settings, annotations, secret: _with(
+        settings, client_auth=access.client_auth(annotations, secret)
+    ),
+    "auth-type": lambda settings, annotations, secret: _with(settings, login=access.basic_auth(annotations, secret)),
+    "auth-url": lambda settings, annotations, _: _with(settings, external_auth=access.external_auth(annotations)),
     "backend-protocol": _option("server_protocol", "backend-protocol", _one_of(_PROTOCOLS)),
     "canary": _canary,
     "denylist-source-range": _option("denied", "denylist-source-range", values.networks),
     "enable-cors": _cors,
-    "force-ssl-redirect": lambda settings, given, _: (
-        replace(settings, redirects_to_https=True) if values.boolean(given["force-ssl-redirect"]) else settings
+    "force-ssl-redirect": lambda settings, annotations, _: (
+        replace(settings, redirects_to_https=True) if values.boolean(annotations["force-ssl-redirect"]) else settings
     ),
-    "from-to-www-redirect": lambda settings, given, _: replace(
-        settings, www=values.boolean(given["from-to-www-redirect"])
+    "from-to-www-redirect": lambda settings, annotations, _: replace(
+        settings, www=values.boolean(annotations["from-to-www-redirect"])
     ),
     "limit-allowlist": _UNLIMITED,
     "limit-burst-multiplier": _option("burst", "limit-burst-multiplier", lambda text: values.number(text, 1000) or 5),
@@ -307,21 +311,21 @@ PARSERS: Mapping[str, Reader] = {
     "proxy-ssl-server-name": _server_name,
     "rewrite-target": _rewrite,
     "server-alias": _aliases,
-    "ssl-redirect": lambda settings, given, _: (
+    "ssl-redirect": lambda settings, annotations, _: (
         settings
-        if values.boolean(given["ssl-redirect"]) or settings.redirects_to_https
+        if values.boolean(annotations["ssl-redirect"]) or settings.redirects_to_https
         else replace(settings, redirects_to_https=False)
     ),
     "temporal-redirect": _redirect("temporal-redirect", 302),
     "upstream-hash-by": _option("hash_by", "upstream-hash-by", variables.checked),
-    "upstream-vhost": lambda settings, given, _: _adding(
-        settings, Rewrite(host=variables.checked(given["upstream-vhost"]))
+    "upstream-vhost": lambda settings, annotations, _: _adding(
+        settings, Rewrite(host=variables.checked(annotations["upstream-vhost"]))
     ),
-    "use-regex": lambda settings, given, _: replace(settings, is_regex=values.boolean(given["use-regex"])),
+    "use-regex": lambda settings, annotations, _: replace(settings, is_regex=values.boolean(annotations["use-regex"])),
     "whitelist-source-range": _ALLOWED,
-    "x-forwarded-prefix": lambda settings, given, _: _adding(
+    "x-forwarded-prefix": lambda settings, annotations, _: _adding(
         settings,
-        HeaderFilter(set=(Header("X-Forwarded-Prefix", variables.checked(given["x-forwarded-prefix"]), True),)),
+        HeaderFilter(set=(Header("X-Forwarded-Prefix", variables.checked(annotations["x-forwarded-prefix"]), True),)),
     ),
 }
 """Parsers run in the alphabetical order of their annotations."""

@@ -36,8 +36,8 @@ def read_certificate(data: Mapping[str, str]) -> str:
         raise BadCertificate("has a certificate and a key that do not match")
     # Text around the PEM blocks may be in any encoding.
     pem = "".join(f"{part.decode('ascii', 'ignore').strip()}\n" for part in (chain, private))
-    if why := _openssl_error(pem):
-        raise BadCertificate(f"has a certificate that OpenSSL rejects: {why}")
+    if problem := _openssl_error(pem):
+        raise BadCertificate(f"has a certificate that OpenSSL rejects: {problem}")
     return pem
 
 

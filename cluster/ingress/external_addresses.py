@@ -75,9 +75,9 @@ def check_addresses(resolved: Mapping[Key, Collection[str]], cluster: ClusterAdd
     verdicts = {}
     for key, addresses in resolved.items():
         used = tuple(sorted(addresses))[:MAX_EXTERNAL_ADDRESSES]
-        why = next(filter(None, (problem(key.namespace, address) for address in used)), "")
-        if why or not used:
-            verdicts[key] = Verdict(problem=why or "its name cannot be resolved")
+        first_problem = next(filter(None, (problem(key.namespace, address) for address in used)), "")
+        if first_problem or not used:
+            verdicts[key] = Verdict(problem=first_problem or "its name cannot be resolved")
             continue
         granted_ports = {
             address: _granted_ports(key.namespace, owners[address], cluster.grants)

@@ -157,11 +157,11 @@ def _within_limits(ingresses: Sequence[ParsedIngress], notes: list[Note]) -> tup
         is_new = login is not None and (namespace, login) not in charged
         hashing = sum(milliseconds_to_check(hashed) for _, hashed in login.users) if login and is_new else 0
         more = Cost(ingress.cost.routes * (copies - 1), expressions * copies, hashing=hashing)
-        if why := budgets.charge(namespace, ingress.cost + more):
+        if problem := budgets.charge(namespace, ingress.cost + more):
             if ingress.restricts_access and ingress.canary is None:
                 unprotected.update((namespace, host) for host in chain(ingress.hosts, *names.values()))
-                why += ". It restricts access, so its hosts return 503"
-            notes.append(Note(ingress.owner, "LimitExceeded", f"The Ingress is not served: {why}"))
+                problem += ". It restricts access, so its hosts return 503"
+            notes.append(Note(ingress.owner, "LimitExceeded", f"The Ingress is not served: {problem}"))
             continue
         accepted.append(_with_aliases(ingress, names) if names else ingress)
         if login:
@@ -185,8 +185,8 @@ def _without_foreign_hosts(ingress: ParsedIngress, held: Mapping[Host, str], not
     foreign = {host for host in hosts if holder_of(held, host) not in (None, ingress.owner.namespace)}
     if not foreign:
         return ingress
-    why = "is reserved by another namespace and is not served"
-    notes += [Note(ingress.owner, "HostReserved", f"{name} {why}") for name in sorted(map(str, foreign))]
+    message = "is reserved by another namespace and is not served"
+    notes += [Note(ingress.owner, "HostReserved", f"{name} {message}") for name in sorted(map(str, foreign))]
     keeps_default = ingress.hosts - foreign if ingress.hosts else ANY_HOST not in foreign
     return replace(
         ingress,
@@ -249,8 +249,8 @@ def _certificates(
     for entry in sorted((entry for ingress in ingresses for entry in ingress.tls), key=lambda entry: not entry.hosts):
         pem = certificate_of(entry.secret) if entry.secret else ""
         if not pem:
-            why = f"Secret {entry.secret} has no usable certificate" if entry.secret else "secretName is not set"
-            notes.append(Note(entry.owner, "DefaultCertificate", f"Using the default certificate: {why}"))
+            message = f"Secret {entry.secret} has no usable certificate" if entry.secret else "secretName is not set"
+            notes.append(Note(entry.owner, "DefaultCertificate", f"Using the default certificate: {message}"))
             continue
         namespace = entry.owner.namespace
         by_authorities: dict[str, list[Host]] = {}

@@ -188,11 +188,11 @@ class IngressSource:
 
         writes = []
         for ingress in self.ingresses.list():
-            have = _addresses(ingress)
+            current = _addresses(ingress)
             if key_of(ingress) in managed:
-                if have != addresses and (have or ingress["metadata"]["uid"] in served):
+                if current != addresses and (current or ingress["metadata"]["uid"] in served):
                     writes.append(partial(write, ingress, addresses or None))
-            elif have and have == addresses:  # any other status belongs to another controller
+            elif current and current == addresses:  # any other status belongs to another controller
                 writes.append(partial(write, ingress, None))
         await write_all(writes)
 

@@ -58,13 +58,13 @@ def slice_of(service: Object, node: str, address: str, ports: tuple[int, int], r
 async def offer(client: ApiClient, slices: Informer, wanted: Object) -> None:
     """Create or update the EndpointSlice if it differs. Raises ApiError."""
     namespace, name = wanted["metadata"]["namespace"], wanted["metadata"]["name"]
-    have = slices.get(Key(namespace, name))
-    if have is None:
+    existing = slices.get(Key(namespace, name))
+    if existing is None:
         try:
             await client.create(resources.ENDPOINT_SLICES, wanted)
         except AlreadyExists:
             return  # the informer cache is stale
-    elif any(have.get(part) != wanted[part] for part in ("endpoints", "ports")):
+    elif any(existing.get(part) != wanted[part] for part in ("endpoints", "ports")):
         change = {part: wanted[part] for part in ("endpoints", "ports")}
         await client.patch(resources.ENDPOINT_SLICES, name, change, namespace=namespace)
 

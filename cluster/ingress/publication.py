@@ -90,11 +90,13 @@ class AddressPublication:
         if not self._waiting or not proxies:
             self._waiting, self.is_waiting = {}, False
             return set()
-        asked = sorted(proxies)
-        served = dict(zip(asked, await self._ask(asked), strict=True))
+        queried = sorted(proxies)
+        served = dict(zip(queried, await self._ask(queried), strict=True))
         self.is_waiting, ready = False, set()
         for uid, (since, needed) in self._waiting.items():
-            behind = next((proxy for proxy, has in served.items() if has and not has.includes(needed)), None)
+            behind = next(
+                (proxy for proxy, revisions in served.items() if revisions and not revisions.includes(needed)), None
+            )
             if behind and now - since < MAX_WAIT:
                 self.is_waiting = True
                 continue

@@ -77,8 +77,8 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
 
 
 def _node_ports(flags: argparse.Namespace, family: Family) -> tuple[str, ...]:
-    given = flags.node_ip if flags.nodeport_addresses == "primary" else flags.nodeport_addresses
-    networks = [ipaddress.ip_network(text.strip(), strict=False) for text in given.split(",")]
+    configured = flags.node_ip if flags.nodeport_addresses == "primary" else flags.nodeport_addresses
+    networks = [ipaddress.ip_network(text.strip(), strict=False) for text in configured.split(",")]
     return tuple(str(network) for network in networks if network.version == family.version)
 
 

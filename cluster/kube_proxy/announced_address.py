@@ -89,8 +89,8 @@ def remove_all(addresses: Iterable[str], *, but_on: str = "") -> None:
                     _ip("address", "del", f"{known['local']}/{family.bits}", "dev", row["ifname"])
 
 
-def _held(family: Family, *where: str) -> list[dict[str, Any]]:
-    rows: list[dict[str, Any]] = orjson.loads(_ip("-j", f"-{family.version}", "address", "show", *where) or "[]")
+def _held(family: Family, *location: str) -> list[dict[str, Any]]:
+    rows: list[dict[str, Any]] = orjson.loads(_ip("-j", f"-{family.version}", "address", "show", *location) or "[]")
     return rows
 
 

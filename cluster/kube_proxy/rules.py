@@ -208,15 +208,15 @@ def compile_service(key: Key, service: ProxiedService, cluster_cidr: str) -> Rul
 
 
 def _compile_frontend(rules: Rules, key: Key, frontend: Frontend, cluster_cidr: str) -> None:
-    what = _match_key(frontend)
+    element_key = _match_key(frontend)
     nodeport = frontend.origin is Origin.NODE_PORT
     if frontend.source_ranges is not None:
-        rules.put("firewalled", what)
+        rules.put("firewalled", element_key)
         for network in frontend.source_ranges:
             rules.put(f"admitted-{frontend.protocol}", f"{frontend.address} . {frontend.port} . {network}")
     if not frontend.backends:
         verdict = "goto discard" if frontend.exists_elsewhere else "goto refuse"
-        rules.put("unserved-nodeports" if nodeport else "unserved-ips", what, verdict)
+        rules.put("unserved-nodeports" if nodeport else "unserved-ips", element_key, verdict)
     if not frontend.backends and not frontend.inside_backends:
         return
     for backend in {*frontend.backends, *frontend.inside_backends}:
@@ -226,7 +226,7 @@ def _compile_frontend(rules: Rules, key: Key, frontend: Frontend, cluster_cidr: 
     else:
         chain = _shared_chain(rules, frontend, cluster_cidr)
         _put_endpoints(rules, frontend)
-    rules.put("service-nodeports" if nodeport else "service-ips", what, f"goto {chain}")
+    rules.put("service-nodeports" if nodeport else "service-ips", element_key, f"goto {chain}")
 
 
 def _match_key(frontend: Frontend) -> str:
@@ -240,12 +240,12 @@ def _needs_inside_list(frontend: Frontend) -> bool:
 
 def _put_endpoints(rules: Rules, frontend: Frontend) -> None:
     target = _endpoints_map(frontend)
-    what = f"{frontend.address} . {frontend.port}" if frontend.address else str(frontend.port)
+    element_key = f"{frontend.address} . {frontend.port}" if frontend.address else str(frontend.port)
     for index, backend in enumerate(frontend.backends):
-        rules.put(target, f"{what} . {index}", f"{backend.address} . {backend.port}")
+        rules.put(target, f"{element_key} . {index}", f"{backend.address} . {backend.port}")
     if _needs_inside_list(frontend):
         for index, backend in enumerate(frontend.inside_backends):
-            rules.put(target, f"{what} . {INSIDE_OFFSET + index}", f"{backend.address} . {backend.port}")
+            rules.put(target, f"{element_key} . {INSIDE_OFFSET + index}", f"{backend.address} . {backend.port}")
 
 
 def _endpoints_map(frontend: Frontend) -> str:
@@ -358,8 +358,8 @@ def _put_host_port(rules: Rules, address: str, port: Object, family: Family) -> 
     target = f"{address} . {port['containerPort']}"
     host_ip = port.get("hostIP") or ""
     rules.put("hairpins", f"{address} . {address}")
-    every = "0.0.0.0" if family is IPV4 else "::"  # noqa: S104  (what pods write for "every address")
-    if host_ip in ("", every):
+    any_address = "0.0.0.0" if family is IPV4 else "::"  # noqa: S104  (what pods write for "every address")
+    if host_ip in ("", any_address):
         rules.put("host-ports", key, target)
     elif canonical := family.address(host_ip):
         rules.put("host-ports-by-ip", f"{canonical} . {key}", target)

@@ -302,5 +302,5 @@ def _is_eligible(node: Object | None) -> bool:
     if node is None:
         return True
     taints = (node.get("spec") or {}).get("taints") or ()
-    going = any(taint.get("key") == TO_BE_DELETED_TAINT for taint in taints)
-    return not going and not node["metadata"].get("deletionTimestamp")
+    is_being_deleted = any(taint.get("key") == TO_BE_DELETED_TAINT for taint in taints)
+    return not is_being_deleted and not node["metadata"].get("deletionTimestamp")

@@ -142,7 +142,7 @@ def _port_frontends(
 ) -> Iterable[Frontend]:
     spec = service["spec"]
     everywhere = choose_backends(_hinted(_reachable(endpoints, node), node))
-    here = choose_backends([e for e in endpoints if e.node == node.name])
+    local_backends = choose_backends([e for e in endpoints if e.node == node.name])
     inside_local = spec.get("internalTrafficPolicy") == "Local"
     outside_local = spec.get("externalTrafficPolicy") == "Local"
 
@@ -154,8 +154,8 @@ def _port_frontends(
             address=address,
             protocol=(port.get("protocol") or "TCP").lower(),
             port=number,
-            backends=here if local else everywhere,
-            inside_backends=here if bound_inside else everywhere,
+            backends=local_backends if local else everywhere,
+            inside_backends=local_backends if bound_inside else everywhere,
             local=local,
             exists_elsewhere=bool(everywhere),
             affinity_seconds=_affinity(spec),

@@ -211,20 +211,20 @@ def _check(allowed: re.Pattern[str], text: str) -> None:
 def _elements(rules: Rules | None) -> Iterable[Element]:
     if rules is not None:
         for name, entries in rules.elements.items():
-            for what in entries:
-                yield name, what
+            for element_key in entries:
+                yield name, element_key
 
 
 def _valued(rules: Rules) -> Iterable[tuple[Element, str]]:
     for name, entries in rules.elements.items():
-        for what, value in entries.items():
-            yield (name, what), value
+        for element_key, value in entries.items():
+            yield (name, element_key), value
 
 
 def _statements(table: str, verb: str, elements: Iterable[tuple[Element, str]]) -> list[str]:
     by_name: dict[str, list[str]] = {}
-    for (name, what), value in elements:
-        by_name.setdefault(name, []).append(f"{what} : {value}" if value else what)
+    for (name, element_key), value in elements:
+        by_name.setdefault(name, []).append(f"{element_key} : {value}" if value else element_key)
     return [
         f"{verb} element {table} {name} {{ {', '.join(entries[start : start + _CHUNK])} }}"
         for name, entries in by_name.items()

@@ -109,24 +109,24 @@ def _seconds(text: str) -> float:
 
 def build_settings(options: argparse.Namespace) -> KubeletSettings:
     """Merge flags, configuration file and defaults, in that order of precedence. Raises SettingsError."""
-    given: dict[str, Any] = load_configuration(options.config, options.config_dir)
+    from_file: dict[str, Any] = load_configuration(options.config, options.config_dir)
     skipped = ("config", "config_dir", "verbosity", "ignored", "node_labels")
-    given |= {k: v for k, v in vars(options).items() if v is not None and k not in skipped}
+    from_file |= {k: v for k, v in vars(options).items() if v is not None and k not in skipped}
     if options.node_labels:
-        given["node_labels"] = parse_labels(options.node_labels)
+        from_file["node_labels"] = parse_labels(options.node_labels)
     for name in ("system_reserved", "kube_reserved"):
-        if isinstance(given.get(name), str):
-            given[name] = parse_labels(given[name])
-    if isinstance(given.get("taints"), str):
-        given["taints"] = parse_taints(given["taints"])
+        if isinstance(from_file.get(name), str):
+            from_file[name] = parse_labels(from_file[name])
+    if isinstance(from_file.get("taints"), str):
+        from_file["taints"] = parse_taints(from_file["taints"])
     for name in ("node_ips", "cluster_dns", "allowed_unsafe_sysctls"):
-        if isinstance(given.get(name), str):
-            given[name] = tuple(part.strip() for part in given[name].split(",") if part.strip())
-    given["allowed_unsafe_sysctls"] = checked_sysctls(given.get("allowed_unsafe_sysctls") or ())
-    given.setdefault("node_name", socket.gethostname().lower())
-    if not given["runtime_endpoint"].startswith("unix://") if "runtime_endpoint" in given else False:
-        raise SettingsError(f"--container-runtime-endpoint {given['runtime_endpoint']!r} is not unix:///path")
-    settings = KubeletSettings(**given)
+        if isinstance(from_file.get(name), str):
+            from_file[name] = tuple(part.strip() for part in from_file[name].split(",") if part.strip())
+    from_file["allowed_unsafe_sysctls"] = checked_sysctls(from_file.get("allowed_unsafe_sysctls") or ())
+    from_file.setdefault("node_name", socket.gethostname().lower())
+    if not from_file["runtime_endpoint"].startswith("unix://") if "runtime_endpoint" in from_file else False:
+        raise SettingsError(f"--container-runtime-endpoint {from_file['runtime_endpoint']!r} is not unix:///path")
+    settings = KubeletSettings(**from_file)
     load_providers(settings.credential_provider_config, settings.credential_provider_bin_dir)  # validate early
     return settings
 

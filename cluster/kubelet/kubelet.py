@@ -351,20 +351,20 @@ class Kubelet:
         for worker in self.workers.values():
             sandbox = worker.observed.sandbox
             if sandbox is not None and current.excludes(sandbox):
-                why = f"Pod IP {', '.join(sandbox.ips)} is outside the node's Pod range {', '.join(current.cidrs)}"
-                worker.replace_sandbox(sandbox.id, why)
+                message = f"Pod IP {', '.join(sandbox.ips)} is outside the node's Pod range {', '.join(current.cidrs)}"
+                worker.replace_sandbox(sandbox.id, message)
 
     async def _prune(self, worker: PodWorker) -> None:
         await rotate_logs(self.runtime, worker.observed.containers, self.settings)
         await worker.prune()
 
-    async def _for_each_pod(self, what: str, action: Callable[[PodWorker], Awaitable[None]]) -> None:
+    async def _for_each_pod(self, description: str, action: Callable[[PodWorker], Awaitable[None]]) -> None:
         """Run a periodic action for each pod. An error affects only that pod."""
         for worker in list(self.workers.values()):
             try:
                 await action(worker)
             except (ApiError, ContainerRuntimeError, VolumeError, OSError, ValueError) as error:
-                log.warning("cannot %s of pod %s: %s", what, worker.uid, error)
+                log.warning("cannot %s of pod %s: %s", description, worker.uid, error)
             except Exception as error:
                 worker.report_unexpected(error)
 

@@ -8,8 +8,8 @@ class TooLarge(ValueError):
 
 
 class SizeBudget:
-    def __init__(self, what: str, limit: int) -> None:
-        self._what, self._limit, self._used = what, limit, 0
+    def __init__(self, description: str, limit: int) -> None:
+        self._what, self._limit, self._used = description, limit, 0
 
     def spend(self, size: int) -> None:
         """Count `size` bytes or characters. Raises TooLarge if the total exceeds the limit."""

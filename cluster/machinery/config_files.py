@@ -57,51 +57,51 @@ class ConfigReader:
         if errors:
             raise ValueError(f"{self._path} is not a valid {kind}: {'; '.join(errors)}")
 
-    def known(self, given: Fields, path: str, names: Sequence[str]) -> None:
+    def known(self, fields: Fields, path: str, names: Sequence[str]) -> None:
         """
         Record an error for each field that is not in `names`. `path` is the object's path, empty at the top level.
         """
-        for name in given:
+        for name in fields:
             if name not in names:
                 at = f"{path}.{name}" if path else str(name)
                 self.errors.append(FieldError("FieldValueInvalid", at, f'unknown field "{name}"'))
 
-    def text(self, given: Any, path: str, default: str = "") -> str:
-        if given is None:
+    def text(self, value: Any, path: str, default: str = "") -> str:
+        if value is None:
             return default
-        return given if isinstance(given, str) else self._wrong(path, given, "a string", default)
+        return value if isinstance(value, str) else self._wrong(path, value, "a string", default)
 
-    def flag(self, given: Any, path: str, default: bool = False) -> bool:
-        if given is None:
+    def flag(self, value: Any, path: str, default: bool = False) -> bool:
+        if value is None:
             return default
-        return given if isinstance(given, bool) else self._wrong(path, given, "true or false", default)
+        return value if isinstance(value, bool) else self._wrong(path, value, "true or false", default)
 
-    def number(self, given: Any, path: str, default: int) -> int:
-        if given is None:
+    def number(self, value: Any, path: str, default: int) -> int:
+        if value is None:
             return default
-        is_number = isinstance(given, int) and not isinstance(given, bool)
-        return given if is_number else self._wrong(path, given, "an integer", default)
+        is_number = isinstance(value, int) and not isinstance(value, bool)
+        return value if is_number else self._wrong(path, value, "an integer", default)
 
-    def strings(self, given: Any, path: str) -> tuple[str, ...]:
-        if given is None:
+    def strings(self, value: Any, path: str) -> tuple[str, ...]:
+        if value is None:
             return ()
-        if isinstance(given, list) and all(isinstance(word, str) for word in given):
-            return tuple(given)
-        return self._wrong(path, given, "a list of strings", ())
+        if isinstance(value, list) and all(isinstance(word, str) for word in value):
+            return tuple(value)
+        return self._wrong(path, value, "a list of strings", ())
 
-    def fields(self, given: Any, path: str) -> Fields:
-        if given is None:
+    def fields(self, value: Any, path: str) -> Fields:
+        if value is None:
             return {}
-        return given if isinstance(given, dict) else self._wrong(path, given, "an object", {})
+        return value if isinstance(value, dict) else self._wrong(path, value, "an object", {})
 
-    def objects(self, given: Any, path: str) -> list[tuple[str, Fields]]:
+    def objects(self, value: Any, path: str) -> list[tuple[str, Fields]]:
         """Return each object in the list with its path, e.g. `rules[0]`."""
-        if given is None:
+        if value is None:
             return []
-        if isinstance(given, list) and all(isinstance(item, dict) for item in given):
-            return [(f"{path}[{at}]", item) for at, item in enumerate(given)]
-        return self._wrong(path, given, "a list of objects", [])
+        if isinstance(value, list) and all(isinstance(item, dict) for item in value):
+            return [(f"{path}[{at}]", item) for at, item in enumerate(value)]
+        return self._wrong(path, value, "a list of objects", [])
 
-    def _wrong(self, path: str, given: Any, wanted: str, default: Default) -> Default:
-        self.errors.append(type_invalid(path, given, f"must be {wanted}"))
+    def _wrong(self, path: str, value: Any, wanted: str, default: Default) -> Default:
+        self.errors.append(type_invalid(path, value, f"must be {wanted}"))
         return default

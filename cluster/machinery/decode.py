@@ -74,11 +74,11 @@ def decode_body(data: bytes, content_type: str, kind: str = "") -> Decoded:
         if not isinstance(value, dict):
             raise ValueError(f"json: cannot unmarshal {go_kind(value)} into Go value of type {_TYPE_META}")
     except ValueError as error:
-        why = str(error) if media == PROTOBUF else f"couldn't get version/kind; json parse error: {error}"
+        detail = str(error) if media == PROTOBUF else f"couldn't get version/kind; json parse error: {error}"
         if str(error).startswith("error converting YAML"):
-            why = str(error)
+            detail = str(error)
         raise BadRequest(
-            f"the object provided is unrecognized (must be of type {kind}): {why} ({_summary(data)})"
+            f"the object provided is unrecognized (must be of type {kind}): {detail} ({_summary(data)})"
         ) from None
     return Decoded(value, duplicates)
 

@@ -23,26 +23,26 @@ class GivenEmpty(NamedTuple):
 def restore_empty_values(obj: Object, empty_values: Iterable[GivenEmpty]) -> list[tuple[Object, str]]:
     """Restore, in place, the empty values whose fields are still unset. Return each changed (parent, key)."""
     changed = []
-    for given in empty_values:
-        holder = _holder(obj, given)
+    for empty_value in empty_values:
+        holder = _holder(obj, empty_value)
         if holder is not None:
-            name = str(given.path[-1])
-            holder[name] = given.value
+            name = str(empty_value.path[-1])
+            holder[name] = empty_value.value
             changed.append((holder, name))
     return changed
 
 
-def is_still_unset(obj: Object, given: GivenEmpty) -> bool:
+def is_still_unset(obj: Object, empty_value: GivenEmpty) -> bool:
     """Return whether the field is still unset, even after defaulting."""
-    return _holder(obj, given) is not None
+    return _holder(obj, empty_value) is not None
 
 
-def _holder(obj: Object, given: GivenEmpty) -> Object | None:
+def _holder(obj: Object, empty_value: GivenEmpty) -> Object | None:
     """Return the field's parent object if the field is currently unset."""
     holder: Any = obj
     try:
-        for key in given.path[:-1]:
+        for key in empty_value.path[:-1]:
             holder = holder[key]
     except (KeyError, IndexError, TypeError):
         return None  # an ancestor has been replaced
-    return holder if isinstance(holder, dict) and holder.get(given.path[-1]) is None else None
+    return holder if isinstance(holder, dict) and holder.get(empty_value.path[-1]) is None else None

@@ -38,11 +38,11 @@ def _parsed(data: bytes) -> tuple[Any, bytes]:
     try:
         return orjson.loads(data), data
     except orjson.JSONDecodeError as error:
-        why = str(error)
+        detail = str(error)
     if (repaired := _as_unicode(data)) != data:
         with contextlib.suppress(orjson.JSONDecodeError):  # the error in the original is reported
             return orjson.loads(repaired), repaired
-    raise ValueError(go_json.syntax_error(data) or why)
+    raise ValueError(go_json.syntax_error(data) or detail)
 
 
 def _as_unicode(data: bytes) -> bytes:

@@ -176,19 +176,19 @@ def already_exists(group: str, plural: str, name: str) -> AlreadyExists:
     return AlreadyExists(f'{qualified(group, plural)} "{name}" already exists', details=details)
 
 
-def conflict(group: str, plural: str, name: str, why: str) -> Conflict:
+def conflict(group: str, plural: str, name: str, detail: str) -> Conflict:
     details: Object = {"name": name, **({"group": group} if group else {}), "kind": plural}
-    return Conflict(f'Operation cannot be fulfilled on {qualified(group, plural)} "{name}": {why}', details=details)
+    return Conflict(f'Operation cannot be fulfilled on {qualified(group, plural)} "{name}": {detail}', details=details)
 
 
-def forbidden(group: str, plural: str, name: str, why: str) -> Forbidden:
+def forbidden(group: str, plural: str, name: str, detail: str) -> Forbidden:
     details: Object = {
         **({"name": name} if name else {}),
         **({"group": group} if group else {}),
         "kind": plural,
     }
     subject = f'{qualified(group, plural)} "{name}"' if name else qualified(group, plural)
-    return Forbidden(f"{subject} is forbidden: {why}", details=details)
+    return Forbidden(f"{subject} is forbidden: {detail}", details=details)
 
 
 def shortened(text: str) -> str:

@@ -86,8 +86,8 @@ def _path(location: Place) -> str:
     """`spec.containers[0].image`."""
     parts: list[str] = []
     while location is not None:
-        location, name, how = location
-        parts.append(f"[{name}]" if how == "index" else f".{name}")
+        location, name, step = location
+        parts.append(f"[{name}]" if step == "index" else f".{name}")
     return "".join(reversed(parts)).removeprefix(".")
 
 
@@ -95,9 +95,9 @@ def _go_field(shape: Shape, location: Place) -> str:
     """`Container.spec.containers.image`: the innermost struct and the fields on the way, as Go's errors have it."""
     parts: list[str] = []
     while location is not None:
-        location, name, how = location
-        if isinstance(how, Shape):
-            parts += [str(name), *reversed(embedding(how.go, str(name)))]
+        location, name, step = location
+        if isinstance(step, Shape):
+            parts += [str(name), *reversed(embedding(step.go, str(name)))]
     return ".".join([shape.go.rpartition(".")[2], *reversed(parts)])
 
 
@@ -124,8 +124,8 @@ def _go_type(shape: Shape, text: str = "string") -> str:
 def _field_of(location: Place) -> str:
     """Return the name of the innermost struct field in the position."""
     while location is not None:
-        location, name, how = location
-        if isinstance(how, Shape):
+        location, name, step = location
+        if isinstance(step, Shape):
             return str(name)
     return ""
 
@@ -142,15 +142,15 @@ def _mismatch(owner: Shape, shape: Shape, value: Any, location: Place) -> TypeMi
 
 
 def _converting(shape: Shape, value: Any) -> str:
-    given = {str: "string", bool: "bool", int: "int64", float: "float64", list: "slice"}.get(type(value), "map")
+    go_type = {str: "string", bool: "bool", int: "int64", float: "float64", list: "slice"}.get(type(value), "map")
     match shape.kind:
         case "object":
-            return f"cannot restore struct from: {given}"
+            return f"cannot restore struct from: {go_type}"
         case "list" | "map":
-            return f"cannot restore {'slice' if shape.kind == 'list' else 'map'} from {given}"
+            return f"cannot restore {'slice' if shape.kind == 'list' else 'map'} from {go_type}"
         case "integer" | "number":
             wanted = shape.go or "float64"
-            return f"cannot convert {given} to {wanted}" if type(value) is float else f"unrecognized type: {wanted}"
+            return f"cannot convert {go_type} to {wanted}" if type(value) is float else f"unrecognized type: {wanted}"
         case "boolean":
             return "unrecognized type: bool"
         case _:

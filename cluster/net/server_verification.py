@@ -24,7 +24,9 @@ def verifying_context(
 
     Raises OSError (ssl.SSLError too) if a file is missing or contains no certificate.
     """
-    given = cadata.encode(errors="replace") if isinstance(cadata, str) else cadata or b""
-    context = ssl.create_default_context(purpose, cafile=cafile or None, cadata=given.decode("ascii", "ignore") or None)
+    ca_bytes = cadata.encode(errors="replace") if isinstance(cadata, str) else cadata or b""
+    context = ssl.create_default_context(
+        purpose, cafile=cafile or None, cadata=ca_bytes.decode("ascii", "ignore") or None
+    )
     context.verify_flags = context.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
     return context

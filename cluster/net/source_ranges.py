@@ -17,13 +17,13 @@ def source_ranges(service: Mapping[str, Any], family: Family) -> tuple[str, ...]
 
     If only CIDRs of the other family are listed, no client of this family is allowed.
     """
-    given = (service.get("spec") or {}).get("loadBalancerSourceRanges")
-    if not given:
+    configured = (service.get("spec") or {}).get("loadBalancerSourceRanges")
+    if not configured:
         noted = ((service.get("metadata") or {}).get("annotations") or {}).get(ANNOTATION) or ""
-        given = [text for text in noted.split(",") if text.strip()]
-    if not given:
+        configured = [text for text in noted.split(",") if text.strip()]
+    if not configured:
         return None
-    networks = list(_networks(given))
+    networks = list(_networks(configured))
     ranges: Iterable[Network]
     if family is IPV4:
         ranges = collapse_addresses(network for network in networks if isinstance(network, IPv4Network))

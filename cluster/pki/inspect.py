@@ -114,17 +114,17 @@ def is_signed_by_one_of(certificate: x509.Certificate, authorities: Sequence[x50
     return False
 
 
-def difference(have: CertificateContent, wanted: CertificateContent) -> str:
+def difference(actual: CertificateContent, wanted: CertificateContent) -> str:
     """Describe the first difference between two certificate contents, ignoring order. Empty if they are equal."""
-    for what, a, b in (
-        ("common name", {have.common_name}, {wanted.common_name}),
-        ("groups", set(have.organizations), set(wanted.organizations)),
-        ("names", set(have.dns_names), set(wanted.dns_names)),
-        ("addresses", set(have.ip_addresses), set(wanted.ip_addresses)),
-        ("usages", set(have.usages), set(wanted.usages)),
+    for noun, a, b in (
+        ("common name", {actual.common_name}, {wanted.common_name}),
+        ("groups", set(actual.organizations), set(wanted.organizations)),
+        ("names", set(actual.dns_names), set(wanted.dns_names)),
+        ("addresses", set(actual.ip_addresses), set(wanted.ip_addresses)),
+        ("usages", set(actual.usages), set(wanted.usages)),
     ):
         if a != b:
-            return f"its {what} are {', '.join(sorted(a)) or 'none'}, expected {', '.join(sorted(b)) or 'none'}"
+            return f"its {noun} are {', '.join(sorted(a)) or 'none'}, expected {', '.join(sorted(b)) or 'none'}"
     return ""
 
 

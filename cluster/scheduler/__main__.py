@@ -38,10 +38,10 @@ def parse(argv: Sequence[str]) -> tuple[argparse.Namespace, Configuration]:
         parser.error(str(error))
     # argparse converts string defaults with the flag's type, as if they were given on the command line.
     parser.set_defaults(**{name: _as_flag_value(value) for name, value in configuration.flags.items()})
-    given = list(argv)
-    if configuration.kubeconfig and not any(arg.partition("=")[0] == "--kubeconfig" for arg in given):
-        given.append(f"--kubeconfig={configuration.kubeconfig}")
-    options = parse_flags(parser, given)
+    arguments = list(argv)
+    if configuration.kubeconfig and not any(arg.partition("=")[0] == "--kubeconfig" for arg in arguments):
+        arguments.append(f"--kubeconfig={configuration.kubeconfig}")
+    options = parse_flags(parser, arguments)
     if configuration.without_effect:
         names = ", ".join(configuration.without_effect)
         sys.stderr.write(f"{parser.prog}: {path}: ignoring fields that have no effect: {names}\n")

@@ -45,50 +45,50 @@ class Configuration:
 
 def read_configuration(path: str) -> Configuration:
     """Read and validate the file. Raises OSError, or ValueError listing every invalid field."""
-    given, reading = read(path, KIND, (API_VERSION,))
-    configuration = _configuration(given, reading)
+    document, reading = read(path, KIND, (API_VERSION,))
+    configuration = _configuration(document, reading)
     reading.finish(KIND)
     return configuration
 
 
-def _configuration(given: Fields, reading: ConfigReader) -> Configuration:
+def _configuration(fields: Fields, reading: ConfigReader) -> Configuration:
     reading.known(
-        given,
+        fields,
         "",
         (
             "apiVersion", "kind", "leaderElection", "clientConnection", "percentageOfNodesToScore",
             "podInitialBackoffSeconds", "podMaxBackoffSeconds", "profiles", "extenders", *_TUNES,
         ),
     )  # fmt: skip
-    if given.get("extenders"):
+    if fields.get("extenders"):
         reading.errors.append(forbidden("extenders", "scheduler extenders are not supported"))
-    client = reading.fields(given.get("clientConnection"), "clientConnection")
+    client = reading.fields(fields.get("clientConnection"), "clientConnection")
     reading.known(client, "clientConnection", ("kubeconfig", *_CLIENT_TUNES))
-    election = reading.fields(given.get("leaderElection"), "leaderElection")
+    election = reading.fields(fields.get("leaderElection"), "leaderElection")
     reading.known(election, "leaderElection", tuple(_ELECTION))
-    first = reading.number(given.get("podInitialBackoffSeconds"), "podInitialBackoffSeconds", int(FIRST_BACKOFF))
-    last = reading.number(given.get("podMaxBackoffSeconds"), "podMaxBackoffSeconds", int(LAST_BACKOFF))
+    first = reading.number(fields.get("podInitialBackoffSeconds"), "podInitialBackoffSeconds", int(FIRST_BACKOFF))
+    last = reading.number(fields.get("podMaxBackoffSeconds"), "podMaxBackoffSeconds", int(LAST_BACKOFF))
     if first <= 0:
         reading.errors.append(invalid("podInitialBackoffSeconds", first, "must be greater than 0"))
     if last < first:
         text = "must be greater than or equal to PodInitialBackoffSeconds"
         reading.errors.append(invalid("podMaxBackoffSeconds", last, text))
     return Configuration(
-        profiles=_profiles(given, reading),
+        profiles=_profiles(fields, reading),
         first_backoff=first,
         last_backoff=last,
         kubeconfig=reading.text(client.get("kubeconfig"), "clientConnection.kubeconfig"),
         flags={_ELECTION[name]: value for name, value in election.items() if name in _ELECTION},
         without_effect=(
-            *(name for name in _TUNES if name in given),
+            *(name for name in _TUNES if name in fields),
             *(f"clientConnection.{name}" for name in _CLIENT_TUNES if name in client),
         ),
     )
 
 
-def _profiles(given: Fields, reading: ConfigReader) -> tuple[Profile, ...]:
-    percentage = _percentage(given, reading, "percentageOfNodesToScore", 0)
-    profiles = reading.objects(given.get("profiles"), "profiles") or [("profiles[0]", {})]
+def _profiles(fields: Fields, reading: ConfigReader) -> tuple[Profile, ...]:
+    percentage = _percentage(fields, reading, "percentageOfNodesToScore", 0)
+    profiles = reading.objects(fields.get("profiles"), "profiles") or [("profiles[0]", {})]
     by_name: dict[str, Profile] = {}
     for path, profile in profiles:
         reading.known(profile, path, ("schedulerName", "percentageOfNodesToScore", "plugins", "pluginConfig"))
@@ -112,8 +112,8 @@ def _profiles(given: Fields, reading: ConfigReader) -> tuple[Profile, ...]:
     return tuple(by_name.values())
 
 
-def _percentage(given: Fields, reading: ConfigReader, path: str, default: int) -> int:
-    value = reading.number(given.get("percentageOfNodesToScore"), path, default)
+def _percentage(fields: Fields, reading: ConfigReader, path: str, default: int) -> int:
+    value = reading.number(fields.get("percentageOfNodesToScore"), path, default)
     if not 0 <= value <= 100:
         reading.errors.append(invalid(path, value, "not in valid range [0-100]"))
     return value

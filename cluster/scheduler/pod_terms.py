@@ -75,13 +75,13 @@ def _label_keys(rule: Object) -> Iterable[str]:
 
 @memoized("affinity_terms", 8 * MIB)
 def _pod_term(term: bytes, labels: tuple[tuple[str, str], ...], namespace: str, anti: bool, weight: int) -> PodTerm:
-    given = orjson.loads(term)
-    namespaces = frozenset(given.get("namespaces") or ())
-    among = given.get("namespaceSelector")
+    parsed = orjson.loads(term)
+    namespaces = frozenset(parsed.get("namespaces") or ())
+    among = parsed.get("namespaceSelector")
     if not namespaces and among is None:
         namespaces = frozenset([namespace])
-    selector = _with_label_keys(given, dict(labels))
-    return PodTerm(selector, namespaces, selector_of(among), str(given["topologyKey"]), anti, weight)
+    selector = _with_label_keys(parsed, dict(labels))
+    return PodTerm(selector, namespaces, selector_of(among), str(parsed["topologyKey"]), anti, weight)
 
 
 def pod_terms(affinity: Object | None, pod: Object, *, anti: bool) -> tuple[tuple[PodTerm, ...], tuple[PodTerm, ...]]:

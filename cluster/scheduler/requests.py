@@ -96,10 +96,10 @@ def _allocated_by_container(status: Object) -> dict[str, Requests]:
     """
     by_container: dict[str, Requests] = {"": {}} if resize_is_infeasible(status) else {}
     for state in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
-        given = amounts((state.get("resources") or {}).get("requests"))
-        _raise_to(given, amounts(state.get("allocatedResources")))
-        if given:
-            by_container[state.get("name") or ""] = given
+        in_force = amounts((state.get("resources") or {}).get("requests"))
+        _raise_to(in_force, amounts(state.get("allocatedResources")))
+        if in_force:
+            by_container[state.get("name") or ""] = in_force
     return by_container
 
 

@@ -24,10 +24,10 @@ def read_definitions(paths: Iterable[Path]) -> list[Object]:
     definitions: list[Object] = []
     for path in paths:
         files = sorted(child for child in path.iterdir() if child.suffix in SUFFIXES) if path.is_dir() else [path]
-        here = [definition for file in files for definition in _definitions_in(file)]
-        if not here:
+        in_files = [definition for file in files for definition in _definitions_in(file)]
+        if not in_files:
             raise ValueError(f"{path} contains no CustomResourceDefinition")
-        definitions += here
+        definitions += in_files
     return definitions
 
 

@@ -132,11 +132,11 @@ def _require_space(folder: Path, needed: int) -> None:
         )
 
 
-def _run(argv: Sequence[str], what: str) -> str:
+def _run(argv: Sequence[str], action: str) -> str:
     done = subprocess.run(argv, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         message = (done.stderr or done.stdout).strip()[-300:] or f"exit code {done.returncode}"
-        raise SnapshotError(f"cannot {what}: {message}; see `journalctl -u etcd`")
+        raise SnapshotError(f"cannot {action}: {message}; see `journalctl -u etcd`")
     return done.stdout
 
 

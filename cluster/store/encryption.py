@@ -211,12 +211,12 @@ def plain_entry(key: bytes, value: bytes, revision: int) -> Entry:
         return Entry(value, revision)
     except ValueError as error:
         is_encrypted = value.startswith(ENCRYPTED_HEAD)
-        why = (
+        detail = (
             "identity transformer tried to read encrypted data"
             if is_encrypted
             else f"the value is not a JSON object: {error}"
         )
-        raise UnreadableError(key.decode(errors="replace"), why) from None
+        raise UnreadableError(key.decode(errors="replace"), detail) from None
 
 
 class Encryption:

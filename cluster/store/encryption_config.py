@@ -73,9 +73,9 @@ class _Parser:
     def __init__(self) -> None:
         self.errors: list[FieldError] = []
 
-    def chains(self, given: Any) -> dict[str, Chain]:
+    def chains(self, value: Any) -> dict[str, Chain]:
         chains: dict[str, Chain] = {}
-        for at, entry in self._items(given, "resources"):
+        for at, entry in self._items(value, "resources"):
             path = f"resources[{at}]"
             names = [name for _, name in self._items(entry.get("resources"), f"{path}.resources", str)]
             self._check_names(names, f"{path}.resources")
@@ -92,14 +92,14 @@ class _Parser:
                 chains.setdefault(name, chain)
         return chains
 
-    def _items(self, given: Any, path: str, kind: type = dict) -> list[tuple[int, Any]]:
-        if not given:
+    def _items(self, value: Any, path: str, kind: type = dict) -> list[tuple[int, Any]]:
+        if not value:
             self.errors.append(required(path, f"at least one {path} is required"))
             return []
-        if not isinstance(given, list) or not all(isinstance(item, kind) for item in given):
+        if not isinstance(value, list) or not all(isinstance(item, kind) for item in value):
             self.errors.append(FieldError("FieldValueTypeInvalid", path, f"Invalid value: must be a list of {kind}"))
             return []
-        return list(enumerate(given))
+        return list(enumerate(value))
 
     def _check_names(self, names: list[str], path: str) -> None:
         for at, name in enumerate(names):
@@ -112,16 +112,16 @@ class _Parser:
         if masking or any(f"*.{name.partition('.')[2]}" in wildcards for name in plain):
             self.errors.append(invalid(path, names, _MASKED))
 
-    def _provider(self, given: dict[str, Any], path: str) -> Provider | None:
-        kinds = [name for name in given if name in (*_CIPHERS, "identity", "kms")]
-        unknown = [name for name in given if name not in kinds]
+    def _provider(self, fields: dict[str, Any], path: str) -> Provider | None:
+        kinds = [name for name in fields if name in (*_CIPHERS, "identity", "kms")]
+        unknown = [name for name in fields if name not in kinds]
         if len(kinds) != 1 or unknown:
-            why = (
+            detail = (
                 "more than one provider specified in a single element, should split into different list elements"
                 if len(kinds) > 1
                 else "provider does not contain any of the expected providers: AESGCM, AESCBC, Secretbox, Identity"
             )
-            self.errors.append(FieldError("FieldValueInvalid", path, f"Invalid value: {sorted(given)}: {why}"))
+            self.errors.append(FieldError("FieldValueInvalid", path, f"Invalid value: {sorted(fields)}: {detail}"))
             return None
         kind = kinds[0]
         if kind == "identity":
@@ -133,7 +133,7 @@ class _Parser:
             return None
         make, sizes, title = _CIPHERS[kind]
         head = ENCRYPTED_HEAD + f"{kind}:v1:".encode()
-        listed = given[kind].get("keys") if isinstance(given[kind], dict) else None
+        listed = fields[kind].get("keys") if isinstance(fields[kind], dict) else None
         keys = []
         for at, item in self._items(listed, f"{path}.{kind}.keys"):
             secret = self._secret(item, f"{path}.{kind}.keys[{at}]", sizes)
@@ -156,8 +156,8 @@ class _Parser:
             return None
         if len(secret) not in sizes:
             wanted = " ".join(map(str, sizes))
-            why = f"secret is not of the expected length, got {len(secret)}, expected one of [{wanted}]"
-            self.errors.append(invalid(f"{path}.secret", "REDACTED", why))
+            detail = f"secret is not of the expected length, got {len(secret)}, expected one of [{wanted}]"
+            self.errors.append(invalid(f"{path}.secret", "REDACTED", detail))
             return None
         return secret
 

@@ -106,12 +106,12 @@ class EtcdClient:
         """
         if not endpoints:
             raise ValueError("the list of etcd endpoints is empty")
-        have = dict(zip(self._urls, self._channels, strict=True))
+        existing = dict(zip(self._urls, self._channels, strict=True))
         current = self._urls[self._current]
         self._urls = list(endpoints)
-        self._channels = [have.pop(url) if url in have else self._channel(url) for url in self._urls]
+        self._channels = [existing.pop(url) if url in existing else self._channel(url) for url in self._urls]
         self._current = self._urls.index(current) if current in self._urls else 0
-        for url, channel in have.items():
+        for url, channel in existing.items():
             if abandon := self._watching.get(url):
                 abandon()
             task = asyncio.get_running_loop().create_task(_close_later(channel), name=f"leave {url}")
@@ -158,8 +158,8 @@ class EtcdClient:
                     rejection.ambiguous = repeated
                     raise rejection from error
             except DecodeError as error:
-                why = f"etcd at {url}, {method}: cannot decode the response: {error}"
-                raise EtcdError(why, ambiguous=True) from error
+                detail = f"etcd at {url}, {method}: cannot decode the response: {error}"
+                raise EtcdError(detail, ambiguous=True) from error
         raise AssertionError("unreachable")
 
     def _fail_over(self, url: str) -> None:

@@ -54,12 +54,12 @@ def selects(expression: str, driver: str, device: Object) -> bool:
 
 def _variable(driver: str, device: Object) -> Object:
     attributes, capacity = _Domains(), _Domains()
-    for name, given in (device.get("attributes") or {}).items():
+    for name, entry in (device.get("attributes") or {}).items():
         domain, key = qualified(name, driver)
-        attributes.setdefault(domain, {})[key] = _attribute(given)
-    for name, given in (device.get("capacity") or {}).items():
+        attributes.setdefault(domain, {})[key] = _attribute(entry)
+    for name, entry in (device.get("capacity") or {}).items():
         domain, key = qualified(name, driver)
-        capacity.setdefault(domain, {})[key] = read_quantity(given["value"])
+        capacity.setdefault(domain, {})[key] = read_quantity(entry["value"])
     return {
         "driver": driver,
         "allowMultipleAllocations": bool(device.get("allowMultipleAllocations")),
@@ -74,11 +74,11 @@ def qualified(name: str, driver: str) -> tuple[str, str]:
     return (domain, key) if slash else (driver, name)
 
 
-def _attribute(given: Object) -> Any:
+def _attribute(attribute: Object) -> Any:
     """Convert a device attribute to a CEL value. Raises EvaluationError."""
-    if "version" in given:
-        return read_semver(given["version"])
+    if "version" in attribute:
+        return read_semver(attribute["version"])
     for kind in ("int", "bool", "string"):
-        if kind in given:
-            return given[kind]
+        if kind in attribute:
+            return attribute[kind]
     raise EvaluationError("unsupported attribute value")

@@ -151,9 +151,9 @@ def parse(expression: str) -> Node:
 
 def engine_text(text: str) -> str:
     """Convert an error message of the engine to upstream's format."""
-    why = text.removeprefix("INVALID_ARGUMENT: ").removesuffix(" [INVALID_ARGUMENT]")
-    why = _APPLIED_TO.sub(lambda types: types.group().replace("null_type", "null"), why)
-    return _UNDECLARED.sub(_point_at_name, _NO_FIELD.sub(r"undefined field '\1'", why))
+    detail = text.removeprefix("INVALID_ARGUMENT: ").removesuffix(" [INVALID_ARGUMENT]")
+    detail = _APPLIED_TO.sub(lambda types: types.group().replace("null_type", "null"), detail)
+    return _UNDECLARED.sub(_point_at_name, _NO_FIELD.sub(r"undefined field '\1'", detail))
 
 
 def _point_at_name(match: re.Match[str]) -> str:

@@ -98,8 +98,8 @@ def _ip_text(text: str) -> Ip:
     try:
         address = ipaddress.ip_address(text)
     except ValueError:
-        why = f'ParseAddr("{text}"): unable to parse IP'
-        raise EvaluationError(f'IP Address "{text}" parse error during conversion from string: {why}') from None
+        detail = f'ParseAddr("{text}"): unable to parse IP'
+        raise EvaluationError(f'IP Address "{text}" parse error during conversion from string: {detail}') from None
     if getattr(address, "scope_id", None):
         raise EvaluationError(f'IP address "{text}" with zone value is not allowed')
     if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped:

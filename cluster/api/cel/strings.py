@@ -163,8 +163,8 @@ def _format_clause(clause: str, value: Any) -> str:
             raise EvaluationError(f'could not parse formatting clause: unrecognized formatting clause "{verb}"')
 
 
-def _misfit(why: str, value: Any) -> EvaluationError:
-    return EvaluationError(f"error during formatting: {why}, was given {type_name(value)}")
+def _misfit(detail: str, value: Any) -> EvaluationError:
+    return EvaluationError(f"error during formatting: {detail}, was given {type_name(value)}")
 
 
 def _format_string_clause(value: Any) -> str:

@@ -135,7 +135,7 @@ def priority_class_cells(obj: Object, now: datetime) -> list[Any]:
 
 def api_service_cells(obj: Object, now: datetime) -> list[Any]:
     service = spec_of(obj).get("service")
-    where = f"{service.get('namespace') or ''}/{service.get('name') or ''}" if service else "Local"
+    backend = f"{service.get('namespace') or ''}/{service.get('name') or ''}" if service else "Local"
     availability = condition(status_of(obj), "Available")
     if availability is None:
         available = "Unknown"
@@ -143,7 +143,7 @@ def api_service_cells(obj: Object, now: datetime) -> list[Any]:
         available = "True"
     else:
         available = f"{availability.get('status') or ''} ({availability.get('reason') or ''})"
-    return [name_of(obj), where, available, _age(obj, now)]
+    return [name_of(obj), backend, available, _age(obj, now)]
 
 
 def flow_schema_cells(obj: Object, now: datetime) -> list[Any]:

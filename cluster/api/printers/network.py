@@ -139,6 +139,6 @@ def ip_address_cells(obj: Object, now: datetime) -> list[Any]:
         return [name_of(obj), NONE, _age(obj, now)]
     resource, group = parent.get("resource") or "", parent.get("group")
     kind = f"{resource}.{group}" if group else resource
-    where = [kind, *([parent["namespace"]] if parent.get("namespace") else []), parent.get("name") or ""]
+    parent_parts = [kind, *([parent["namespace"]] if parent.get("namespace") else []), parent.get("name") or ""]
     # Upstream emits an age cell although it declares no age column.
-    return [name_of(obj), "/".join(where), _age(obj, now)]
+    return [name_of(obj), "/".join(parent_parts), _age(obj, now)]

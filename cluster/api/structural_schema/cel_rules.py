@@ -103,16 +103,16 @@ def validate_rules(schema: Schema, path: str, faulty: Sequence[str] = ()) -> lis
             continue
         typed = _environments(location) if number < MAX_TYPED_LOCATIONS else (_RULES, _RULES)
         for index, entry in enumerate(location.schema[KEY]):
-            where = f"{path}{location.path}.{KEY}[{index}]"
+            field_path = f"{path}{location.path}.{KEY}[{index}]"
             environment = typed[bool(entry.get("optionalOldSelf"))]
             for key, wanted in (("rule", "bool"), ("messageExpression", "string")):
                 expression = entry.get(key) or ""
                 if expression.strip():
                     expression_errors, cost = _check_expression(
-                        environment, f"{where}.{key}", expression, wanted, location
+                        environment, f"{field_path}.{key}", expression, wanted, location
                     )
                     errors += expression_errors
-                    costs_of.append((cost, f"{where}.{key}"))
+                    costs_of.append((cost, f"{field_path}.{key}"))
     return errors + _over_total(costs_of, path)
 
 
@@ -129,7 +129,10 @@ def _over_total(costs_of: list[tuple[int, str]], path: str) -> list[FieldError]:
     worst = sorted(heavy, key=lambda entry: -entry[0])[:MOST_EXPENSIVE]
     subject = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema"
     text = estimates.exceeded(subject, total_cost, estimates.SCHEMA_LIMIT)
-    return [*(field_errors.forbidden(where, detail) for _, where in worst), field_errors.forbidden(path, text)]
+    return [
+        *(field_errors.forbidden(field_path, detail) for _, field_path in worst),
+        field_errors.forbidden(path, text),
+    ]
 
 
 def _environments(location: RuleLocation) -> tuple[Environment, Environment]:

@@ -69,8 +69,8 @@ def _check(schema: Any, path: str, location: _Context, path_is_valid: PathCheck)
     if schema.get("properties") and schema.get("additionalProperties") not in (None, True):
         detail = "additionalProperties and properties are mutual exclusive"
         yield field_errors.forbidden(f"{path}.additionalProperties", detail)
-    for inner, where, at in _inner(schema, path, location):
-        yield from _check(inner, where, at, path_is_valid)
+    for inner, field_path, at in _inner(schema, path, location):
+        yield from _check(inner, field_path, at, path_is_valid)
     if schema.get("x-kubernetes-preserve-unknown-fields") is False:
         yield field_errors.invalid(f"{path}.x-kubernetes-preserve-unknown-fields", False, "must be true or undefined")
     yield from _check_map_type(schema, path)
@@ -222,7 +222,7 @@ def _check_rules(schema: Schema, path: str, path_is_valid: PathCheck) -> Iterato
     for index, entry in enumerate(schema.get(RULES) or ()):
         location = f"{path}.{RULES}[{index}]"
         rule, message = entry.get("rule") or "", entry.get("message") or ""
-        where, expression = entry.get("fieldPath") or "", entry.get("messageExpression") or ""
+        field_path, expression = entry.get("fieldPath") or "", entry.get("messageExpression") or ""
         if not rule.strip():
             yield field_errors.required(f"{location}.rule", "rule is not specified")
         elif message and not message.strip():
@@ -237,12 +237,12 @@ def _check_rules(schema: Schema, path: str, path_is_valid: PathCheck) -> Iterato
             yield field_errors.required(f"{location}.messageExpression", detail)
         if (reason := entry.get("reason")) is not None and reason not in _REASONS:
             yield field_errors.not_supported(f"{location}.reason", reason, _REASONS)
-        if where and not where.strip():
-            yield field_errors.invalid(f"{location}.fieldPath", where, "must be non-empty if specified")
-        if _has_breaks(where):
-            yield field_errors.invalid(f"{location}.fieldPath", where, "must not contain line breaks")
-        if where and not path_is_valid(schema, where):
-            yield field_errors.invalid(f"{location}.fieldPath", where, "must be a valid path")
+        if field_path and not field_path.strip():
+            yield field_errors.invalid(f"{location}.fieldPath", field_path, "must be non-empty if specified")
+        if _has_breaks(field_path):
+            yield field_errors.invalid(f"{location}.fieldPath", field_path, "must not contain line breaks")
+        if field_path and not path_is_valid(schema, field_path):
+            yield field_errors.invalid(f"{location}.fieldPath", field_path, "must be a valid path")
 
 
 def _has_breaks(text: str) -> bool:

@@ -53,7 +53,9 @@ def validate_schema(schema: Schema, path: str, *, status: bool = False) -> list[
     if readable and not structure:
         # Defaults are validated only against a structural schema.
         structure = [
-            error for where, part in _structural_subschemas(schema, path) for error in _check_default(part, where)
+            error
+            for part_path, part in _structural_subschemas(schema, path)
+            for error in _check_default(part, part_path)
         ]
     errors += structure + keyword_errors
     if readable and not structure and any(RULES in part for _, part in _structural_subschemas(schema, path)):
@@ -231,11 +233,11 @@ def _check_specified_outside(part: Schema, path: str, outer: Schema, outer_path:
     errors: list[FieldError] = []
     known = outer.get("properties") or {}
     for name, inner in (part.get("properties") or {}).items():
-        location, where = f"{outer_path}.properties[{name}]", f"{path}.properties[{name}]"
+        location, inner_path = f"{outer_path}.properties[{name}]", f"{path}.properties[{name}]"
         if name in known:
-            errors += _check_specified_outside(inner, where, known[name], location)
+            errors += _check_specified_outside(inner, inner_path, known[name], location)
         else:
-            errors.append(field_errors.required(location, f"because it is defined in {where}"))
+            errors.append(field_errors.required(location, f"because it is defined in {inner_path}"))
     if isinstance(inner := part.get("items"), dict):
         if isinstance(outer.get("items"), dict):
             errors += _check_specified_outside(inner, f"{path}.items", outer["items"], f"{outer_path}.items")

@@ -180,13 +180,15 @@ def _check_number(schema: Schema, value: int | float, path: str) -> list[FieldEr
     def refuse(text: str) -> None:
         errors.append(field_errors.invalid(location, value, f"{path} in body {text}"))
 
-    def fits(number: int | float, what: str) -> None:
+    def fits(number: int | float, subject: str) -> None:
         """Report an error if the number does not fit the Go type of the schema's format."""
         name = schema.get("format") or ""
         limit = _INT_LIMITS.get(name, 2**63)
         if schema.get("type") == "integer" and not (float(number).is_integer() and -limit <= number < limit):
-            how = f"with format {name}" if name else "(default format)"
-            errors.append(field_errors.invalid("<nil>", "", f"{what} value must be of type integer {how} in {path}"))
+            format_note = f"with format {name}" if name else "(default format)"
+            errors.append(
+                field_errors.invalid("<nil>", "", f"{subject} value must be of type integer {format_note} in {path}")
+            )
 
     fits(value, "Checked")
 

@@ -15,20 +15,20 @@ def validate_conditions(path: str, status: Object) -> Errors:
     errors: Errors = []
     seen: set[str] = set()
     for index, condition in enumerate(listed(status, "conditions")):
-        where, kind = f"{path}[{index}]", text(condition, "type")
+        field_path, kind = f"{path}[{index}]", text(condition, "type")
         if kind in seen:
-            errors.append(field_errors.duplicate(f"{where}.type", kind))
+            errors.append(field_errors.duplicate(f"{field_path}.type", kind))
         seen.add(kind)
-        errors += named(f"{where}.type", kind, names.qualified_name)
-        errors += one_of(f"{where}.status", text(condition, "status"), ("False", "True", "Unknown"))
+        errors += named(f"{field_path}.type", kind, names.qualified_name)
+        errors += one_of(f"{field_path}.status", text(condition, "status"), ("False", "True", "Unknown"))
         if (generation := condition.get("observedGeneration") or 0) < 0:
             detail = "must be greater than or equal to zero"
-            errors.append(field_errors.invalid(f"{where}.observedGeneration", generation, detail))
+            errors.append(field_errors.invalid(f"{field_path}.observedGeneration", generation, detail))
         if not condition.get("lastTransitionTime"):
-            errors.append(field_errors.required(f"{where}.lastTransitionTime"))
-        errors += _check_reason(f"{where}.reason", text(condition, "reason"))
+            errors.append(field_errors.required(f"{field_path}.lastTransitionTime"))
+        errors += _check_reason(f"{field_path}.reason", text(condition, "reason"))
         if len(text(condition, "message")) > _MESSAGE_LIMIT:
-            errors.append(field_errors.too_long(f"{where}.message", _MESSAGE_LIMIT))
+            errors.append(field_errors.too_long(f"{field_path}.message", _MESSAGE_LIMIT))
     return errors
 
 

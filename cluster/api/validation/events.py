@@ -77,14 +77,14 @@ def _check_series(event: Object) -> Errors:
 
 def _check_always(event: Object, raw: Object) -> Errors:
     """Require the involved object's namespace, and additional fields if the Event has an eventTime."""
-    namespace, about = (
+    namespace, object_namespace = (
         text(mapping(event, "metadata"), "namespace"),
         text(mapping(event, "involvedObject"), "namespace"),
     )
-    misplaced = [field_errors.invalid("involvedObject.namespace", about, "does not match event.namespace")]
+    misplaced = [field_errors.invalid("involvedObject.namespace", object_namespace, "does not match event.namespace")]
     if not event.get("eventTime"):
-        return [] if about == namespace or (not about and namespace == "default") else misplaced
-    errors: Errors = [] if about or namespace in ("default", "kube-system") else misplaced
+        return [] if object_namespace == namespace or (not object_namespace and namespace == "default") else misplaced
+    errors: Errors = [] if object_namespace or namespace in ("default", "kube-system") else misplaced
     shown = "reportingController" if _is_new(raw) else "reportingComponent"
     controller = text(event, "reportingComponent")
     if not controller:
@@ -108,8 +108,8 @@ def validate_event_update(new: Object, old: Object) -> Errors:
     if core.get("series") != before.get("series"):
         errors += _check_series(core)
     for key in _FIXED:
-        now, then = core.get(key), before.get(key)
-        if (now or None) == (then or None):
+        now, previous = core.get(key), before.get(key)
+        if (now or None) == (previous or None):
             continue
         if key in _SHOWN:
             now = shown(_SHOWN[key], now)

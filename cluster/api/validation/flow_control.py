@@ -137,19 +137,19 @@ def _check_verbs(path: str, verbs: Sequence[str]) -> Errors:
     return [] if set(verbs) <= set(_VERBS) else [field_errors.not_supported(path, list(verbs), _VERBS)]
 
 
-def _check_wildcard(path: str, values: Sequence[str], what: str) -> Errors:
+def _check_wildcard(path: str, values: Sequence[str], noun: str) -> Errors:
     if "*" not in values or len(values) == 1:
         return []
-    return [field_errors.invalid(path, list(values), f"if '*' is present, must not specify other {what}")]
+    return [field_errors.invalid(path, list(values), f"if '*' is present, must not specify other {noun}")]
 
 
 def _check_resources(path: str, rule: Object) -> Errors:
     errors = _check_verbs(f"{path}.verbs", listed(rule, "verbs"))
-    for key, what in (("apiGroups", "api group"), ("resources", "resource")):
+    for key, noun in (("apiGroups", "api group"), ("resources", "resource")):
         if values := listed(rule, key):
-            errors += _check_wildcard(f"{path}.{key}", values, f"{what}s")
+            errors += _check_wildcard(f"{path}.{key}", values, f"{noun}s")
         else:
-            errors.append(field_errors.required(f"{path}.{key}", f"resource rules must supply at least one {what}"))
+            errors.append(field_errors.required(f"{path}.{key}", f"resource rules must supply at least one {noun}"))
     namespaces, location = listed(rule, "namespaces"), f"{path}.namespaces"
     if not namespaces and not rule.get("clusterScope"):
         detail = "resource rules that are not cluster scoped must supply at least one namespace"
@@ -235,19 +235,19 @@ def _check_lending(path: str, holder: Object) -> Errors:
 
 def _check_limited(path: str, limited: Object) -> Errors:
     errors = _check_shares(path, limited)
-    response, where = mapping(limited, "limitResponse"), f"{path}.limitResponse"
+    response, field_path = mapping(limited, "limitResponse"), f"{path}.limitResponse"
     kind, queuing = text(response, "type"), response.get("queuing")
     if kind == "Reject":
         if queuing is not None:
             detail = "must be nil if limited.limitResponse.type is not Limited"
-            errors.append(field_errors.forbidden(f"{where}.queuing", detail))
+            errors.append(field_errors.forbidden(f"{field_path}.queuing", detail))
     elif kind != "Queue":
-        errors.append(field_errors.not_supported(f"{where}.type", kind, ("Queue", "Reject")))
+        errors.append(field_errors.not_supported(f"{field_path}.type", kind, ("Queue", "Reject")))
     elif queuing is None:
         detail = "must not be empty if limited.limitResponse.type is Limited"
-        errors.append(field_errors.required(f"{where}.queuing", detail))
+        errors.append(field_errors.required(f"{field_path}.queuing", detail))
     else:
-        errors += _check_queuing(f"{where}.queuing", queuing)
+        errors += _check_queuing(f"{field_path}.queuing", queuing)
     errors += _check_lending(path, limited)
     if (percent := limited.get("borrowingLimitPercent") or 0) < 0:
         detail = "if specified, must be a non-negative integer"

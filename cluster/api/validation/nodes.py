@@ -49,14 +49,14 @@ def _check_resources(status: Object) -> Errors:
 def _check_features(features: Sequence[str]) -> Errors:
     errors: Errors = []
     for index, feature in enumerate(features):
-        where = f"status.declaredFeatures[{index}]"
+        field_path = f"status.declaredFeatures[{index}]"
         if not _FEATURE.fullmatch(feature):
             detail = f"invalid feature name {field_errors.quoted(feature)}: {_FEATURE_ERROR}"
-            errors.append(field_errors.invalid(where, feature, detail))
+            errors.append(field_errors.invalid(field_path, feature, detail))
         if index and feature == features[index - 1]:
-            errors.append(field_errors.duplicate(where, feature))
+            errors.append(field_errors.duplicate(field_path, feature))
         elif index and feature < features[index - 1]:
-            errors.append(field_errors.invalid(where, feature, "list must be sorted alphabetically"))
+            errors.append(field_errors.invalid(field_path, feature, "list must be sorted alphabetically"))
     return errors
 
 
@@ -64,16 +64,16 @@ def _check_taints(path: str, taints: Sequence[Object]) -> Errors:
     errors: Errors = []
     seen: set[tuple[str, str]] = set()
     for index, taint in enumerate(taints):
-        where, key, effect = f"{path}[{index}]", text(taint, "key"), text(taint, "effect")
-        errors += named(f"{where}.key", key, names.qualified_name)
+        field_path, key, effect = f"{path}[{index}]", text(taint, "key"), text(taint, "effect")
+        errors += named(f"{field_path}.key", key, names.qualified_name)
         if faults := names.label_value(text(taint, "value")):
-            errors.append(field_errors.invalid(f"{where}.value", text(taint, "value"), ";".join(faults)))
-        where_effect = f"{where}.effect"
+            errors.append(field_errors.invalid(f"{field_path}.value", text(taint, "value"), ";".join(faults)))
+        where_effect = f"{field_path}.effect"
         errors += one_of(where_effect, effect, _EFFECTS) if effect else [field_errors.required(where_effect)]
         if (key, effect) in seen:
-            error = field_errors.duplicate(where, shown("core.Taint", taint))
+            error = field_errors.duplicate(field_path, shown("core.Taint", taint))
             detail = f"{error.message}: taints must be unique by key and effect pair"
-            errors.append(field_errors.FieldError(error.reason, where, detail))
+            errors.append(field_errors.FieldError(error.reason, field_path, detail))
         seen.add((key, effect))
     return errors
 
@@ -85,7 +85,7 @@ def validate_changed_node(new: Object, old: Object) -> Errors:
 
 def validate_node_update(new: Object, old: Object) -> Errors:
     """Validate a Node update. The Pod CIDRs and the provider ID can be set only once."""
-    spec, was, status = mapping(new, "spec"), mapping(old, "spec"), mapping(new, "status")
+    spec, old_spec, status = mapping(new, "spec"), mapping(old, "spec"), mapping(new, "status")
     errors = _check_resources(status) + _check_features(listed(status, "declaredFeatures"))
     addresses = listed(status, "addresses")
     errors += [
@@ -93,16 +93,16 @@ def validate_node_update(new: Object, old: Object) -> Errors:
         for index, address in enumerate(addresses)
         if address in addresses[:index]
     ]
-    before, after = listed(was, "podCIDRs"), listed(spec, "podCIDRs")
+    before, after = listed(old_spec, "podCIDRs"), listed(spec, "podCIDRs")
     if before:
         detail = 'node updates may not change podCIDR except from "" to valid'
         changed = len(before) != len(after) or sum(a != b for a, b in zip(before, after, strict=True))
         errors += [field_errors.forbidden("spec.podCIDRs", detail)] * int(changed)
-    if text(was, "providerID") and text(was, "providerID") != text(spec, "providerID"):
+    if text(old_spec, "providerID") and text(old_spec, "providerID") != text(spec, "providerID"):
         detail = 'node updates may not change providerID except from "" to valid'
         errors.append(field_errors.forbidden("spec.providerID", detail))
     errors += _check_taints("metadata.taints", listed(spec, "taints"))
-    if text(spec, "externalID") != text(was, "externalID"):
+    if text(spec, "externalID") != text(old_spec, "externalID"):
         errors.append(field_errors.forbidden("spec.externalID", "may not be updated"))
     return errors
 

@@ -155,9 +155,11 @@ def _check_limit(path: str, kind: str, item: Object) -> Errors:
     if kind == "PersistentVolumeClaim" and not any("storage" in mapping(item, key) for key in ("min", "max")):
         detail = "either minimum or maximum storage value is required, but neither was provided"
         errors.append(field_errors.required(f"{path}.limits", detail))
-    given = {key: mapping(item, key) for key in fields}
-    for name in sorted({name for amounts in given.values() for name in amounts}):
-        errors += _check_order(path, name, {key: amounts[name] for key, amounts in given.items() if name in amounts})
+    amounts_by_field = {key: mapping(item, key) for key in fields}
+    for name in sorted({name for amounts in amounts_by_field.values() for name in amounts}):
+        errors += _check_order(
+            path, name, {key: amounts[name] for key, amounts in amounts_by_field.items() if name in amounts}
+        )
     return errors
 
 
@@ -190,25 +192,32 @@ _ORDERS = (
 """Each entry: the lower key, the upper key, the key in the error path, the key whose value is shown, the message."""
 
 
-def _check_order(path: str, name: str, given: dict[str, str]) -> Errors:
+def _check_order(path: str, name: str, amounts_by_field: dict[str, str]) -> Errors:
     """min <= default request <= default limit <= max, as far as they are given; and the ratio of limit to request."""
     errors: Errors = []
-    amounts = {key: parse_quantity(value) for key, value in given.items()}
+    amounts = {key: parse_quantity(value) for key, value in amounts_by_field.items()}
     for low, high, blamed, value, detail in _ORDERS:
-        if low in given and high in given and amounts[low] > amounts[high]:
-            why = detail.format(canonical(given[low]), canonical(given[high]))
-            errors.append(field_errors.invalid(f"{path}.{blamed}[{name}]", canonical(given[value]), why))
-    if "maxLimitRequestRatio" in given:
-        where, ratio = f"{path}.maxLimitRequestRatio[{name}]", canonical(given["maxLimitRequestRatio"])
+        if low in amounts_by_field and high in amounts_by_field and amounts[low] > amounts[high]:
+            cause = detail.format(canonical(amounts_by_field[low]), canonical(amounts_by_field[high]))
+            errors.append(field_errors.invalid(f"{path}.{blamed}[{name}]", canonical(amounts_by_field[value]), cause))
+    if "maxLimitRequestRatio" in amounts_by_field:
+        field_path, ratio = f"{path}.maxLimitRequestRatio[{name}]", canonical(amounts_by_field["maxLimitRequestRatio"])
         if amounts["maxLimitRequestRatio"] < 1:
-            errors.append(field_errors.invalid(where, ratio, f"ratio {ratio} is less than 1"))
-        if "min" in given and "max" in given and amounts["min"]:
+            errors.append(field_errors.invalid(field_path, ratio, f"ratio {ratio} is less than 1"))
+        if "min" in amounts_by_field and "max" in amounts_by_field and amounts["min"]:
             most = amounts["max"] / amounts["min"]
             if amounts["maxLimitRequestRatio"] > most:
-                errors.append(field_errors.invalid(where, ratio, f"ratio {ratio} is greater than max/min = {most:.6f}"))
+                errors.append(
+                    field_errors.invalid(field_path, ratio, f"ratio {ratio} is greater than max/min = {most:.6f}")
+                )
     fixed = not is_native(name) or name.startswith("hugepages-")
-    if fixed and "default" in given and "defaultRequest" in given and amounts["default"] != amounts["defaultRequest"]:
-        requested, limit = canonical(given["defaultRequest"]), canonical(given["default"])
+    if (
+        fixed
+        and "default" in amounts_by_field
+        and "defaultRequest" in amounts_by_field
+        and amounts["default"] != amounts["defaultRequest"]
+    ):
+        requested, limit = canonical(amounts_by_field["defaultRequest"]), canonical(amounts_by_field["default"])
         detail = f"default value {limit} must equal to defaultRequest value {requested} in {name}"
         errors.append(field_errors.invalid(f"{path}.defaultRequest[{name}]", requested, detail))
     return errors

@@ -68,8 +68,8 @@ def validate_requirements(
         elif not _may_overcommit(name):
             detail = "Limit must be set for non overcommitable resources"
             errors.append(field_errors.required(f"{path}.limits", detail))
-    given = limits.keys() | requests.keys()
-    if any(name.startswith(_HUGE_PAGES) for name in given) and not given & {"cpu", "memory"}:
+    resource_names = limits.keys() | requests.keys()
+    if any(name.startswith(_HUGE_PAGES) for name in resource_names) and not resource_names & {"cpu", "memory"}:
         errors.append(field_errors.forbidden(path, "HugePages require cpu or memory"))
     if used := listed(resources, "claims"):
         errors += _check_claims(f"{path}.claims", used, claims)
@@ -140,27 +140,27 @@ def _check_claims(path: str, used: Sequence[Object], known: Collection[str]) -> 
     seen: set[str] = set()
     with_request: set[str] = set()
     for index, claim in enumerate(used):
-        where, name, request = f"{path}[{index}]", text(claim, "name"), text(claim, "request")
+        field_path, name, request = f"{path}[{index}]", text(claim, "name"), text(claim, "request")
         if not name:
-            errors.append(field_errors.required(where))
+            errors.append(field_errors.required(field_path))
             continue
         if name in seen:
-            errors.append(field_errors.duplicate(where, name))
+            errors.append(field_errors.duplicate(field_path, name))
         else:
-            errors += named(f"{where}.request", request, names.dns_label) if request else []
+            errors += named(f"{field_path}.request", request, names.dns_label) if request else []
             key = f"{name}/{request}" if request else name
             if key in seen:
-                errors.append(field_errors.duplicate(where, key))
+                errors.append(field_errors.duplicate(field_path, key))
             elif not request and name in with_request:
-                errors.append(field_errors.duplicate(where, name))
+                errors.append(field_errors.duplicate(field_path, name))
             seen.add(key)
             if request:
                 with_request.add(name)
         if name not in known:
-            those = f": {', '.join(sorted(known))}" if known else " which is empty"
-            error = field_errors.not_found(where, name)
-            detail = f"{error.message}: must be one of the names in pod.spec.resourceClaims{those}"
-            errors.append(field_errors.FieldError(error.reason, where, detail))
+            choices = f": {', '.join(sorted(known))}" if known else " which is empty"
+            error = field_errors.not_found(field_path, name)
+            detail = f"{error.message}: must be one of the names in pod.spec.resourceClaims{choices}"
+            errors.append(field_errors.FieldError(error.reason, field_path, detail))
     return errors
 
 
@@ -190,8 +190,8 @@ def validate_pod_resources(path: str, spec: Object) -> Errors:
         for name, amount in sorted(mapping(mapping(container, "resources"), "limits").items()):
             if name in limits and parse_quantity(amount) > parse_quantity(limits[name]):
                 detail = f"must be less than or equal to pod limits of {canonical(limits[name])}"
-                where = f"{path}.containers[{index}][{name}].limits"
-                errors.append(field_errors.invalid(where, canonical(amount), detail))
+                field_path = f"{path}.containers[{index}][{name}].limits"
+                errors.append(field_errors.invalid(field_path, canonical(amount), detail))
     return errors
 
 
@@ -202,8 +202,8 @@ def _totals(spec: Object, key: str) -> dict[str, Quantity]:
     largest: dict[str, Quantity] = {}
 
     def amounts(container: Object) -> list[tuple[str, Quantity]]:
-        given = mapping(mapping(container, "resources"), key)
-        return [(name, Quantity.parse(value)) for name, value in given.items()]
+        quantities = mapping(mapping(container, "resources"), key)
+        return [(name, Quantity.parse(value)) for name, value in quantities.items()]
 
     def add(sums: dict[str, Quantity], name: str, amount: Quantity) -> None:
         sums[name] = sums[name] + amount if name in sums else amount

@@ -135,13 +135,13 @@ def _check_update(new: Object, old: Object, *, signs: bool = False, decides: boo
     counts = {kind: tuple(_count(status, kind) for status in (after, before)) for kind in (*_DECISIONS, "Failed")}
     errors += [
         field_errors.forbidden(path, f'updates may not remove a condition of type "{kind}"')
-        for kind, (now, then) in counts.items()
-        if now < then
+        for kind, (now, previous) in counts.items()
+        if now < previous
     ]
     errors += [
         field_errors.forbidden(path, f'updates may not add a condition of type "{kind}"')
-        for kind, (now, then) in counts.items()
-        if kind in _DECISIONS and not decides and now > then
+        for kind, (now, previous) in counts.items()
+        if kind in _DECISIONS and not decides and now > previous
     ]
     certificate, known = text(after, "certificate"), text(before, "certificate")
     if certificate == known:
@@ -168,8 +168,8 @@ def _certificate_error(encoded: str) -> str:
     blocks = [match[1] for match in _BLOCK.finditer(content)]
     if not blocks:
         return "must contain at least one CERTIFICATE PEM block"
-    if wrong := next((block for block in blocks if block != "CERTIFICATE"), None):
-        return f"only CERTIFICATE PEM blocks are allowed, found {field_errors.quoted(wrong)}"
+    if bad_block := next((block for block in blocks if block != "CERTIFICATE"), None):
+        return f"only CERTIFICATE PEM blocks are allowed, found {field_errors.quoted(bad_block)}"
     from cryptography import x509
 
     try:

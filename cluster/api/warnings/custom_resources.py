@@ -16,11 +16,11 @@ def finalizer_warnings(obj: Object, old: Object | None) -> list[str]:
     before = ((old or {}).get("metadata") or {}).get("finalizers") or ()
     warnings = []
     for name in sorted({*((obj.get("metadata") or {}).get("finalizers") or ())} - {*before}):
-        where = f"metadata.finalizers: {quoted(name)}: "
-        warnings += [where + error for error in names.qualified_name(name)]
+        prefix = f"metadata.finalizers: {quoted(name)}: "
+        warnings += [prefix + error for error in names.qualified_name(name)]
         if "/" not in name and name not in _STANDARD:
             wanted = "finalizer name including a path (/)" if "." in name else "finalizer name"
             warnings.append(
-                f"{where}prefer a domain-qualified {wanted} to avoid accidental conflicts with other finalizer writers"
+                f"{prefix}prefer a domain-qualified {wanted} to avoid accidental conflicts with other finalizer writers"
             )
     return warnings

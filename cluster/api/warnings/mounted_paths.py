@@ -33,15 +33,15 @@ def overlapping(volumes: Iterable[Object]) -> list[str]:
             source = volume.get(key) or {}
             if len(source.get("items") or ()) > 1:
                 places = _items(source, "")
-                what = f"{shown} {quoted(source.get(named_by) or '')}" if named_by else shown
-                warnings += [_warning(name, what, clash) for clash in _Paths().add(places)]
+                description = f"{shown} {quoted(source.get(named_by) or '')}" if named_by else shown
+                warnings += [_warning(name, description, clash) for clash in _Paths().add(places)]
         if volume.get("projected"):
             warnings += _in_projected(name, volume["projected"].get("sources") or ())
     return warnings
 
 
-def _warning(volume: str, what: str, clash: str) -> str:
-    return f"volume {quoted(volume)} ({what}): overlapping paths: {clash}"
+def _warning(volume: str, description: str, clash: str) -> str:
+    return f"volume {quoted(volume)} ({description}): overlapping paths: {clash}"
 
 
 def _items(source: Object, shown: str) -> list[_FilePath]:

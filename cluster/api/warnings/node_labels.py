@@ -32,11 +32,11 @@ def of_terms(path: str, terms: Iterable[Object], *, preferred: bool = False, sin
     warnings = []
     for index, term in enumerate(terms):
         location = path if single else f"{path}[{index}]"
-        where = f"{location}.preference" if preferred else location
+        term_path = f"{location}.preference" if preferred else location
         for number, requirement in enumerate(
             (term.get("preference") or {} if preferred else term).get("matchExpressions") or ()
         ):
-            at, key = f"{where}.matchExpressions[{number}]", requirement.get("key") or ""
+            at, key = f"{term_path}.matchExpressions[{number}]", requirement.get("key") or ""
             if text := renamed(key):
                 warnings.append(f"{at}.key: {key} is {text}")
             if preferred:

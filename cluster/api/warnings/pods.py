@@ -63,11 +63,11 @@ def _of_pod(path: str, annotations: Object, spec: Object) -> list[str]:
     if affinity:
         warnings += _of_node_affinity(f"{path}spec.affinity.nodeAffinity", affinity.get("nodeAffinity") or {})
     for index, constraint in enumerate(spec.get("topologySpreadConstraints") or ()):
-        where, key = f"{path}spec.topologySpreadConstraints[{index}]", constraint.get("topologyKey") or ""
+        field_path, key = f"{path}spec.topologySpreadConstraints[{index}]", constraint.get("topologyKey") or ""
         if text := node_labels.renamed(key):
-            warnings.append(f"{where}.topologyKey: {key} is {text}")
+            warnings.append(f"{field_path}.topologyKey: {key} is {text}")
         if constraint.get("labelSelector") is None:
-            warnings.append(f"{where}.labelSelector: {_NO_SELECTOR}")
+            warnings.append(f"{field_path}.labelSelector: {_NO_SELECTOR}")
     if annotations:
         warnings += _of_annotations(path, annotations)
     warnings += _of_volumes(f"{path}spec.volumes", spec.get("volumes") or ())
@@ -84,12 +84,12 @@ def _of_pod(path: str, annotations: Object, spec: Object) -> list[str]:
     if annotations:
         warnings += _of_profiles(path, annotations, spec)
     containers = list(_containers(spec))
-    for where, container in containers:
+    for field_path, container in containers:
         if resources := container.get("resources"):
             for key in ("limits", "requests"):
-                warnings += _fractions(f"{path}spec.{where}.resources.{key}", resources.get(key) or {})
+                warnings += _fractions(f"{path}spec.{field_path}.resources.{key}", resources.get(key) or {})
         if len(variables := container.get("env") or ()) > 1:
-            warnings += _hidden(f"{path}spec.{where}.env", variables)
+            warnings += _hidden(f"{path}spec.{field_path}.env", variables)
     warnings += _of_ports(f"{path}spec.", containers)
     if (spec.get("terminationGracePeriodSeconds") or 0) < 0:
         text = "must be >= 0; negative values are invalid and will be treated as 1"
@@ -171,18 +171,20 @@ def _repeated(path: str, items: Iterable[Object], key: str) -> list[str]:
 def _of_profiles(path: str, annotations: Object, spec: Object) -> list[str]:
     """Warn about security profile annotations that fields have replaced."""
     warnings = []
-    pod_context, where = spec.get("securityContext") or {}, f"{path}metadata.annotations"
+    pod_context, field_path = spec.get("securityContext") or {}, f"{path}metadata.annotations"
     if _SECCOMP_OF_POD in annotations and pod_context.get("seccompProfile") is None:
-        warnings.append(f'{where}[{_SECCOMP_OF_POD}]: non-functional in v1.27+; use the "seccompProfile" field instead')
+        warnings.append(
+            f'{field_path}[{_SECCOMP_OF_POD}]: non-functional in v1.27+; use the "seccompProfile" field instead'
+        )
     for _, container in _containers(spec):
         context, name = container.get("securityContext") or {}, container.get("name") or ""
         key = _SECCOMP_OF_CONTAINER + name
         if key in annotations and context.get("seccompProfile") is None:
-            warnings.append(f'{where}[{key}]: non-functional in v1.27+; use the "seccompProfile" field instead')
+            warnings.append(f'{field_path}[{key}]: non-functional in v1.27+; use the "seccompProfile" field instead')
         key = _APP_ARMOR + name
         profile = context.get("appArmorProfile") or pod_context.get("appArmorProfile")
         if key in annotations and profile is None:
-            warnings.append(f'{where}[{key}]: deprecated since v1.30; use the "appArmorProfile" field instead')
+            warnings.append(f'{field_path}[{key}]: deprecated since v1.30; use the "appArmorProfile" field instead')
     return warnings
 
 
@@ -208,33 +210,33 @@ def _of_ports(path: str, containers: Iterable[tuple[str, Object]]) -> list[str]:
     ports: dict[tuple[int, str], list[tuple[str, Object]]] = {}
     for container_path, container in containers:
         for index, port in enumerate(container.get("ports") or ()):
-            where = f"{path}{container_path}.ports[{index}]"
+            field_path = f"{path}{container_path}.ports[{index}]"
             if port.get("hostIP") and not port.get("hostPort"):
-                warnings.append(f"{where}: hostIP set without hostPort: {_go_port(port)}")
+                warnings.append(f"{field_path}: hostIP set without hostPort: {_go_port(port)}")
             others = ports.setdefault((port.get("containerPort") or 0, port.get("protocol") or ""), [])
-            warnings += [text for other in others if (text := _clash(where, port, *other))]
+            warnings += [text for other in others if (text := _clash(field_path, port, *other))]
             if len(others) < _COMPARED_PORTS:
-                others.append((where, port))
+                others.append((field_path, port))
             name = port.get("name")
             if name and name in names:
                 first = names[name]
                 text = f"duplicate port name {quoted(name)} with {first}"
-                by_name.append(f"{where}: {text}, services and probes that select ports by name will use {first}")
+                by_name.append(f"{field_path}: {text}, services and probes that select ports by name will use {first}")
             elif name:
-                names[name] = where
+                names[name] = field_path
     return warnings + by_name
 
 
-def _clash(where: str, port: Object, other_path: str, other: Object) -> str:
+def _clash(field_path: str, port: Object, other_path: str, other: Object) -> str:
     (address, number), (its_address, its_number) = (
         (entry.get("hostIP") or "", entry.get("hostPort") or 0) for entry in (port, other)
     )
     if (address, number) == (its_address, its_number):
-        return f"{where}: duplicate port definition with {other_path}"
+        return f"{field_path}: duplicate port definition with {other_path}"
     if not number or not its_number:
-        return f"{where}: overlapping port definition with {other_path}"
+        return f"{field_path}: overlapping port definition with {other_path}"
     if number == its_number and bool(address) != bool(its_address):
-        return f"{where}: dangerously ambiguous port definition with {other_path}"
+        return f"{field_path}: dangerously ambiguous port definition with {other_path}"
     return ""
 
 

@@ -65,18 +65,18 @@ def _admin_access_path(request: AdmissionRequest) -> str:
             listed(mapping(mapping(mapping(claim or {}, "status"), "allocation"), "devices"), "results")
             for claim in (request.obj, request.old)
         )
-        given = [] if any(result.get("adminAccess") for result in old) else new
+        entries = [] if any(result.get("adminAccess") for result in old) else new
         path = "status.allocation.devices.results"
     elif request.operation == CREATE:
         spec = mapping(request.obj or {}, "spec")
         devices = mapping(mapping(spec, "spec") if "spec" in spec else spec, "devices")
-        given, path = (
+        entries, path = (
             [mapping(device_request, "exactly") for device_request in listed(devices, "requests")],
             "spec.devices.requests",
         )
     else:
         return ""
-    admin_index = next((index for index, entry in enumerate(given) if entry.get("adminAccess")), None)
+    admin_index = next((index for index, entry in enumerate(entries) if entry.get("adminAccess")), None)
     return "" if admin_index is None else f"{path}[{admin_index}].adminAccess"
 
 

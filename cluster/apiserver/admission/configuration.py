@@ -23,10 +23,10 @@ class PluginConfiguration:
 
     def open(self, kind: str, api_versions: tuple[str, ...]) -> ConfigReader:
         """Return a reader for the configuration. Raises ValueError if it has the wrong kind or apiVersion."""
-        given = self.fields.get("kind"), self.fields.get("apiVersion")
-        if given[0] != kind or given[1] not in api_versions:
+        actual = self.fields.get("kind"), self.fields.get("apiVersion")
+        if actual[0] != kind or actual[1] not in api_versions:
             raise ValueError(
-                f'{self.path}: no kind "{given[0]}" is registered for version "{given[1]}";'
+                f'{self.path}: no kind "{actual[0]}" is registered for version "{actual[1]}";'
                 f" expected kind {kind}, apiVersion {api_versions[0]}"
             )
         return ConfigReader(self.path)

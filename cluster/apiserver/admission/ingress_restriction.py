@@ -35,10 +35,10 @@ class IngressRestriction(Plugin):
         is_service = request.resource.plural == "services"
         if request.user.name != USER:
             if is_service and "system:masters" not in request.user.groups and _claims_node_ports(request):
-                why = (
+                message = (
                     f"only the ingress controller can set the label {GATEWAY_SERVICE_LABEL} or a Gateway's target ports"
                 )
-                raise refuse(request, why)
+                raise refuse(request, message)
             return
         if request.old is not None and not (_is_gateway_service if is_service else _is_managed_by_ingress)(request.old):
             raise refuse(request, "the ingress controller can only modify objects that it created")

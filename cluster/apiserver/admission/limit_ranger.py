@@ -28,9 +28,9 @@ class LimitRanger(Plugin):
             defaults: Object = next(
                 (i for i in spec_of(limit_range).get("limits") or () if i.get("type") == "Container"), {}
             )
-            for what, containers in (("init container", "initContainers"), ("container", "containers")):
+            for noun, containers in (("init container", "initContainers"), ("container", "containers")):
                 for container in spec_of(request.obj).get(containers) or ():
-                    notes.extend(_apply_defaults(container, defaults, what))
+                    notes.extend(_apply_defaults(container, defaults, noun))
         if notes:
             metadata = request.obj.setdefault("metadata", {})
             note = "LimitRanger plugin set: " + "; ".join(notes)
@@ -60,18 +60,18 @@ def _applies_to(request: AdmissionRequest) -> bool:
     return not request.subresource
 
 
-def _apply_defaults(container: Object, defaults: Object, what: str) -> Iterator[str]:
+def _apply_defaults(container: Object, defaults: Object, noun: str) -> Iterator[str]:
     """Set the container's missing requests and limits. Yield a note on each for the annotation."""
-    given = container.get("resources") or {}
+    requirements = container.get("resources") or {}
     for kind, source in (("requests", "defaultRequest"), ("limits", "default")):
         wanted = defaults.get(source) or {}
-        have = given.get(kind) or {}
-        added = sorted(wanted.keys() - have.keys())
+        current = requirements.get(kind) or {}
+        added = sorted(wanted.keys() - current.keys())
         if added:
-            given = {**given, kind: {**have, **{name: wanted[name] for name in added}}}
-            yield f"{', '.join(added)} {kind.removesuffix('s')} for {what} {container.get('name')}"
-    if given:
-        container["resources"] = given
+            requirements = {**requirements, kind: {**current, **{name: wanted[name] for name in added}}}
+            yield f"{', '.join(added)} {kind.removesuffix('s')} for {noun} {container.get('name')}"
+    if requirements:
+        container["resources"] = requirements
 
 
 def _pod_errors(pod: Object, item: Object) -> Iterator[str]:
@@ -145,8 +145,8 @@ def _claim_errors(claim: Object, item: Object) -> Iterator[str]:
 
 
 def _amounts_of(container: Object) -> tuple[Amounts, Amounts]:
-    given = container.get("resources") or {}
-    return _parse_quantities(given.get("requests")), _parse_quantities(given.get("limits"))
+    requirements = container.get("resources") or {}
+    return _parse_quantities(requirements.get("requests")), _parse_quantities(requirements.get("limits"))
 
 
 def _parse_quantities(amounts: Mapping[str, str | int] | None) -> dict[str, Quantity]:

@@ -121,8 +121,8 @@ class NodeRestriction(Plugin):
         quoted_node = quoted(node)
         old, new = request.old or {}, request.obj or {}
         if spec_of(old).get("nodeName") != node:
-            why = f"node {quoted_node} can only update pod status for pods with spec.nodeName set to itself"  # noqa: S608  # no SQL
-            raise refuse(request, why)
+            message = f"node {quoted_node} can only update pod status for pods with spec.nodeName set to itself"  # noqa: S608  # no SQL
+            raise refuse(request, message)
         if (old["metadata"].get("labels") or {}) != ((new.get("metadata") or {}).get("labels") or {}):
             raise refuse(request, f"node {quoted_node} cannot update labels through pod status")
         claims = [(pod.get("status") or {}).get("resourceClaimStatuses") or [] for pod in (old, new)]
@@ -172,8 +172,8 @@ class NodeRestriction(Plugin):
         uid = existing["metadata"]["uid"]
         if owner.get("uid") != uid:
             raise refuse(request, f"node {node} UID mismatch: expected {owner.get('uid')} got {uid}")
-        if what := _forbidden_reference(spec):
-            raise refuse(request, f"node {quoted_node} can not create pods that reference {what}")
+        if reference_kind := _forbidden_reference(spec):
+            raise refuse(request, f"node {quoted_node} can not create pods that reference {reference_kind}")
 
     async def _check_token_request(self, request: AdmissionRequest, node: str) -> None:
         """Allow a kubelet to request tokens only for Pods on its node."""
@@ -231,7 +231,7 @@ def _forbidden_reference(spec: Object) -> str:
         "persistentvolumeclaims (via ephemeral volumes)": any("ephemeral" in source for source in volumes),
         "serviceaccounts (via projected volumes)": any("serviceAccountToken" in source for source in projected),
     }
-    return next((what for what, applies in checks.items() if applies), "")
+    return next((reference_kind for reference_kind, applies in checks.items() if applies), "")
 
 
 def _node(request: AdmissionRequest, node: str) -> None:
@@ -312,7 +312,7 @@ def _signing_request(request: AdmissionRequest, node: str) -> None:
 def _resource_slice(request: AdmissionRequest, node: str) -> None:
     for obj in (request.obj, request.old):
         if obj is not None and spec_of(obj).get("nodeName") != node:
-            why = "can only create ResourceSlice with the same NodeName as the requesting node"
+            message = "can only create ResourceSlice with the same NodeName as the requesting node"
             if request.operation == DELETE:
-                why = "can only delete ResourceSlice with the same NodeName as the requesting node"
-            raise refuse(request, why)
+                message = "can only delete ResourceSlice with the same NodeName as the requesting node"
+            raise refuse(request, message)

@@ -38,20 +38,20 @@ class Priority(Plugin):
         if chosen is not None:
             value = int(chosen.get("value") or 0)
             policy = chosen.get("preemptionPolicy") or DEFAULT_POLICY
-        given = spec.get("priority")
-        if given is not None and given != value:
+        requested = spec.get("priority")
+        if requested is not None and requested != value:
             raise refuse(
                 request,
-                f"the integer value of priority ({given}) must not be provided in pod spec; priority admission"
+                f"the integer value of priority ({requested}) must not be provided in pod spec; priority admission"
                 f" controller computed {value} from the given PriorityClass name",
             )
         spec["priority"] = value
-        given = spec.get("preemptionPolicy")
-        if given is not None and given != policy:
+        requested = spec.get("preemptionPolicy")
+        if requested is not None and requested != policy:
             raise refuse(
                 request,
-                f"the string value of PreemptionPolicy ({given}) must not be provided in pod spec; priority admission"
-                f" controller computed {policy} from the given PriorityClass name",
+                f"the string value of PreemptionPolicy ({requested}) must not be provided in pod spec; priority"
+                f" admission controller computed {policy} from the given PriorityClass name",
             )
         spec["preemptionPolicy"] = policy
 

@@ -78,8 +78,8 @@ class ServiceAccount(Plugin):
             await asyncio.sleep(DEFAULT_ACCOUNT_INTERVAL)
             account = self.reader.get(resources.SERVICE_ACCOUNTS, namespace, name)
         if account is None:
-            why = f'error looking up service account {namespace}/{name}: serviceaccount "{name}" not found'
-            raise refuse(request, why)
+            message = f'error looking up service account {namespace}/{name}: serviceaccount "{name}" not found'
+            raise refuse(request, message)
         return account
 
 

@@ -20,8 +20,8 @@ class DenyServiceExternalIPs(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         if request.subresource or request.obj is None:
             return
-        had = set(spec_of(request.old).get("externalIPs") or ())
-        if not set(spec_of(request.obj).get("externalIPs") or ()) <= had:
+        old_ips = set(spec_of(request.old).get("externalIPs") or ())
+        if not set(spec_of(request.obj).get("externalIPs") or ()) <= old_ips:
             raise refuse(request, "Use of external IPs is denied by admission control.")
 
 

@@ -53,8 +53,8 @@ class PersistentVolumeClaimResize(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         if request.subresource or request.obj is None or request.old is None:
             return
-        wanted, had = _storage(request.obj), _storage(request.old)
-        if wanted is None or had is None or wanted <= had:
+        wanted, old_size = _storage(request.obj), _storage(request.old)
+        if wanted is None or old_size is None or wanted <= old_size:
             return
         if (request.old.get("status") or {}).get("phase") != "Bound":
             raise refuse(request, "Only bound persistent volume claims can be expanded")

@@ -186,21 +186,21 @@ def availability_from_endpoints(
     backend: Backend, service: Object | None, slices: Iterable[Object]
 ) -> Availability | None:
     """Derive availability from the Service and its EndpointSlices. Return None if the server must be probed."""
-    where = f'service/{backend.service} in "{backend.namespace}"'
+    description = f'service/{backend.service} in "{backend.namespace}"'
     if service is None:
-        return Availability("False", "ServiceNotFound", f"{where} is not present")
+        return Availability("False", "ServiceNotFound", f"{description} is not present")
     spec = service.get("spec") or {}
     if spec.get("type", "ClusterIP") != "ClusterIP":
         return None
     port = next((p for p in spec.get("ports") or () if p.get("port") == backend.port), None)
     if port is None:
-        return Availability("False", "ServicePortError", f"{where} is not listening on port {backend.port}")
+        return Availability("False", "ServicePortError", f"{description} is not listening on port {backend.port}")
     parts = list(slices)
     if not parts:
-        return Availability("False", "EndpointsNotFound", f"cannot find endpointslices for {where}")
+        return Availability("False", "EndpointsNotFound", f"cannot find endpointslices for {description}")
     name = port.get("name") or ""
     if not any(_has_ready(part) and _has_port(part, name) for part in parts):
-        text = f'endpointslices for {where} have no addresses with port name "{name}"'
+        text = f'endpointslices for {description} have no addresses with port name "{name}"'
         return Availability("False", "MissingEndpoints", text)
     return None
 

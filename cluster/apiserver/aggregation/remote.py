@@ -87,8 +87,8 @@ class Remote:
             return responses.text(f"{error}\n", 500)
         onward = headers.onward(request.headers, request.remote or "")
         headers.replace_headers(onward, identity(user), _IDENTITY)
-        manner = ProxyOptions(_unreachable, _timeout(route), refuse_redirects=True, session=self._connections())
-        return await forward(request, target, onward, manner)
+        options = ProxyOptions(_unreachable, _timeout(route), refuse_redirects=True, session=self._connections())
+        return await forward(request, target, onward, options)
 
     # The apiserver's own requests.
 
@@ -181,5 +181,5 @@ def _unavailable(text: str) -> web.Response:
     return responses.text(f"{text}\n", 503)
 
 
-def _unreachable(target: Target, why: str) -> web.Response:
-    return _unavailable(f"error trying to reach service: {why}")
+def _unreachable(target: Target, cause: str) -> web.Response:
+    return _unavailable(f"error trying to reach service: {cause}")

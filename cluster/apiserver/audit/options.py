@@ -60,46 +60,50 @@ def add_flags(parser: argparse.ArgumentParser, duration: Callable[[str], float],
 
 def pop_options(values: dict[str, Any]) -> AuditOptions:
     """Remove the audit flags from `values` and return them as options. Raises ValueError for inconsistent values."""
-    given = {name: values.pop(f"audit_{name}") for name in _DESTINATIONS}
+    destinations = {name: values.pop(f"audit_{name}") for name in _DESTINATIONS}
     queues = {}
     for backend in ("log", "webhook"):
         flags = {name: values.pop(f"audit_{backend}_{name.replace('-', '_')}") for name in _QUEUE_FLAGS}
         queues[backend] = _queue(backend, flags)
     return AuditOptions(
-        given["policy_file"],
-        given["webhook_config_file"],
-        given["webhook_initial_backoff"],
+        destinations["policy_file"],
+        destinations["webhook_config_file"],
+        destinations["webhook_initial_backoff"],
         LogSettings(
-            given["log_path"], given["log_maxage"], given["log_maxbackup"], given["log_maxsize"], given["log_compress"]
+            destinations["log_path"],
+            destinations["log_maxage"],
+            destinations["log_maxbackup"],
+            destinations["log_maxsize"],
+            destinations["log_compress"],
         ),
         queues["log"],
         queues["webhook"],
     )
 
 
-def _queue(backend: str, given: Mapping[str, Any]) -> QueueSettings:
-    mode, batched = given["mode"], given["mode"] == BATCH
+def _queue(backend: str, flags: Mapping[str, Any]) -> QueueSettings:
+    mode, batched = flags["mode"], flags["mode"] == BATCH
     if batched:
         for name in ("batch-buffer-size", "batch-max-size"):
-            if given[name] <= 0:
-                raise ValueError(f"invalid audit batch {backend} {name} {given[name]}, must be a positive number")
-    if given["truncate-max-event-size"] <= 0 or given["truncate-max-batch-size"] < given["truncate-max-event-size"]:
+            if flags[name] <= 0:
+                raise ValueError(f"invalid audit batch {backend} {name} {flags[name]}, must be a positive number")
+    if flags["truncate-max-event-size"] <= 0 or flags["truncate-max-batch-size"] < flags["truncate-max-event-size"]:
         raise ValueError(
-            f"invalid audit truncate {backend} max batch size {given['truncate-max-batch-size']}, must be greater than"
-            f" max event size ({given['truncate-max-event-size']}), which must be a positive number"
+            f"invalid audit truncate {backend} max batch size {flags['truncate-max-batch-size']}, must be greater than"
+            f" max event size ({flags['truncate-max-event-size']}), which must be a positive number"
         )
-    throttled = batched and given["batch-throttle-enable"]
-    if throttled and (given["batch-throttle-qps"] <= 0 or given["batch-throttle-burst"] <= 0):
+    throttled = batched and flags["batch-throttle-enable"]
+    if throttled and (flags["batch-throttle-qps"] <= 0 or flags["batch-throttle-burst"] <= 0):
         raise ValueError(f"invalid audit batch {backend} throttle QPS or burst, must be a positive number")
-    truncated = given["truncate-enabled"]
+    truncated = flags["truncate-enabled"]
     return QueueSettings(
         mode,
-        given["batch-buffer-size"],
+        flags["batch-buffer-size"],
         # In every mode, the events of all waiting requests are written together.
-        max(given["batch-max-size"], 400) if backend == "log" or not batched else given["batch-max-size"],
-        given["batch-max-wait"] if batched else 0.0,
-        given["batch-throttle-qps"] if throttled else 0.0,
-        given["batch-throttle-burst"],
-        given["truncate-max-event-size"] if truncated else 0,
-        given["truncate-max-batch-size"] if truncated else 0,
+        max(flags["batch-max-size"], 400) if backend == "log" or not batched else flags["batch-max-size"],
+        flags["batch-max-wait"] if batched else 0.0,
+        flags["batch-throttle-qps"] if throttled else 0.0,
+        flags["batch-throttle-burst"],
+        flags["truncate-max-event-size"] if truncated else 0,
+        flags["truncate-max-batch-size"] if truncated else 0,
     )

@@ -155,45 +155,45 @@ _RULE = (
 )  # fmt: skip
 
 
-def _rule(reader: ConfigReader, given: Fields, path: str, shared: _Shared) -> Rule:
-    reader.known(given, path, _RULE)
-    level = reader.text(given.get("level"), f"{path}.level")
+def _rule(reader: ConfigReader, fields: Fields, path: str, shared: _Shared) -> Rule:
+    reader.known(fields, path, _RULE)
+    level = reader.text(fields.get("level"), f"{path}.level")
     if not level:
         reader.errors.append(required(f"{path}.level"))
     elif level not in LEVEL_NAMES:
         reader.errors.append(not_supported(f"{path}.level", level, list(LEVEL_NAMES)))
-    urls = reader.strings(given.get("nonResourceURLs"), f"{path}.nonResourceURLs")
+    urls = reader.strings(fields.get("nonResourceURLs"), f"{path}.nonResourceURLs")
     reader.errors += _url_errors(urls, f"{path}.nonResourceURLs")
-    if urls and (given.get("resources") or given.get("namespaces")):
-        why = "rules cannot apply to both regular resources and non-resource URLs"
-        reader.errors.append(invalid(f"{path}.nonResourceURLs", list(urls), why))
-    own = given.get("omitManagedFields")
-    listed = reader.objects(given.get("resources"), f"{path}.resources")
+    if urls and (fields.get("resources") or fields.get("namespaces")):
+        detail = "rules cannot apply to both regular resources and non-resource URLs"
+        reader.errors.append(invalid(f"{path}.nonResourceURLs", list(urls), detail))
+    own = fields.get("omitManagedFields")
+    listed = reader.objects(fields.get("resources"), f"{path}.resources")
     return Rule(
         AuditConfig(
             LEVEL_NAMES.get(level, Level.NONE),
-            shared.omitted | _stages(reader, given.get("omitStages"), f"{path}.omitStages"),
+            shared.omitted | _stages(reader, fields.get("omitStages"), f"{path}.omitStages"),
             omit_managed_fields=reader.flag(own, f"{path}.omitManagedFields", shared.omit_managed_fields),
         ),
-        reader.strings(given.get("users"), f"{path}.users"),
-        reader.strings(given.get("userGroups"), f"{path}.userGroups"),
-        reader.strings(given.get("verbs"), f"{path}.verbs"),
-        reader.strings(given.get("namespaces"), f"{path}.namespaces"),
+        reader.strings(fields.get("users"), f"{path}.users"),
+        reader.strings(fields.get("userGroups"), f"{path}.userGroups"),
+        reader.strings(fields.get("verbs"), f"{path}.verbs"),
+        reader.strings(fields.get("namespaces"), f"{path}.namespaces"),
         tuple(_resources(reader, entry, at) for at, entry in listed),
         urls,
     )
 
 
-def _resources(reader: ConfigReader, given: Fields, path: str) -> Resources:
-    reader.known(given, path, ("group", "resources", "resourceNames"))
-    group = reader.text(given.get("group"), f"{path}.group")
-    if group and (wrong := dns_subdomain(group)):
-        reader.errors.append(invalid(f"{path}.group", group, ",".join(wrong)))
-    kinds = reader.strings(given.get("resources"), f"{path}.resources")
-    names = reader.strings(given.get("resourceNames"), f"{path}.resourceNames")
+def _resources(reader: ConfigReader, fields: Fields, path: str) -> Resources:
+    reader.known(fields, path, ("group", "resources", "resourceNames"))
+    group = reader.text(fields.get("group"), f"{path}.group")
+    if group and (problems := dns_subdomain(group)):
+        reader.errors.append(invalid(f"{path}.group", group, ",".join(problems)))
+    kinds = reader.strings(fields.get("resources"), f"{path}.resources")
+    names = reader.strings(fields.get("resourceNames"), f"{path}.resourceNames")
     if names and not kinds:
-        why = "using resourceNames requires at least one resource"
-        reader.errors.append(invalid(f"{path}.resourceNames", list(names), why))
+        detail = "using resourceNames requires at least one resource"
+        reader.errors.append(invalid(f"{path}.resourceNames", list(names), detail))
     return Resources(group, kinds, names)
 
 
@@ -203,14 +203,14 @@ def _url_errors(urls: Sequence[str], path: str) -> list[FieldError]:
         if url != "*" and not url.startswith("/"):
             errors.append(invalid(f"{path}[{at}]", url, "non-resource URL rules must begin with a '/' character"))
         if url != "*" and "*" in url[:-1]:
-            why = "non-resource URL wildcards '*' must be the final character of the rule"
-            errors.append(invalid(f"{path}[{at}]", url, why))
+            detail = "non-resource URL wildcards '*' must be the final character of the rule"
+            errors.append(invalid(f"{path}[{at}]", url, detail))
     return errors
 
 
-def _stages(reader: ConfigReader, given: Any, path: str) -> frozenset[Stage]:
+def _stages(reader: ConfigReader, value: Any, path: str) -> frozenset[Stage]:
     stages = set()
-    for at, word in enumerate(reader.strings(given, path)):
+    for at, word in enumerate(reader.strings(value, path)):
         if word in tuple(Stage):
             stages.add(Stage(word))
         else:

@@ -97,8 +97,8 @@ async def _impersonate_in_mode(
             refused = replace(identity, resource="groups", name=group)
             raise forbidden_error(refused, f"impersonating the {description} group is not allowed")
     await _require_each(authorizer, _groups(identity, wanted))
-    if why := _extra_error(wanted):
-        raise forbidden_error(replace(identity, resource="userextras"), why)
+    if problem := _extra_error(wanted):
+        raise forbidden_error(replace(identity, resource="userextras"), problem)
     await _require_each(authorizer, _extras(identity, wanted))
     return Impersonation(_with_implied_groups(wanted), identity.verb)
 

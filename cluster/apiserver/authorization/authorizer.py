@@ -113,21 +113,21 @@ _ABAC_FIELDS = {
 }
 
 
-def _abac_policy(given: object) -> AbacPolicy:
+def _abac_policy(value: object) -> AbacPolicy:
     """Parse a policy strictly, so that a typo cannot grant more than intended. Raises ValueError."""
-    if not isinstance(given, dict) or given.get("kind") != "Policy":
-        kind = given.get("kind") if isinstance(given, dict) else given
+    if not isinstance(value, dict) or value.get("kind") != "Policy":
+        kind = value.get("kind") if isinstance(value, dict) else value
         raise ValueError(f"kind is {kind!r}, expected 'Policy'")
-    if given.get("apiVersion") != ABAC_VERSION:
-        raise ValueError(f"apiVersion is {given.get('apiVersion')!r}, expected {ABAC_VERSION!r}")
-    spec = given.get("spec")
+    if value.get("apiVersion") != ABAC_VERSION:
+        raise ValueError(f"apiVersion is {value.get('apiVersion')!r}, expected {ABAC_VERSION!r}")
+    spec = value.get("spec")
     if not isinstance(spec, dict):
         raise ValueError("spec is not an object")
     if unknown := sorted(spec.keys() - _ABAC_FIELDS.keys() - {"readonly"}):
         raise ValueError(f"unknown field {unknown[0]!r}")
     strings = {attribute: spec.get(name, "") for name, attribute in _ABAC_FIELDS.items()}
-    if wrong := [name for name, attribute in _ABAC_FIELDS.items() if not isinstance(strings[attribute], str)]:
-        raise ValueError(f"{wrong[0]} is {spec[wrong[0]]!r}, expected a string")
+    if bad_fields := [name for name, attribute in _ABAC_FIELDS.items() if not isinstance(strings[attribute], str)]:
+        raise ValueError(f"{bad_fields[0]} is {spec[bad_fields[0]]!r}, expected a string")
     readonly = spec.get("readonly", False)
     if not isinstance(readonly, bool):
         raise ValueError(f"readonly is {readonly!r}, expected true or false")
@@ -296,8 +296,8 @@ def forbidden_error(attributes: Attributes, reason: str = "") -> Forbidden:
         text = f"User {user} cannot {a.verb} path {quoted(a.path)}"
     else:
         resource = f"{a.resource}/{a.subresource}" if a.subresource else a.resource
-        where = f"in the namespace {quoted(a.namespace)}" if a.namespace else "at the cluster scope"
-        text = f"User {user} cannot {a.verb} resource {quoted(resource)} in API group {quoted(a.group)} {where}"
+        scope = f"in the namespace {quoted(a.namespace)}" if a.namespace else "at the cluster scope"
+        text = f"User {user} cannot {a.verb} resource {quoted(resource)} in API group {quoted(a.group)} {scope}"
     if reason:
         text = f"{text}: {reason}"
     if not a.is_resource:

@@ -59,43 +59,43 @@ def load(path: str) -> tuple[AuthorizerSettings, ...]:
     return tuple(settings)
 
 
-def _authorizer(reader: ConfigReader, given: Fields, path: str) -> AuthorizerSettings:
-    reader.known(given, path, ("type", "name", "webhook"))
-    kind = reader.text(given.get("type"), f"{path}.type")
-    name = reader.text(given.get("name"), f"{path}.name")
+def _authorizer(reader: ConfigReader, fields: Fields, path: str) -> AuthorizerSettings:
+    reader.known(fields, path, ("type", "name", "webhook"))
+    kind = reader.text(fields.get("type"), f"{path}.type")
+    name = reader.text(fields.get("name"), f"{path}.name")
     if not kind:
         reader.errors.append(required(f"{path}.type"))
     elif kind not in TYPES:
         reader.errors.append(not_supported(f"{path}.type", kind, TYPES))
     if not name:
         reader.errors.append(required(f"{path}.name"))
-    elif wrong := dns_subdomain(name):
-        reader.errors.append(invalid(f"{path}.name", name, f"authorizer name is invalid: {', '.join(wrong)}"))
+    elif problems := dns_subdomain(name):
+        reader.errors.append(invalid(f"{path}.name", name, f"authorizer name is invalid: {', '.join(problems)}"))
     if kind != "Webhook":
-        if given.get("webhook") is not None:
+        if fields.get("webhook") is not None:
             reader.errors.append(invalid(f"{path}.webhook", "non-null", "may only be specified when type=Webhook"))
         return AuthorizerSettings(kind, name)
-    if given.get("webhook") is None:
+    if fields.get("webhook") is None:
         reader.errors.append(required(f"{path}.webhook", "required when type=Webhook"))
         return AuthorizerSettings(kind, name)
-    webhook = reader.fields(given["webhook"], f"{path}.webhook")
+    webhook = reader.fields(fields["webhook"], f"{path}.webhook")
     return AuthorizerSettings(kind, name, _webhook(reader, webhook, f"{path}.webhook"))
 
 
-def _webhook(reader: ConfigReader, given: Fields, path: str) -> WebhookSettings:
-    reader.known(given, path, _WEBHOOK)
-    timeout = _seconds(reader, given, path, "timeout", 0.0)
+def _webhook(reader: ConfigReader, fields: Fields, path: str) -> WebhookSettings:
+    reader.known(fields, path, _WEBHOOK)
+    timeout = _seconds(reader, fields, path, "timeout", 0.0)
     if timeout > _MAX_TIMEOUT:
-        reader.errors.append(invalid(f"{path}.timeout", str(given["timeout"]), "must be > 0s and <= 30s"))
-    allowed = _seconds(reader, given, path, "authorizedTTL", 300.0)
-    denied = _seconds(reader, given, path, "unauthorizedTTL", 30.0)
-    version = _choice(reader, given, path, "subjectAccessReviewVersion", ("v1", "v1beta1"))
-    policy = _choice(reader, given, path, "failurePolicy", (NO_OPINION, DENY))
-    conditions = _conditions(reader, given, path)
-    cache_allowed = reader.flag(given.get("cacheAuthorizedRequests"), f"{path}.cacheAuthorizedRequests", True)
-    cache_denied = reader.flag(given.get("cacheUnauthorizedRequests"), f"{path}.cacheUnauthorizedRequests", True)
+        reader.errors.append(invalid(f"{path}.timeout", str(fields["timeout"]), "must be > 0s and <= 30s"))
+    allowed = _seconds(reader, fields, path, "authorizedTTL", 300.0)
+    denied = _seconds(reader, fields, path, "unauthorizedTTL", 30.0)
+    version = _choice(reader, fields, path, "subjectAccessReviewVersion", ("v1", "v1beta1"))
+    policy = _choice(reader, fields, path, "failurePolicy", (NO_OPINION, DENY))
+    conditions = _conditions(reader, fields, path)
+    cache_allowed = reader.flag(fields.get("cacheAuthorizedRequests"), f"{path}.cacheAuthorizedRequests", True)
+    cache_denied = reader.flag(fields.get("cacheUnauthorizedRequests"), f"{path}.cacheUnauthorizedRequests", True)
     return WebhookSettings(
-        _kubeconfig(reader, given, f"{path}.connectionInfo"),
+        _kubeconfig(reader, fields, f"{path}.connectionInfo"),
         timeout,
         AccessWebhookSettings(
             version, allowed if cache_allowed else 0.0, denied if cache_denied else 0.0, policy, conditions
@@ -103,8 +103,8 @@ def _webhook(reader: ConfigReader, given: Fields, path: str) -> WebhookSettings:
     )
 
 
-def _seconds(reader: ConfigReader, given: Fields, path: str, name: str, default: float) -> float:
-    text = reader.text(given.get(name), f"{path}.{name}")
+def _seconds(reader: ConfigReader, fields: Fields, path: str, name: str, default: float) -> float:
+    text = reader.text(fields.get(name), f"{path}.{name}")
     if not text:
         if not default:
             reader.errors.append(required(f"{path}.{name}"))
@@ -119,8 +119,8 @@ def _seconds(reader: ConfigReader, given: Fields, path: str, name: str, default:
     return seconds
 
 
-def _choice(reader: ConfigReader, given: Fields, path: str, name: str, choices: tuple[str, ...]) -> str:
-    chosen = reader.text(given.get(name), f"{path}.{name}")
+def _choice(reader: ConfigReader, fields: Fields, path: str, name: str, choices: tuple[str, ...]) -> str:
+    chosen = reader.text(fields.get(name), f"{path}.{name}")
     if not chosen:
         reader.errors.append(required(f"{path}.{name}"))
     elif chosen not in choices:
@@ -128,12 +128,12 @@ def _choice(reader: ConfigReader, given: Fields, path: str, name: str, choices: 
     return chosen
 
 
-def _conditions(reader: ConfigReader, given: Fields, path: str) -> tuple[str, ...]:
-    listed = reader.objects(given.get("matchConditions"), f"{path}.matchConditions")
+def _conditions(reader: ConfigReader, fields: Fields, path: str) -> tuple[str, ...]:
+    listed = reader.objects(fields.get("matchConditions"), f"{path}.matchConditions")
     if len(listed) > _MAX_CONDITIONS:
         reader.errors.append(too_many(f"{path}.matchConditions", len(listed), _MAX_CONDITIONS))
     if listed:
-        _choice(reader, given, path, "matchConditionSubjectAccessReviewVersion", ("v1",))
+        _choice(reader, fields, path, "matchConditionSubjectAccessReviewVersion", ("v1",))
     expressions: list[str] = []
     for at, entry in listed:
         reader.known(entry, at, ("expression",))
@@ -157,8 +157,8 @@ def _check_expression(reader: ConfigReader, expression: str, path: str) -> None:
         reader.errors.append(invalid(path, expression, f"compilation failed: {error}"))
 
 
-def _kubeconfig(reader: ConfigReader, given: Fields, path: str) -> str:
-    info = reader.fields(given.get("connectionInfo"), path)
+def _kubeconfig(reader: ConfigReader, fields: Fields, path: str) -> str:
+    info = reader.fields(fields.get("connectionInfo"), path)
     reader.known(info, path, ("type", "kubeConfigFile"))
     kind = reader.text(info.get("type"), f"{path}.type")
     file = reader.text(info.get("kubeConfigFile"), f"{path}.kubeConfigFile")

@@ -17,9 +17,9 @@ _Axis = list[tuple[str, int]]
 """The distinct values of one field of a rule, each with a bit mask of the held rules that allow it."""
 
 
-def missing_rules(held: Sequence[PolicyRule], given: Iterable[PolicyRule]) -> list[PolicyRule]:
-    """Return the first parts of `given` that `held` does not cover, split into single verbs, groups and resources."""
-    return list(itertools.islice((part for rule in given for part in _missing(held, rule)), MISSING_LIMIT))
+def missing_rules(held: Sequence[PolicyRule], requested: Iterable[PolicyRule]) -> list[PolicyRule]:
+    """Return the first parts of `requested` that `held` does not cover, as single verbs, groups and resources."""
+    return list(itertools.islice((part for rule in requested for part in _missing(held, rule)), MISSING_LIMIT))
 
 
 def describe(rules: Iterable[PolicyRule]) -> str:

@@ -34,8 +34,8 @@ def served(definition: Object) -> list[CustomResource]:
         return []
     spec = definition["spec"]
     names = (definition.get("status") or {}).get("acceptedNames") or spec["names"]
-    every = tuple(sorted({path for version in spec["versions"] for path in _selectable(version)}))
-    return [_resource(definition, version, names, every) for version in spec["versions"] if version.get("served")]
+    all_paths = tuple(sorted({path for version in spec["versions"] for path in _selectable(version)}))
+    return [_resource(definition, version, names, all_paths) for version in spec["versions"] if version.get("served")]
 
 
 def _selectable(version: Mapping[str, Any]) -> tuple[str, ...]:

@@ -51,9 +51,9 @@ class CustomKind(Kind):
     def _converted(self, obj: Object, version: str) -> Object:
         if self.converter is not None:
             # Request handlers call `converted` first. Internal readers are synchronous and cannot call a webhook.
-            what = f"conversion webhook for {obj['apiVersion']}, Kind={obj['kind']}"
-            why = f"internal readers cannot call webhooks; use the storage version {obj['apiVersion']}"
-            raise ApiError(f"{what} failed: {why}", code=500, reason="")
+            description = f"conversion webhook for {obj['apiVersion']}, Kind={obj['kind']}"
+            message = f"internal readers cannot call webhooks; use the storage version {obj['apiVersion']}"
+            raise ApiError(f"{description} failed: {message}", code=500, reason="")
         obj["apiVersion"] = version
         return obj
 

@@ -101,16 +101,16 @@ def _clash(wanted: Any, present: Any, taken: set[str]) -> str | None:
 def _set_approval_condition(definition: Object, now: str) -> None:
     text = (definition["metadata"].get("annotations") or {}).get(APPROVAL) or ""
     if text.startswith("unapproved"):
-        why = f"not approved: {text!r}".replace("'", '"')
-        set_condition(definition, _CONFORMANT, "False", "UnapprovedAnnotation", why, now)
+        message = f"not approved: {text!r}".replace("'", '"')
+        set_condition(definition, _CONFORMANT, "False", "UnapprovedAnnotation", message, now)
     elif text.startswith("https://"):
         set_condition(definition, _CONFORMANT, "True", "ApprovedAnnotation", f"approved in {text}", now)
     else:
-        why = (
+        message = (
             f'protected groups must have approval annotation "{APPROVAL}", '
             "see https://github.com/kubernetes/enhancements/pull/1111"
         )
-        set_condition(definition, _CONFORMANT, "False", "MissingAnnotation", why, now)
+        set_condition(definition, _CONFORMANT, "False", "MissingAnnotation", message, now)
 
 
 def set_condition(definition: Object, name: str, status: str, reason: str, message: str, now: str) -> None:

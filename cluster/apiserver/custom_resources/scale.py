@@ -14,17 +14,17 @@ from cluster.machinery.status_errors import ApiError
 
 def scale_of(resource: CustomResource, obj: Object) -> Object:
     """Return the object's Scale. Raises ApiError (500) if the replicas field is missing or not an integer."""
-    where = resource.scale or {}
+    scale_paths = resource.scale or {}
     metadata = obj["metadata"]
     try:
-        replicas = nested_int(obj, where["specReplicasPath"])
-        status: Object = {"replicas": nested_int(obj, where["statusReplicasPath"]) or 0}
+        replicas = nested_int(obj, scale_paths["specReplicasPath"])
+        status: Object = {"replicas": nested_int(obj, scale_paths["statusReplicasPath"]) or 0}
     except ValueError as error:
         raise ApiError(f"Internal error occurred: {error}") from None
     if replicas is None:
-        path = where["specReplicasPath"]
+        path = scale_paths["specReplicasPath"]
         raise ApiError(f'Internal error occurred: the spec replicas field "{path}" does not exist')
-    selector = paths.find(where["labelSelectorPath"], obj) if where.get("labelSelectorPath") else []
+    selector = paths.find(scale_paths["labelSelectorPath"], obj) if scale_paths.get("labelSelectorPath") else []
     if selector and isinstance(selector[0], str) and selector[0]:
         status["selector"] = selector[0]
     kept = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")

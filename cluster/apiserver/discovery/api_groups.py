@@ -69,11 +69,15 @@ def wants_aggregated(accept: str) -> bool:
         kind, *parameters = (part.strip() for part in offer.split(";"))
         if kind not in (JSON, "application/*", "*/*"):
             continue
-        given = dict(parameter.partition("=")[::2] for parameter in parameters)
-        if given.get("as") == "APIGroupDiscoveryList":
-            if given.get("g") == "apidiscovery.k8s.io" and given.get("v") == "v2" and kind == JSON:
+        media_parameters = dict(parameter.partition("=")[::2] for parameter in parameters)
+        if media_parameters.get("as") == "APIGroupDiscoveryList":
+            if (
+                media_parameters.get("g") == "apidiscovery.k8s.io"
+                and media_parameters.get("v") == "v2"
+                and kind == JSON
+            ):
                 return True
-        elif "as" not in given:
+        elif "as" not in media_parameters:
             return False
     return False
 

@@ -207,23 +207,23 @@ def _parser(program: str) -> argparse.ArgumentParser:
 def parse(argv: list[str], program: str = "kube-apiserver") -> Options:
     """Parse the flags. Exit with a message if a flag is invalid or missing."""
     parser = _parser(program)
-    given, unknown = parser.parse_known_args(argv)
+    flags, unknown = parser.parse_known_args(argv)
     for word in unknown:
         if not word.startswith("--"):
             parser.error(f"{word!r} is not a flag; pass values as --flag=value")
         sys.stderr.write(f"flag {word.partition('=')[0]} has no effect here\n")
-    if not given.etcd_servers:
+    if not flags.etcd_servers:
         parser.error(
             "--etcd-servers must be specified, e.g. --etcd-servers=http://127.0.0.1:2379, "
             "or without etcd --etcd-servers=embedded:///var/lib/hanse/store.db"
         )
-    if bool(given.tls_cert_file) != bool(given.tls_private_key_file):
+    if bool(flags.tls_cert_file) != bool(flags.tls_private_key_file):
         parser.error("--tls-cert-file and --tls-private-key-file must be specified together")
-    if any(server.startswith(SCHEME) for server in given.etcd_servers):
-        if (given.workers or 1) > 1:
-            parser.error(f"--workers={given.workers} needs etcd: only one process can open an embedded store")
-        given.workers = 1
-    values = vars(given)
+    if any(server.startswith(SCHEME) for server in flags.etcd_servers):
+        if (flags.workers or 1) > 1:
+            parser.error(f"--workers={flags.workers} needs etcd: only one process can open an embedded store")
+        flags.workers = 1
+    values = vars(flags)
     for name in ("service_account_key_file", "service_account_issuer"):
         # Upstream does not split these values, so an existing file with a comma in its name is kept intact.
         given_words = ([value] if os.path.exists(value) else value.split(",") for value in values[name])
@@ -238,14 +238,14 @@ def parse(argv: list[str], program: str = "kube-apiserver") -> Options:
     except ValueError as error:
         parser.error(str(error))
     access: AccessOptions = values["access"]
-    if access.authorization_config and (given.authorization_mode or access.authorization_webhook.config_file):
+    if access.authorization_config and (flags.authorization_mode or access.authorization_webhook.config_file):
         parser.error(
             "--authorization-config can not be specified when --authorization-mode or --authorization-webhook-* flags"
             " are defined"
         )
     if not access.authorization_config:
-        given.authorization_mode = given.authorization_mode or ("AlwaysAllow",)
-    if "AlwaysAllow" in given.authorization_mode:
+        flags.authorization_mode = flags.authorization_mode or ("AlwaysAllow",)
+    if "AlwaysAllow" in flags.authorization_mode:
         sys.stderr.write(
             "--authorization-mode is AlwaysAllow: every authenticated user has full access; "
             "set --authorization-mode=Node,RBAC for anything but testing\n"

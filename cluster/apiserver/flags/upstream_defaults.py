@@ -14,13 +14,13 @@ _LIST_FLAGS = ("--authorization-mode", "--enable-admission-plugins", "--disable-
 
 def with_upstream_defaults(arguments: Sequence[str]) -> list[str]:
     """Return the arguments with upstream's defaults added. Flags that are specified keep their values."""
-    given = _peek(arguments)
+    flags = _peek(arguments)
     # Upstream disables anonymous requests if they would have full access.
-    modes = (given.authorization_mode or "AlwaysAllow").split(",")
-    authorizes = given.authorization_config or "AlwaysAllow" not in modes
-    anonymous = authorizes and not _configures_anonymous(given.authentication_config)
-    disabled = given.disable_admission_plugins.split(",")
-    if _OWN_PLUGIN not in given.enable_admission_plugins.split(","):
+    modes = (flags.authorization_mode or "AlwaysAllow").split(",")
+    authorizes = flags.authorization_config or "AlwaysAllow" not in modes
+    anonymous = authorizes and not _configures_anonymous(flags.authentication_config)
+    disabled = flags.disable_admission_plugins.split(",")
+    if _OWN_PLUGIN not in flags.enable_admission_plugins.split(","):
         disabled.append(_OWN_PLUGIN)
     return [
         *(["--anonymous-auth=true"] if anonymous else []),
@@ -28,18 +28,18 @@ def with_upstream_defaults(arguments: Sequence[str]) -> list[str]:
         "--workers=1",
         *arguments,
         f"--disable-admission-plugins={','.join(filter(None, disabled))}",
-        f"--enable-admission-plugins={given.enable_admission_plugins}",
-        *([f"--authorization-mode={given.authorization_mode}"] if given.authorization_mode else []),
+        f"--enable-admission-plugins={flags.enable_admission_plugins}",
+        *([f"--authorization-mode={flags.authorization_mode}"] if flags.authorization_mode else []),
     ]
 
 
 def is_from_envtest(arguments: Sequence[str]) -> bool:
     """Return whether this is envtest's command line: a loopback address, and a certificate as ServiceAccount key."""
-    given = _peek(arguments)
+    flags = _peek(arguments)
     try:
-        if not ipaddress.ip_address(given.bind_address).is_loopback:
+        if not ipaddress.ip_address(flags.bind_address).is_loopback:
             return False
-        key = Path(given.service_account_key_file).read_bytes()
+        key = Path(flags.service_account_key_file).read_bytes()
     except (OSError, ValueError):
         return False  # the apiserver reports the invalid flag
     return b"-----BEGIN CERTIFICATE-----" in key and b"KEY-----" not in key

@@ -29,8 +29,8 @@ def dangling(level: str, *, exists: bool) -> Object:
     named = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}"'
     if exists:
         return {"type": "Dangling", "status": "False", "reason": "Found", "message": f"{named} and it exists"}
-    why = f"{named} but there is no such object"
-    return {"type": "Dangling", "status": "True", "reason": "NotFound", "message": why}
+    message = f"{named} but there is no such object"
+    return {"type": "Dangling", "status": "True", "reason": "NotFound", "message": message}
 
 
 def missing_condition(schema: Object, *, exists: bool) -> Object | None:

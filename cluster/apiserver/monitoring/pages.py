@@ -45,9 +45,9 @@ class PrometheusPages:
             raise BadRequest(f"the path {route.path!r} must not contain '..'")
         onward = headers.onward(request.headers, request.remote or "")
         target = self._prometheus.target(request.rel_url.raw_path_qs)
-        manner = ProxyOptions(_unreachable, _SECONDS, session=self._prometheus.session())
-        return await forward(request, target, onward, manner)
+        options = ProxyOptions(_unreachable, _SECONDS, session=self._prometheus.session())
+        return await forward(request, target, onward, options)
 
 
-def _unreachable(target: Target, why: str) -> ApiError:
-    return ServiceUnavailable(f"Prometheus at {target.authority} is unreachable: {why}")
+def _unreachable(target: Target, cause: str) -> ApiError:
+    return ServiceUnavailable(f"Prometheus at {target.authority} is unreachable: {cause}")

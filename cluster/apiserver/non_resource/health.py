@@ -49,9 +49,9 @@ class Health:
         )
 
     async def _run(self, endpoint: str, name: str) -> str:
-        why = await self._checks[endpoint][name]()
-        self._results[endpoint, name, "error" if why else "success"] += 1
-        return why
+        failure = await self._checks[endpoint][name]()
+        self._results[endpoint, name, "error" if failure else "success"] += 1
+        return failure
 
     async def serve(self, path: str, query: Query) -> web.Response | None:
         """Serve a health endpoint, or return None for any other path."""
@@ -62,8 +62,10 @@ class Health:
         if name:
             if name not in checks:
                 return None
-            why = await self._run(endpoint, name)
-            return responses.text("ok" if not why else f"internal server error: {why}\n", 200 if not why else 500)
+            failure = await self._run(endpoint, name)
+            return responses.text(
+                "ok" if not failure else f"internal server error: {failure}\n", 200 if not failure else 500
+            )
         return await self._run_all_checks(endpoint, checks, query.texts("exclude"), verbose="verbose" in query)
 
     async def _run_all_checks(
@@ -74,9 +76,9 @@ class Health:
             if name in excluded:
                 lines.append(f"[+]{name} excluded: ok")
                 continue
-            why = await self._run(endpoint, name)
-            failed = failed or bool(why)
-            lines.append(f"[-]{name} failed: reason withheld" if why else f"[+]{name} ok")
+            failure = await self._run(endpoint, name)
+            failed = failed or bool(failure)
+            lines.append(f"[-]{name} failed: reason withheld" if failure else f"[+]{name} ok")
         unknown = sorted({name for name in excluded if name not in checks})
         if unknown:
             shown = ",".join(f'"{name}"' for name in unknown)

@@ -95,7 +95,7 @@ class ProxyOptions:
 
 
 async def forward(
-    request: web.BaseRequest, target: Target, headers: CIMultiDict[str], manner: ProxyOptions
+    request: web.BaseRequest, target: Target, headers: CIMultiDict[str], options: ProxyOptions
 ) -> web.StreamResponse:
     """
     Return the backend's response, or the result of `manner.failure` if the backend is unreachable.
@@ -107,14 +107,14 @@ async def forward(
     if proxied.is_upgrade(request.headers):
         try:
             return await tunnel(
-                request, target, headers, CONNECT_SECONDS, REDIRECT_REFUSED if manner.refuse_redirects else ""
+                request, target, headers, CONNECT_SECONDS, REDIRECT_REFUSED if options.refuse_redirects else ""
             )
         except (OSError, TimeoutError) as error:
-            return _failed(manner, target, error)
-    if manner.session is not None:
-        return await _exchange(manner.session, request, target, headers, manner)
+            return _failed(options, target, error)
+    if options.session is not None:
+        return await _exchange(options.session, request, target, headers, options)
     async with new_session(target.dial, target.proxy) as session:
-        return await _exchange(session, request, target, headers, manner)
+        return await _exchange(session, request, target, headers, options)
 
 
 def new_session(dial: Dial | None = None, proxy: str = "") -> aiohttp.ClientSession:
@@ -133,7 +133,7 @@ async def _exchange(
     request: web.BaseRequest,
     target: Target,
     headers: CIMultiDict[str],
-    manner: ProxyOptions,
+    options: ProxyOptions,
 ) -> web.StreamResponse:
     response: web.StreamResponse | None = None
     try:
@@ -146,19 +146,19 @@ async def _exchange(
             server_hostname=(target.server_name or None) if target.scheme == "https" else None,
             proxy=http_proxy(target.proxy),
             allow_redirects=False,
-            timeout=aiohttp.ClientTimeout(total=manner.total_seconds, sock_connect=CONNECT_SECONDS),
+            timeout=aiohttp.ClientTimeout(total=options.total_seconds, sock_connect=CONNECT_SECONDS),
         ) as answer:
-            if manner.refuse_redirects and 300 <= answer.status <= 399 and answer.headers.get("Location"):
+            if options.refuse_redirects and 300 <= answer.status <= 399 and answer.headers.get("Location"):
                 return responses.text(REDIRECT_REFUSED, HTTPStatus.BAD_GATEWAY)
-            if manner.refusal is not None and not 200 <= answer.status <= 206:
+            if options.refusal is not None and not 200 <= answer.status <= 206:
                 text = await answer.content.read(MAX_ERROR_BODY_BYTES)
-                raise manner.refusal(answer.status, text.decode(errors="replace"))
+                raise options.refusal(answer.status, text.decode(errors="replace"))
             response = web.StreamResponse(status=answer.status, reason=answer.reason)
-            await _stream_response(request, answer, response, manner.rewriter)
+            await _stream_response(request, answer, response, options.rewriter)
             return response
     except (aiohttp.ClientError, TimeoutError, OSError) as error:
         if response is None or not response.prepared:
-            return _failed(manner, target, error)
+            return _failed(options, target, error)
         # Abort the connection, so that a truncated response does not look complete.
         log.debug("the response from %s was interrupted: %s", target.authority, error)
         if request.transport is not None:
@@ -193,8 +193,8 @@ async def _stream_response(
     await response.write_eof()
 
 
-def _failed(manner: ProxyOptions, target: Target, error: BaseException) -> web.StreamResponse:
-    failure = manner.failure(target, why(error, target.authority))
+def _failed(options: ProxyOptions, target: Target, error: BaseException) -> web.StreamResponse:
+    failure = options.failure(target, why(error, target.authority))
     if isinstance(failure, ApiError):
         raise failure from None
     return failure

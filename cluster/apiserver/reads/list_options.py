@@ -78,13 +78,13 @@ def check_version(text: str) -> None:
     if not text:
         return
     if not (text.isascii() and text.isdigit()):
-        why = "invalid syntax"
+        detail = "invalid syntax"
     elif len(text) > 20 or int(text) >= 1 << 64:
-        why = "value out of range"
+        detail = "value out of range"
     else:
         return
     raise ApiError(
-        f'resourceVersion: Invalid value: "{text}": strconv.ParseUint: parsing "{text}": {why}', code=500, reason=""
+        f'resourceVersion: Invalid value: "{text}": strconv.ParseUint: parsing "{text}": {detail}', code=500, reason=""
     )
 
 
@@ -142,29 +142,29 @@ def encode_continue(revision: int, start: str) -> str:
 
 def decode_continue(token: str) -> tuple[int, str]:
     """Return (revision, start). Revision -1 means the latest state, without consistency. Raises BadRequest."""
-    why = "continue key is not valid"
+    detail = "continue key is not valid"
     try:
         raw = base64.urlsafe_b64decode(token + "=" * (-len(token) % 4))
     except (binascii.Error, ValueError):
-        raise BadRequest(f"invalid continue token: {why}: illegal base64 data at input byte 0") from None
+        raise BadRequest(f"invalid continue token: {detail}: illegal base64 data at input byte 0") from None
     try:
         fields = json.loads(raw)
     except ValueError:
         first = raw[:1].decode("latin-1")
         text = f"invalid character '{first}' looking for beginning of value"
-        raise BadRequest(f"invalid continue token: {why}: {text}") from None
+        raise BadRequest(f"invalid continue token: {detail}: {text}") from None
     if not isinstance(fields, dict) or fields.get("v") != "meta.k8s.io/v1":
         version = fields.get("v") if isinstance(fields, dict) else ""
         raise BadRequest(
-            f"invalid continue token: {why}: server does not recognize this encoded version {version or ''}"
+            f"invalid continue token: {detail}: server does not recognize this encoded version {version or ''}"
         )
     revision, start = fields.get("rv"), fields.get("start")
     if not isinstance(revision, int) or revision == 0:
         raise BadRequest(
-            f"invalid continue token: {why}: incorrect encoded start resourceVersion (version meta.k8s.io/v1)"
+            f"invalid continue token: {detail}: incorrect encoded start resourceVersion (version meta.k8s.io/v1)"
         )
     if not isinstance(start, str) or not start:
-        raise BadRequest(f"invalid continue token: {why}: encoded start key empty (version meta.k8s.io/v1)")
+        raise BadRequest(f"invalid continue token: {detail}: encoded start key empty (version meta.k8s.io/v1)")
     if start.startswith("/") or "/../" in f"/{start}/":
-        raise BadRequest(f"invalid continue token: {why}: {start}")
+        raise BadRequest(f"invalid continue token: {detail}: {start}")
     return revision, start

@@ -132,8 +132,8 @@ class Allocator:
                 raise NotAllocated("provided port is already allocated")
             return wanted
         tries = [random.randint(first, last) for _ in range(_TRIES)]  # noqa: S311
-        every: Iterable[int] = itertools.chain(tries, range(first, last + 1))
-        for port in every:
+        candidates: Iterable[int] = itertools.chain(tries, range(first, last + 1))
+        for port in candidates:
             if await self._reserve_port(port, name, rollback):
                 return port
         raise RangeIsFull("range is full")

@@ -27,8 +27,8 @@ def old_metric(metric: Object, side: str) -> Object:
     """Convert a v2 metric to v1. `side` is `target` for the spec and `current` for the status."""
     converted: Object = {"type": metric.get("type", "")}
     for source in _SOURCES:
-        if isinstance(given := metric.get(source), dict):
-            converted[source] = _old_source(source, given, side)
+        if isinstance(source_fields := metric.get(source), dict):
+            converted[source] = _old_source(source, source_fields, side)
     return converted
 
 
@@ -36,8 +36,8 @@ def new_metric(metric: Object, side: str) -> Object:
     """Convert a metric from a v1 annotation to v2."""
     converted: Object = {"type": metric.get("type", "")}
     for source in _SOURCES:
-        if isinstance(given := metric.get(source), dict):
-            converted[source] = _new_source(source, given, side)
+        if isinstance(source_fields := metric.get(source), dict):
+            converted[source] = _new_source(source, source_fields, side)
     return converted
 
 
@@ -49,36 +49,38 @@ def _value_names(source: str, side: str) -> Mapping[str, str]:
     return {"averageValue": average} if source == "pods" else {"value": f"{side}Value", "averageValue": average}
 
 
-def _old_source(source: str, given: Object, side: str) -> Object:
+def _old_source(source: str, source_fields: Object, side: str) -> Object:
     names = _value_names(source, side)
-    values = given.get(side) or {}
+    values = source_fields.get(side) or {}
     written = {old: values[new] for new, old in names.items() if values.get(new) is not None}
     if needed := _NEEDED.get((source, side)):
         written.setdefault(needed, "0")
     if source in _NAMED:
-        written |= {"name": given.get("name", ""), "container": given.get("container")}
+        written |= {"name": source_fields.get("name", ""), "container": source_fields.get("container")}
     else:
-        metric = given.get("metric") or {}
+        metric = source_fields.get("metric") or {}
         selector = "metricSelector" if source == "external" else "selector"
         written |= {"metricName": metric.get("name", ""), selector: metric.get("selector")}
     if source == "object":
-        described = given.get("describedObject") or {}
+        described = source_fields.get("describedObject") or {}
         written["target"] = {name: described[name] for name in ("kind", "name", "apiVersion") if name in described}
     return _in_field_order(written)
 
 
-def _new_source(source: str, given: Object, side: str) -> Object:
-    values = {new: given[old] for new, old in _value_names(source, side).items() if given.get(old) is not None}
+def _new_source(source: str, source_fields: Object, side: str) -> Object:
+    values = {
+        new: source_fields[old] for new, old in _value_names(source, side).items() if source_fields.get(old) is not None
+    }
     if side == "target":
         if source == "object" and "averageValue" in values and values.get("value") == "0":
             del values["value"]
         values = {"type": _target_type(source, values), **values}
     if source in _NAMED:
-        converted: Object = {key: given[key] for key in ("name", "container") if key in given}
+        converted: Object = {key: source_fields[key] for key in ("name", "container") if key in source_fields}
         return converted | {side: values}
-    selector = given.get("metricSelector" if source == "external" else "selector")
-    metric = {"name": given.get("metricName", ""), **({"selector": selector} if selector is not None else {})}
-    described = {"describedObject": given.get("target") or {}} if source == "object" else {}
+    selector = source_fields.get("metricSelector" if source == "external" else "selector")
+    metric = {"name": source_fields.get("metricName", ""), **({"selector": selector} if selector is not None else {})}
+    described = {"describedObject": source_fields.get("target") or {}} if source == "object" else {}
     return {**described, "metric": metric, side: values}
 
 

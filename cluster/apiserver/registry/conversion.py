@@ -29,9 +29,9 @@ _EVENT_FIELDS = (
 def _convert_event(obj: Object, api_version: str) -> Object:
     to_core = api_version == "v1"
     for core, new in _EVENT_FIELDS:
-        have, want = (new, core) if to_core else (core, new)
-        if have in obj:
-            obj[want] = obj.pop(have)
+        source_field, want = (new, core) if to_core else (core, new)
+        if source_field in obj:
+            obj[want] = obj.pop(source_field)
     for name in ("reportingComponent" if to_core else "reportingController", "reportingInstance"):
         # Only core Events serialize these fields when they are empty.
         if to_core:

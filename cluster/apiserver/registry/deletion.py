@@ -25,20 +25,20 @@ def check_preconditions(resource: Resource, obj: Object, preconditions: Object) 
     group = "" if resource.kind == "Event" else resource.group
     uid, version = preconditions.get("uid"), preconditions.get("resourceVersion")
     if uid is not None and uid != metadata["uid"] and resource.qualified in _CONTAINER_RESOURCES:
-        why = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {metadata['uid']}"
-        raise conflict(resource.group, resource.plural, metadata["name"], why)
+        message = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {metadata['uid']}"
+        raise conflict(resource.group, resource.plural, metadata["name"], message)
     if uid is not None and uid != metadata["uid"]:
-        why = (
+        message = (
             f"the UID in the precondition ({uid}) does not match the UID in record ({metadata['uid']}). "
             "The object might have been deleted and then recreated"
         )
-        raise conflict(group, resource.kind, metadata["name"], why)
+        raise conflict(group, resource.kind, metadata["name"], message)
     if version is not None and version != metadata["resourceVersion"]:
-        why = (
+        message = (
             f"the ResourceVersion in the precondition ({version}) does not match the ResourceVersion in record "
             f"({metadata['resourceVersion']}). The object might have been modified"
         )
-        raise conflict(group, resource.kind, metadata["name"], why)
+        raise conflict(group, resource.kind, metadata["name"], message)
 
 
 def finalizers_for(options: Object, present: list[str], default: str) -> list[str]:

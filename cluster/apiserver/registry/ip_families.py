@@ -77,11 +77,11 @@ def _apply_policy_change(spec: Object, before: Object) -> list[FieldError]:
     errors: list[FieldError] = []
     pairs = (("clusterIPs", "cluster IP"), ("ipFamilies", "IP family"))
     for key, name in pairs:
-        now, was = spec.get(key) or [], before.get(key) or []
+        now, previous = spec.get(key) or [], before.get(key) or []
         if policy == "SingleStack":
-            if now == was and len(now) > 1:
+            if now == previous and len(now) > 1:
                 spec[key] = now[:1]
-        elif now and len(now) < len(was) and now == was[: len(now)]:
+        elif now and len(now) < len(previous) and now == previous[: len(now)]:
             text = f"must be 'SingleStack' to release the secondary {name}"
             errors.append(field_errors.invalid(_POLICY, policy, text))
     return errors

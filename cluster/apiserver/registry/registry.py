@@ -50,12 +50,12 @@ class Registry:
 
     def add(self, resource: Resource, strategy: Strategy) -> Kind:
         """Register a stored resource. Virtual resources such as reviews are not registered."""
-        where = storage_prefix(resource)
+        prefix = storage_prefix(resource)
         make = RevisionKind if resource.plural == "controllerrevisions" else Kind
         kind = make(
             resource=resource,
-            place=where,
-            cache=self._cache.register(where),
+            place=prefix,
+            cache=self._cache.register(prefix),
             strategy=strategy,
             storage_version=_STORED_AS.get(resource.qualified, resource.api_version),
             convert=converter_of(resource),

@@ -122,15 +122,15 @@ async def _allocate_addresses(
     """Allocate a cluster IP per IP family. An existing Service gets a second one if it becomes dual-stack."""
     spec = obj["spec"]
     requested, families = spec.get("clusterIPs") or [], spec.get("ipFamilies") or []
-    had = before is not None and has_address(before)
+    had_address = before is not None and has_address(before)
     grows = before is not None and len(before.get("ipFamilies") or ()) == 1 and len(families) == 2
-    if requested[:1] == ["None"] or (had and not grows):
+    if requested[:1] == ["None"] or (had_address and not grows):
         return
-    given = requested[:1] if had else []
-    for index in range(len(given), len(families)):
+    addresses = requested[:1] if had_address else []
+    for index in range(len(addresses), len(families)):
         wanted = requested[index] if index < len(requested) else ""
-        given.append(await _allocate_address(allocator, obj, wanted, families[index], rollback, dry_run=dry_run))
-    spec["clusterIP"], spec["clusterIPs"] = given[0], given
+        addresses.append(await _allocate_address(allocator, obj, wanted, families[index], rollback, dry_run=dry_run))
+    spec["clusterIP"], spec["clusterIPs"] = addresses[0], addresses
 
 
 async def _allocate_address(
@@ -216,10 +216,10 @@ def _carry_over(spec: Object, before: Object) -> None:
 
 def _sync_cluster_ips(spec: Object, before: Object) -> None:
     """Keep `clusterIPs` in sync for clients that set only `clusterIP`."""
-    now, was = spec.get("clusterIP") or "", before.get("clusterIP") or ""
-    if before.get("clusterIPs") and not spec.get("clusterIPs") and now == was:
+    now, previous = spec.get("clusterIP") or "", before.get("clusterIP") or ""
+    if before.get("clusterIPs") and not spec.get("clusterIPs") and now == previous:
         spec["clusterIPs"] = before["clusterIPs"]
-    if now == was or (spec.get("clusterIPs") or []) != (before.get("clusterIPs") or []):
+    if now == previous or (spec.get("clusterIPs") or []) != (before.get("clusterIPs") or []):
         return
     if now:
         spec["clusterIPs"] = [now]

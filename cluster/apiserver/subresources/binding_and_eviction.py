@@ -49,8 +49,8 @@ async def assign(writer: Writer, kind: Kind, namespace: str, name: str, binding:
     if not node:
         raise invalid("", "Binding", name, [("FieldValueRequired", "Required value", "target.name")])
     if target.get("kind") not in (None, "", "Node"):
-        why = f'Unsupported value: "{target["kind"]}": supported values: "Node", "<empty>"'
-        raise invalid("", "Binding", name, [("FieldValueNotSupported", why, "target.kind")])
+        detail = f'Unsupported value: "{target["kind"]}": supported values: "Node", "<empty>"'
+        raise invalid("", "Binding", name, [("FieldValueNotSupported", detail, "target.kind")])
     binding.update(kind="Binding", apiVersion="v1")
     await writer.admit_subresource(kind, "binding", namespace, name, binding, context)
     metadata, node = binding["metadata"], (binding.get("target") or {}).get("name") or node
@@ -90,8 +90,8 @@ def _set_condition(status: Object, condition: Object) -> None:
     status["conditions"] = conditions
 
 
-def _binding_conflict(name: str, why: str) -> ApiError:
-    return conflict("", "pods/binding", name, why)
+def _binding_conflict(name: str, detail: str) -> ApiError:
+    return conflict("", "pods/binding", name, detail)
 
 
 class Evictor:
@@ -103,8 +103,8 @@ class Evictor:
     async def serve(self, verbs: Verbs, call: Call) -> web.StreamResponse:
         options = write_options.check_write(call.route, "CreateOptions")
         eviction = await read_object(call.request, call.user, "Eviction")
-        given = (eviction.get("metadata") or {}).get("name") or ""
-        if given and given != call.route.name:
+        body_name = (eviction.get("metadata") or {}).get("name") or ""
+        if body_name and body_name != call.route.name:
             raise BadRequest("name in URL does not match name in Eviction object")
         delete = dict(eviction.get("deleteOptions") or {})
         context = call.context(options)
@@ -200,8 +200,8 @@ def _record_disruption(budget: Object, pod: str) -> None:
     name, status = budget["metadata"]["name"], budget.setdefault("status", {})
     allowed = status.get("disruptionsAllowed", 0)
     if status.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
-        why = f"The disruption budget {name} is still being processed by the server."
-        raise _budget_violation(why, retry_after=10)
+        detail = f"The disruption budget {name} is still being processed by the server."
+        raise _budget_violation(detail, retry_after=10)
     if allowed < 0:
         raise ApiError(f"pdb disruptions allowed is negative: {allowed}", code=403, reason="Forbidden")
     if allowed == 0:
@@ -213,10 +213,10 @@ def _record_disruption(budget: Object, pod: str) -> None:
     status["disruptedPods"] = {**(status.get("disruptedPods") or {}), pod: now_text()}
 
 
-def _budget_violation(why: str, retry_after: int | None = None) -> TooManyRequests:
+def _budget_violation(detail: str, retry_after: int | None = None) -> TooManyRequests:
     return TooManyRequests(
         "Cannot evict pod as it would violate the pod's disruption budget.",
-        details={"causes": [{"reason": "DisruptionBudget", "message": why}]},
+        details={"causes": [{"reason": "DisruptionBudget", "message": detail}]},
         retry_after=retry_after,
     )
 

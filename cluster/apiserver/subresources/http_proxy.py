@@ -116,7 +116,7 @@ class HttpProxy:
         return await forward(request, target, onward, ProxyOptions(_unreachable, rewriter=links))
 
 
-def split_scheme_name_port(text: str, what: str) -> SchemeNamePort:
+def split_scheme_name_port(text: str, noun: str) -> SchemeNamePort:
     """
     Parse [SCHEME:]NAME[:PORT]. Raises BadRequest. Source: k8s.io/apimachinery, pkg/util/net (SplitSchemeNamePort).
     """
@@ -130,13 +130,13 @@ def split_scheme_name_port(text: str, what: str) -> SchemeNamePort:
         case _:
             parsed = SchemeNamePort("", "", "")
     if not parsed.name:
-        raise BadRequest(f'invalid {what} request "{text}"')
+        raise BadRequest(f'invalid {noun} request "{text}"')
     return parsed
 
 
-def _number(destination: SchemeNamePort, what: str) -> int:
+def _number(destination: SchemeNamePort, noun: str) -> int:
     if not destination.port.isdigit() or not 0 < int(destination.port) < 65536:
-        raise BadRequest(f'invalid {what} request "{destination.name}:{destination.port}": the port must be a number')
+        raise BadRequest(f'invalid {noun} request "{destination.name}:{destination.port}": the port must be a number')
     return int(destination.port)
 
 
@@ -168,5 +168,5 @@ def _unverified_context() -> ssl.SSLContext:
     return context
 
 
-def _unreachable(target: Target, why: str) -> ApiError:
-    return ServiceUnavailable(f"error trying to reach service: {why}")
+def _unreachable(target: Target, cause: str) -> ApiError:
+    return ServiceUnavailable(f"error trying to reach service: {cause}")

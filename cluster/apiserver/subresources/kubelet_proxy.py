@@ -131,5 +131,5 @@ def _container(pod: Object, wanted: str, subresource: str) -> str:
     raise BadRequest(f"a container name must be specified for pod {name}, choose one of: [{names}]")
 
 
-def _unreachable(target: Target, why: str) -> ApiError:
-    return InternalError(f"error dialing backend: {why}")
+def _unreachable(target: Target, cause: str) -> ApiError:
+    return InternalError(f"error dialing backend: {cause}")

@@ -43,8 +43,8 @@ async def serve(request: web.BaseRequest, target: Target, headers: CIMultiDict[s
     """Stream the log. Raises ApiError."""
     if watch_websocket.is_requested(request):
         return await _serve_websocket(request, target, headers, pod)
-    manner = ProxyOptions(_unreachable, refusal=lambda status, text: kubelet_error(status, text, pod))
-    return await forward(request, target, headers, manner)
+    options = ProxyOptions(_unreachable, refusal=lambda status, text: kubelet_error(status, text, pod))
+    return await forward(request, target, headers, options)
 
 
 async def _serve_websocket(

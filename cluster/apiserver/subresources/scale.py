@@ -130,8 +130,8 @@ def _check(scale: Object, name: str) -> None:
     if not isinstance(replicas, int):
         raise BadRequest(f"spec.replicas of a Scale must be a number, not {replicas!r}")
     if replicas < 0:
-        why = f"Invalid value: {replicas}: must be greater than or equal to 0"
-        error: Invalid = invalid("autoscaling", "Scale", name, [("FieldValueInvalid", why, "spec.replicas")])
+        detail = f"Invalid value: {replicas}: must be greater than or equal to 0"
+        error: Invalid = invalid("autoscaling", "Scale", name, [("FieldValueInvalid", detail, "spec.replicas")])
         raise error
 
 

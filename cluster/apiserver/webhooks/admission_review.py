@@ -68,9 +68,9 @@ def parse_response(answer: Object, version: str, uid: str, *, mutating: bool) ->
     if strict and response.get("uid") != uid:
         raise BadReviewError(f'expected response.uid="{uid}", got "{_text(response.get("uid"))}"')
     expected = f"{_GROUP}/{version}, Kind=AdmissionReview"
-    given = f"{_text(answer.get('apiVersion'))}, Kind={_text(answer.get('kind'))}"
-    if given != expected and (strict or given != ", Kind="):
-        raise BadReviewError(f"expected webhook response of {expected}, got {given}")
+    actual_type = f"{_text(answer.get('apiVersion'))}, Kind={_text(answer.get('kind'))}"
+    if actual_type != expected and (strict or actual_type != ", Kind="):
+        raise BadReviewError(f"expected webhook response of {expected}, got {actual_type}")
     status = response.get("status")
     status = status if isinstance(status, dict) else {}
     return AdmissionResponse(

@@ -41,9 +41,9 @@ def converted(response: Object, version: str, uid: str, objects: Sequence[Object
 
 def _objects(answer: Object, version: str, uid: str) -> list[Any]:
     expected = f"{_GROUP}/{version}, Kind=ConversionReview"
-    given = f"{answer.get('apiVersion') or ''}, Kind={answer.get('kind') or ''}"
-    if given != expected:
-        raise BadResponseError(f"failed: expected webhook response of {expected}, got {given}")
+    actual_type = f"{answer.get('apiVersion') or ''}, Kind={answer.get('kind') or ''}"
+    if actual_type != expected:
+        raise BadResponseError(f"failed: expected webhook response of {expected}, got {actual_type}")
     response = answer.get("response")
     if not isinstance(response, dict):
         raise BadResponseError("failed: no response provided")
@@ -61,14 +61,14 @@ def _objects(answer: Object, version: str, uid: str) -> list[Any]:
 
 
 def _validate_converted(before: Object, after: Any, api_version: str, index: int) -> Object:
-    where = f"returned invalid converted object at index {index}:"
+    prefix = f"returned invalid converted object at index {index}:"
     if not isinstance(after, dict):
-        raise BadResponseError(f"{where} it is of type {go_kind(after)}")
+        raise BadResponseError(f"{prefix} it is of type {go_kind(after)}")
     if after.get("apiVersion") != api_version:
         text = f"invalid groupVersion (expected {api_version}, received {after.get('apiVersion') or ''})"
-        raise BadResponseError(f"{where} {text}")
+        raise BadResponseError(f"{prefix} {text}")
     if after.get("kind") != before["kind"]:
-        raise BadResponseError(f"{where} invalid kind (expected {before['kind']}, received {after.get('kind') or ''})")
+        raise BadResponseError(f"{prefix} invalid kind (expected {before['kind']}, received {after.get('kind') or ''})")
     metadata = after.get("metadata")
     in_metadata = f"returned invalid metadata in object at index {index}:"
     if metadata is None:
@@ -78,25 +78,27 @@ def _validate_converted(before: Object, after: Any, api_version: str, index: int
     for key, shown in (("name", "name"), ("namespace", "namespace"), ("uid", "UID")):
         old, new = before["metadata"].get(key) or "", metadata.get(key) or ""
         if old != new:
-            raise BadResponseError(f"{where} must have the same {shown}: {old} != {new}")
+            raise BadResponseError(f"{prefix} must have the same {shown}: {old} != {new}")
     return {**after, "metadata": _restore_metadata(before["metadata"], metadata, in_metadata)}
 
 
-def _restore_metadata(before: Object, after: Object, where: str) -> Object:
+def _restore_metadata(before: Object, after: Object, prefix: str) -> Object:
     """Return the original metadata with the webhook's labels and annotations, the only parts it can change."""
     metadata = copy_object(before)
     for key, check in (("labels", validate_labels), ("annotations", validate_annotations)):
-        given = after.get(key)
-        if given is None:
+        converted_value = after.get(key)
+        if converted_value is None:
             metadata.pop(key, None)
             continue
-        if not isinstance(given, dict):
-            raise BadResponseError(f"{where} invalid metadata.{key} of type {go_kind(given)} in converted object")
-        for name, value in given.items():
+        if not isinstance(converted_value, dict):
+            raise BadResponseError(
+                f"{prefix} invalid metadata.{key} of type {go_kind(converted_value)} in converted object"
+            )
+        for name, value in converted_value.items():
             if not isinstance(value, str):
                 text = f"metadata.{key}[{name}] must be a string, but is {go_kind(value)} in converted object"
-                raise BadResponseError(f"{where} {text}")
-        if given != metadata.get(key) and (errors := check(given, f"metadata.{key}")):
-            raise BadResponseError(f"{where} {'; '.join(f'{error.field}: {error.message}' for error in errors)}")
-        metadata[key] = given
+                raise BadResponseError(f"{prefix} {text}")
+        if converted_value != metadata.get(key) and (errors := check(converted_value, f"metadata.{key}")):
+            raise BadResponseError(f"{prefix} {'; '.join(f'{error.field}: {error.message}' for error in errors)}")
+        metadata[key] = converted_value
     return metadata

@@ -95,8 +95,8 @@ class MutatingDispatcher:
             patched = json_patch.apply(versioned.obj, patch)
             _normalize(versioned, patched)
         except ApiError as error:
-            why = f'the patch of admission webhook "{hook.name}" does not apply: {error.message}'
-            raise InternalError(f"Internal error occurred: {why}") from None
+            message = f'the patch of admission webhook "{hook.name}" does not apply: {error.message}'
+            raise InternalError(f"Internal error occurred: {message}") from None
         _keep_managed_fields(patched, versioned.obj)
         if json_equal(patched, versioned.obj):
             return False

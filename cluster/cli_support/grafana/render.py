@@ -35,24 +35,24 @@ def load_definition(name: str) -> dict[str, Any]:
 
 def dashboard(name: str) -> dict[str, Any]:
     """Return a dashboard's Grafana JSON model."""
-    about = load_definition(name)
-    requested = {"cluster": "label_values(up, cluster)", **about.get("variables", {})}
+    definition = load_definition(name)
+    requested = {"cluster": "label_values(up, cluster)", **definition.get("variables", {})}
     source = {"name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus"}
     return {
         "uid": f"hanse-{name}",
-        "title": about["title"],
+        "title": definition["title"],
         "tags": ["hanse"],
         "schemaVersion": 39,
         "refresh": "30s",
         "time": {"from": "now-1h", "to": "now"},
         "templating": {"list": [source, *(_variable(key, query) for key, query in requested.items())]},
-        "panels": list(_panels(about["panels"])),
+        "panels": list(_panels(definition["panels"])),
     }
 
 
 def _variable(name: str, query: str) -> dict[str, Any]:
-    every = {"includeAll": True, "multi": True, "allValue": ".+", "current": {"text": "All", "value": "$__all"}}
-    return {"name": name, "type": "query", "datasource": _SOURCE, "query": query, "refresh": 2, "sort": 1, **every}
+    all_option = {"includeAll": True, "multi": True, "allValue": ".+", "current": {"text": "All", "value": "$__all"}}
+    return {"name": name, "type": "query", "datasource": _SOURCE, "query": query, "refresh": 2, "sort": 1, **all_option}
 
 
 def _panels(described: list[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:

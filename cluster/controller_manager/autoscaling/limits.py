@@ -92,14 +92,14 @@ def limited(
     behavior = spec.get("behavior")
     if behavior is None:
         stable, able = _stabilize(past, wanted, now, down_window)
-        replicas, why = _apply_default_limits(current, stable, least, most)
+        replicas, limit_reason = _apply_default_limits(current, stable, least, most)
     else:
         up, down = behavior["scaleUp"], behavior["scaleDown"]
         window = down.get("stabilizationWindowSeconds")
         windows = up.get("stabilizationWindowSeconds") or 0, down_window if window is None else window
         stable, able = _stabilize_with_behavior(past, current, wanted, now, *windows)
-        replicas, why = _apply_rate_limits(past, behavior, current, stable, least, most, now)
-    return Limited(replicas, (able, Condition("ScalingLimited", str(replicas != stable), *why)))
+        replicas, limit_reason = _apply_rate_limits(past, behavior, current, stable, least, most, now)
+    return Limited(replicas, (able, Condition("ScalingLimited", str(replicas != stable), *limit_reason)))
 
 
 def _stabilize(past: ScalingHistory, wanted: int, now: float, window: float) -> tuple[int, Condition]:

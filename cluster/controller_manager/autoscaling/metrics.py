@@ -66,8 +66,8 @@ async def evaluate_metric(
         return await _resource(metric, target, settings, sources, now)
     evaluators = {"Pods": _pods, "Object": _object, "External": _external}
     if kind not in evaluators:
-        why = f'unknown metric source type "{kind}"'
-        raise FailedMetric("InvalidMetricSourceType", why, why)
+        detail = f'unknown metric source type "{kind}"'
+        raise FailedMetric("InvalidMetricSourceType", detail, detail)
     return await evaluators[kind](metric, target, settings, sources, find_kind, now)
 
 
@@ -100,18 +100,18 @@ async def _resource(
                 container=container, tolerance=settings.tolerance, startup=settings.startup,
             )  # fmt: skip
     except MetricError as error:
-        why = f"failed to get {name} {'usage' if by_value else 'utilization'}: {error}"
-        what = f"{container} container" if of_container else f"{name} resource"
+        detail = f"failed to get {name} {'usage' if by_value else 'utilization'}: {error}"
+        description = f"{container} container" if of_container else f"{name} resource"
         reason = "FailedGetContainerResourceMetric" if of_container else "FailedGetResourceMetric"
-        raise FailedMetric(reason, why, f"failed to get {what} metric value: {why}") from error
+        raise FailedMetric(reason, detail, f"failed to get {description} metric value: {detail}") from error
     current: Object = {"averageValue": _amount(proposal.average, binary=name == "memory")}
     if by_value:
         shown = f"{name} resource"
     else:
         current["averageUtilization"] = proposal.utilization
         shown = f"{name} {'container resource' if of_container else 'resource'} utilization (percentage of request)"
-    about = {"name": name, **({"container": container} if of_container else {})}
-    return MetricResult(proposal.replicas, shown, {"type": metric["type"], field: {**about, "current": current}})
+    identity = {"name": name, **({"container": container} if of_container else {})}
+    return MetricResult(proposal.replicas, shown, {"type": metric["type"], field: {**identity, "current": current}})
 
 
 async def _pods(
@@ -143,8 +143,8 @@ async def _object(
         try:
             usage = await sources.of_object(source["metric"], target.namespace, described, await find_kind(described))
         except (ApiError, MetricError) as error:
-            where = f"{described['kind']} {target.namespace}/{described['name']}"
-            raise MetricError(f"unable to get metric {name}: {error} on {where}") from error
+            metric_source = f"{described['kind']} {target.namespace}/{described['name']}"
+            raise MetricError(f"unable to get metric {name}: {error} on {metric_source}") from error
         proposal, current = _object_metric_result(source["target"], usage, target, settings, "object")
     except MetricError as error:
         text = f"failed to get object metric value: {error}"
@@ -165,13 +165,13 @@ async def _external(
         try:
             usage = await sources.external(source["metric"], target.namespace)
         except MetricError as error:
-            where = f"{target.namespace}/{name}/{selector}"
-            raise MetricError(f"unable to get external metric {where}: {error}") from error
+            metric_source = f"{target.namespace}/{name}/{selector}"
+            raise MetricError(f"unable to get external metric {metric_source}: {error}") from error
         proposal, current = _object_metric_result(source["target"], usage, target, settings, "external")
     except MetricError as error:
         by_share = source["target"].get("averageValue") is not None
-        what = f"{name} external metric" if by_share else f"external metric {name}"
-        text = f"failed to get {name} external metric value: failed to get {what}: {error}"
+        description = f"{name} external metric" if by_share else f"external metric {name}"
+        text = f"failed to get {name} external metric value: failed to get {description}: {error}"
         raise FailedMetric("FailedGetExternalMetric", str(error), text) from error
     status = {"metric": source["metric"], "current": current}
     return MetricResult(
@@ -180,7 +180,7 @@ async def _external(
 
 
 def _object_metric_result(
-    goal: Object, usage: int, target: Target, settings: Settings, what: str
+    goal: Object, usage: int, target: Target, settings: Settings, description: str
 ) -> tuple[Proposal, Object]:
     """Return the proposal and current status for an object or external metric."""
     if goal.get("averageValue") is not None:
@@ -191,7 +191,9 @@ def _object_metric_result(
         wanted = Quantity.parse(goal["value"]).milli
         proposal = replicas.value_proposal(target.wanted, wanted, usage, target.pods, settings.tolerance)
         return proposal, {"value": _amount(proposal.average)}
-    raise MetricError(f"invalid {what} metric source: neither a value target nor an average value target was set")
+    raise MetricError(
+        f"invalid {description} metric source: neither a value target nor an average value target was set"
+    )
 
 
 def _amount(milli: int, *, binary: bool = False) -> str:

@@ -41,8 +41,8 @@ class MetricSources:
         try:
             response = await self._client.list(POD_METRICS, namespace=namespace, label_selector=str(pods))
         except ApiError as error:
-            why = _text(error, "pods", POD_METRICS.group)
-            raise MetricError(f"unable to fetch metrics from resource metrics API: {why}") from error
+            detail = _text(error, "pods", POD_METRICS.group)
+            raise MetricError(f"unable to fetch metrics from resource metrics API: {detail}") from error
         items = response.get("items") or []
         if not items:
             raise MetricError("no metrics returned from resource metrics API")
@@ -96,8 +96,8 @@ class MetricSources:
         try:
             response = orjson.loads(await self._client.request("GET", path, params={"labelSelector": selector}))
         except ApiError as error:
-            why = _text(error, metric["name"], _EXTERNAL)
-            raise MetricError(f"unable to fetch metrics from external metrics API: {why}") from error
+            detail = _text(error, metric["name"], _EXTERNAL)
+            raise MetricError(f"unable to fetch metrics from external metrics API: {detail}") from error
         items = _read("external", lambda: list(response.get("items") or ()))
         if not items:
             raise MetricError("no metrics returned from external metrics API")
@@ -106,13 +106,13 @@ class MetricSources:
     async def _custom(self, path: str, query: dict[str, str]) -> Sequence[Any]:
         try:
             version = await self._custom_version()
-            given = {key: value for key, value in query.items() if value}
+            params = {key: value for key, value in query.items() if value}
             response = orjson.loads(
-                await self._client.request("GET", f"/apis/{_CUSTOM}/{version}/{path}", params=given)
+                await self._client.request("GET", f"/apis/{_CUSTOM}/{version}/{path}", params=params)
             )
         except ApiError as error:
-            why = _text(error, path.rpartition("/")[2], _CUSTOM)
-            raise MetricError(f"unable to fetch metrics from custom metrics API: {why}") from error
+            detail = _text(error, path.rpartition("/")[2], _CUSTOM)
+            raise MetricError(f"unable to fetch metrics from custom metrics API: {detail}") from error
         return _read("custom", lambda: list(response.get("items") or ()))
 
     async def _custom_version(self) -> str:

@@ -68,9 +68,9 @@ class AwsCloud:
 
     def _instances(self, ids: Collection[str]) -> Iterator[Mapping[str, Any]]:
         """Yield the instances that exist. Uses a filter, because a query by ID fails if any ID is unknown."""
-        every = sorted(ids)
-        for begin in range(0, len(every), _BATCH_SIZE):
-            requested = [{"Name": "instance-id", "Values": every[begin : begin + _BATCH_SIZE]}]
+        sorted_ids = sorted(ids)
+        for begin in range(0, len(sorted_ids), _BATCH_SIZE):
+            requested = [{"Name": "instance-id", "Values": sorted_ids[begin : begin + _BATCH_SIZE]}]
             for page in self._ec2.get_paginator("describe_instances").paginate(Filters=requested):
                 yield from (instance for reservation in page["Reservations"] for instance in reservation["Instances"])
 
@@ -190,23 +190,23 @@ class AwsCloud:
         if port.protocol == "UDP":  # AWS always preserves client IPs for UDP
             attributes.pop(PRESERVE_CLIENT_IP, None)
         if attributes:
-            given = self._elb.describe_target_group_attributes(TargetGroupArn=arn)["Attributes"]
-            have = {attribute["Key"]: attribute["Value"] for attribute in given}
-            if missing := {key: value for key, value in attributes.items() if have.get(key) != value}:
+            described = self._elb.describe_target_group_attributes(TargetGroupArn=arn)["Attributes"]
+            current = {attribute["Key"]: attribute["Value"] for attribute in described}
+            if missing := {key: value for key, value in attributes.items() if current.get(key) != value}:
                 self._elb.modify_target_group_attributes(TargetGroupArn=arn, Attributes=_pairs(missing))
         return arn
 
     def _register(self, targets: str, port: Port, nodes: Collection[str]) -> None:
         health = self._elb.describe_target_health(TargetGroupArn=targets)["TargetHealthDescriptions"]
-        have = {
+        current = {
             (description["Target"]["Id"], description["Target"]["Port"])
             for description in health
             if description["TargetHealth"]["State"] != "draining"
         }
         want = {(node, port.node_port) for node in nodes}
-        if added := want - have:
+        if added := want - current:
             self._elb.register_targets(TargetGroupArn=targets, Targets=_targets(added))
-        if removed := have - want:
+        if removed := current - want:
             self._elb.deregister_targets(TargetGroupArn=targets, Targets=_targets(removed))
 
     def _ensure_listener(
@@ -229,9 +229,9 @@ class AwsCloud:
             self._elb.modify_listener(ListenerArn=known["ListenerArn"], **settings)
 
     def _set_attributes(self, balancer: str, wanted: Mapping[str, str]) -> None:
-        given = self._elb.describe_load_balancer_attributes(LoadBalancerArn=balancer)["Attributes"]
-        have = {attribute["Key"]: attribute["Value"] for attribute in given}
-        if any(have.get(key) != value for key, value in wanted.items()):
+        described = self._elb.describe_load_balancer_attributes(LoadBalancerArn=balancer)["Attributes"]
+        current = {attribute["Key"]: attribute["Value"] for attribute in described}
+        if any(current.get(key) != value for key, value in wanted.items()):
             self._elb.modify_load_balancer_attributes(LoadBalancerArn=balancer, Attributes=_pairs(wanted))
 
     def _remove_targets(self, uid: str, kept: Collection[str]) -> None:
@@ -240,9 +240,9 @@ class AwsCloud:
                 if group["TargetGroupName"].startswith(f"{_short(uid)}-") and group["TargetGroupName"] not in kept:
                     self._elb.delete_target_group(TargetGroupArn=group["TargetGroupArn"])
 
-    def _describe_by_name(self, call: str, where: str, name: str) -> Mapping[str, Any] | None:
+    def _describe_by_name(self, call: str, result_key: str, name: str) -> Mapping[str, Any] | None:
         try:
-            described: Sequence[Mapping[str, Any]] = getattr(self._elb, call)(Names=[name])[where]
+            described: Sequence[Mapping[str, Any]] = getattr(self._elb, call)(Names=[name])[result_key]
         except ClientError as error:
             if error.response["Error"]["Code"].removesuffix("Exception") in (
                 "LoadBalancerNotFound",
@@ -293,8 +293,8 @@ _Rule = tuple[str, int, str]
 """Protocol, port, network."""
 
 
-def _every(client: Any, call: str, where: str, **parameters: Any) -> list[Mapping[str, Any]]:
-    return [item for page in client.get_paginator(call).paginate(**parameters) for item in page[where]]
+def _every(client: Any, call: str, result_key: str, **parameters: Any) -> list[Mapping[str, Any]]:
+    return [item for page in client.get_paginator(call).paginate(**parameters) for item in page[result_key]]
 
 
 def _all_rules(group: Mapping[str, Any]) -> set[tuple[_Rule, str]]:

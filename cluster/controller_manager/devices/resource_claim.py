@@ -55,7 +55,7 @@ def name_prefix(pod_name: str, claim_name: str) -> str:
 def claim_for(pod: Object, pod_claim: Object, template: Object) -> Object:
     """Build the ResourceClaim for a Pod from a template."""
     metadata, wanted = pod["metadata"], template["spec"]
-    given = wanted.get("metadata") or {}
+    template_metadata = wanted.get("metadata") or {}
     owner = {"apiVersion": "v1", "kind": "Pod", "name": metadata["name"], "uid": metadata["uid"], "controller": True}
     return {
         "apiVersion": RESOURCE_CLAIMS.api_version,
@@ -64,8 +64,8 @@ def claim_for(pod: Object, pod_claim: Object, template: Object) -> Object:
             "namespace": metadata["namespace"],
             "generateName": name_prefix(metadata["name"], pod_claim["name"]),
             "ownerReferences": [owner],
-            "annotations": {**(given.get("annotations") or {}), FOR_CLAIM: pod_claim["name"]},
-            **({"labels": given["labels"]} if given.get("labels") else {}),
+            "annotations": {**(template_metadata.get("annotations") or {}), FOR_CLAIM: pod_claim["name"]},
+            **({"labels": template_metadata["labels"]} if template_metadata.get("labels") else {}),
         },
         "spec": copy_object(wanted["spec"]),
     }
@@ -153,8 +153,8 @@ class ResourceClaimController:
                 if (new := await self._provide_one(pod, pod_claim, name)) is not None:
                     claim_names[pod_claim["name"]] = new
             except (ApiError, _NoTemplate) as error:
-                why = f"PodResourceClaim {pod_claim['name']}: {error}"
-                self._events.record(pod, "Warning", "FailedResourceClaimCreation", why)
+                message = f"PodResourceClaim {pod_claim['name']}: {error}"
+                self._events.record(pod, "Warning", "FailedResourceClaimCreation", message)
                 if isinstance(error, _NoTemplate):
                     return None  # creating the template requeues the Pod
                 raise

@@ -118,8 +118,8 @@ def choose_address(
         for address, others in taken.items()
         if others and family.address(address) and usable(address) and any(ip_address(address) in pool for pool in pools)
     ]
-    every = (str(address) for pool in pools for address in pool if not _is_router_anycast(address))
-    free = (address for address in every if address not in taken and usable(address))
+    candidates = (str(address) for pool in pools for address in pool if not _is_router_anycast(address))
+    free = (address for address in candidates if address not in taken and usable(address))
     chosen = next(iter(sorted(shared)), None) or next(free, None)
     if chosen is None:
         raise NoAddress(f"all addresses are taken; add some to a ConfigMap in kube-system with the label {POOL_LABEL}")

@@ -151,14 +151,14 @@ class EndpointSliceMirroringController:
 
     def _report_skipped(self, endpoints: Object, invalid: int, surplus: int) -> None:
         if invalid:
-            why = f"Skipped {invalid} invalid IP addresses when mirroring to EndpointSlices"
-            self._events.record(endpoints, "Warning", "InvalidIPAddress", why)
+            message = f"Skipped {invalid} invalid IP addresses when mirroring to EndpointSlices"
+            self._events.record(endpoints, "Warning", "InvalidIPAddress", message)
         if surplus:
-            why = (
+            message = (
                 f"A max of {MAX_ADDRESSES} addresses can be mirrored to EndpointSlices per Endpoints subset. "
                 f"{surplus} addresses were skipped"
             )
-            self._events.record(endpoints, "Warning", "TooManyAddressesToMirror", why)
+            self._events.record(endpoints, "Warning", "TooManyAddressesToMirror", message)
 
     async def _apply(self, key: Key, wanted: Sequence[Object], existing: Sequence[Object]) -> None:
         left = list(existing)

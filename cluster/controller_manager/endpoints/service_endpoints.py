@@ -109,10 +109,10 @@ def _named_ports(pod: Object) -> dict[tuple[str, str], int]:
 
 def addresses_of(pod: Object, family: str) -> list[str]:
     status = pod.get("status") or {}
-    every = [entry["ip"] for entry in status.get("podIPs") or () if entry.get("ip")]
-    if not every and status.get("podIP"):
-        every = [status["podIP"]]
-    return [ip for ip in every if (ipaddress.ip_address(ip).version == 6) == (family == "IPv6")]
+    ips = [entry["ip"] for entry in status.get("podIPs") or () if entry.get("ip")]
+    if not ips and status.get("podIP"):
+        ips = [status["podIP"]]
+    return [ip for ip in ips if (ipaddress.ip_address(ip).version == 6) == (family == "IPv6")]
 
 
 def backends_of(service: Object, pods: Iterable[Object], family: str, zones: dict[str, str]) -> list[Backend]:

@@ -93,13 +93,13 @@ def allocate_zones(backends: Sequence[Backend], shares: Shares, current: Mapping
 def _minimum_per_zone(number: int, shares: Shares) -> dict[str, int]:
     """Return the minimum number of endpoints per zone. Raises NoFairHints."""
     if not shares:
-        why = "Insufficient Node information: allocatable CPU or zone not specified on one or more nodes"
-        raise NoFairHints(why)
+        message = "Insufficient Node information: allocatable CPU or zone not specified on one or more nodes"
+        raise NoFairHints(message)
     counted = f"({number} endpoints, {len(shares)} zones)"
     if len(shares) > number:
         raise NoFairHints(f"Insufficient number of endpoints {counted}")
     least = {zone: math.ceil(share * number / (1 + OVERLOAD)) for zone, share in shares.items()}
     if sum(least.values()) > number:
-        why = "Unable to allocate minimum required endpoints to each zone without exceeding overload threshold"
-        raise NoFairHints(f"{why} {counted}")
+        message = "Unable to allocate minimum required endpoints to each zone without exceeding overload threshold"
+        raise NoFairHints(f"{message} {counted}")
     return least

@@ -300,9 +300,9 @@ class GarbageCollector:
         except NotFound:
             self._note_absent(owner, namespace)
             if known is not None and known.key.namespace not in ("", dependent.key.namespace):
-                where = f"does not exist in namespace {namespace!r}; cross-namespace owner references are not allowed"
+                detail = f"does not exist in namespace {namespace!r}; cross-namespace owner references are not allowed"
                 self._report_invalid_owner(
-                    dependent, f"{owner.api_version}/{owner.kind} {owner.name} ({owner.uid}) {where}"
+                    dependent, f"{owner.api_version}/{owner.kind} {owner.name} ({owner.uid}) {detail}"
                 )
             return None
         if live["metadata"]["uid"] != owner.uid:
@@ -312,12 +312,12 @@ class GarbageCollector:
         return being_deleted and FOREGROUND in (live["metadata"].get("finalizers") or ())
 
     def _report_invalid_owner(self, node: Node, message: str) -> None:
-        about = {
+        involved = {
             "apiVersion": node.resource.api_version,
             "kind": node.resource.kind,
             "metadata": {"namespace": node.key.namespace, "name": node.key.name, "uid": node.uid},
         }
-        self._events.record(about, "Warning", "OwnerRefInvalidNamespace", message)
+        self._events.record(involved, "Warning", "OwnerRefInvalidNamespace", message)
 
     async def _find_owner_resource(self, owner: OwnerRef) -> Resource | None:
         """Find the owner's resource when the reference uses a non-preferred version or a kind that was removed."""

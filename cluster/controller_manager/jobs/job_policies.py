@@ -36,13 +36,15 @@ def match_failure_policy(policy: Object | None, pod: Object) -> FailureMatch:
             if container is None:
                 continue
             code = container["state"]["terminated"]["exitCode"]
-            why = f"Container {container['name']} for pod {key_of(pod)} failed with exit code {code}"
+            message = f"Container {container['name']} for pod {key_of(pod)} failed with exit code {code}"
         else:
             condition = _matching_condition(pod, rule.get("onPodConditions") or ())
             if condition is None:
                 continue
-            why = f"Pod {key_of(pod)} has condition {condition['type']}"
-        return FailureMatch(action, f"{why} matching {action} rule at index {number}" if action == "FailJob" else "")
+            message = f"Pod {key_of(pod)} has condition {condition['type']}"
+        return FailureMatch(
+            action, f"{message} matching {action} rule at index {number}" if action == "FailJob" else ""
+        )
     return FailureMatch()
 
 

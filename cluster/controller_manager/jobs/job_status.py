@@ -202,8 +202,8 @@ def _end_by_indexes(tally: Tally) -> Ending | None:
     spec, lost = tally.job["spec"], len(tally.failed_indexes)
     most = spec.get("maxFailedIndexes")
     if most is not None and lost > int(most):
-        why = "Job has exceeded the specified maximal number of failed indexes"
-        return Ending(FAILING, "MaxFailedIndexesExceeded", why)
+        message = "Job has exceeded the specified maximal number of failed indexes"
+        return Ending(FAILING, "MaxFailedIndexesExceeded", message)
     if lost and lost + len(tally.completed) >= int(spec.get("completions") or 0):
         return Ending(FAILING, "FailedIndexes", "Job has failed indexes")
     rule = met_success_rule(tally.job, tally.completed)

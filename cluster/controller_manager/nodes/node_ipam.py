@@ -108,13 +108,13 @@ class NodeIpamController:
         if node is None or ranges_of(node):
             return
         try:
-            given = [ranges.allocate(key.name) for ranges in self._ranges]
+            allocated = [ranges.allocate(key.name) for ranges in self._ranges]
         except RangeExhausted as error:
             self._events.record(node, "Normal", "CIDRNotAvailable", f"Node {key.name} status is now: CIDRNotAvailable")
             raise error
         patch = {
             "metadata": {"uid": node["metadata"]["uid"]},
-            "spec": {"podCIDR": given[0], "podCIDRs": given},
+            "spec": {"podCIDR": allocated[0], "podCIDRs": allocated},
         }
         try:
             await self._client.patch(resources.NODES, key.name, patch, patch_type="strategic")
@@ -129,6 +129,6 @@ class NodeIpamController:
         except NotFound:
             self._release(name)
             return
-        if has := ranges_of(node):
+        if current := ranges_of(node):
             self._release(name)
-            self._occupy(name, has)
+            self._occupy(name, current)

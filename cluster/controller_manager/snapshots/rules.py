@@ -28,8 +28,8 @@ def source_claim(snapshot: Object) -> str:
 
 
 def content_name(snapshot: Object) -> str:
-    given = snapshot["spec"]["source"].get("volumeSnapshotContentName")
-    return str(given) if given else f"snapcontent-{snapshot['metadata']['uid']}"
+    content_name_in_spec = snapshot["spec"]["source"].get("volumeSnapshotContentName")
+    return str(content_name_in_spec) if content_name_in_spec else f"snapcontent-{snapshot['metadata']['uid']}"
 
 
 def driver_of(volume: Object) -> str:
@@ -100,23 +100,23 @@ def new_content(snapshot: Object, volume: Object, snapshot_class: Object) -> Obj
 
 def _deletion_secret(parameters: Mapping[str, str], snapshot: Object, content: str) -> dict[str, str]:
     """Return annotations that name the driver's Secret, for use after the class is deleted."""
-    given = [parameters.get(name, "") for name in _SECRET]
-    if not any(given):
+    parts = [parameters.get(name, "") for name in _SECRET]
+    if not any(parts):
         return {}
-    if not all(given):
+    if not all(parts):
         raise SnapshotError(f"a VolumeSnapshotClass must set both {' and '.join(_SECRET)}, or neither")
     namespace, name = key_of(snapshot)
     values = {"volumesnapshotcontent.name": content, "volumesnapshot.namespace": namespace, "volumesnapshot.name": name}
     for key, value in values.items():
-        given = [text.replace(f"${{{key}}}", value) for text in given]
-    return dict(zip(kinds.DELETION_SECRET, given, strict=True))
+        parts = [text.replace(f"${{{key}}}", value) for text in parts]
+    return dict(zip(kinds.DELETION_SECRET, parts, strict=True))
 
 
 def is_bound(content: Object, snapshot: Object) -> bool:
     """Return whether the content references this snapshot, by UID or (if pre-bound) by name."""
-    about = content["spec"]["volumeSnapshotRef"]
-    same = (about.get("namespace") or "", about.get("name")) == key_of(snapshot)
-    return same and (about.get("uid") or snapshot["metadata"]["uid"]) == snapshot["metadata"]["uid"]
+    snapshot_ref = content["spec"]["volumeSnapshotRef"]
+    same = (snapshot_ref.get("namespace") or "", snapshot_ref.get("name")) == key_of(snapshot)
+    return same and (snapshot_ref.get("uid") or snapshot["metadata"]["uid"]) == snapshot["metadata"]["uid"]
 
 
 def snapshot_status(content: Object) -> Object:

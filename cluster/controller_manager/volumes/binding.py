@@ -108,8 +108,8 @@ def _plan_named(claim: Object, context: BindingContext) -> ClaimStep:
         other = f'volume "{name}" already bound to a different claim.'
         return ClaimStep(phase="Pending", note=Note("Warning", "FailedBinding", other))
     if misfit := volume_mismatch(volume, claim):
-        why = f'Cannot bind to requested volume "{name}": {misfit}'
-        return ClaimStep(phase="Pending", note=Note("Warning", "VolumeMismatch", why))
+        message = f'Cannot bind to requested volume "{name}": {misfit}'
+        return ClaimStep(phase="Pending", note=Note("Warning", "VolumeMismatch", message))
     return ClaimStep(bind=volume)
 
 
@@ -128,10 +128,10 @@ def _plan_provisioning(class_name: str, storage_class: Object | None) -> ClaimSt
     if provisioner == LOCAL_PROVISIONER:
         return ClaimStep(provisioner=provisioner)
     if provisioner.startswith("kubernetes.io/"):
-        why = f"no volume plugin matched name: {provisioner}"
+        message = f"no volume plugin matched name: {provisioner}"
         if provisioner == NO_PROVISIONER:
-            why += "; volumes of this class are created manually, and no available volume matches the claim"
-        return ClaimStep(phase="Pending", note=Note("Warning", "ProvisioningFailed", why))
+            message += "; volumes of this class are created manually, and no available volume matches the claim"
+        return ClaimStep(phase="Pending", note=Note("Warning", "ProvisioningFailed", message))
     waiting = (
         f"Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the "
         "system administrator. If volume creation is delayed, please verify that the provisioner is running and "

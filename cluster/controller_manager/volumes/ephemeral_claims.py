@@ -16,7 +16,7 @@ from cluster.machinery.status_errors import AlreadyExists, ApiError
 def claim_for(pod: Object, volume: Object) -> Object:
     """The claim to create for one of the Pod's ephemeral volumes."""
     template = volume["ephemeral"]["volumeClaimTemplate"]
-    given = template.get("metadata") or {}
+    template_metadata = template.get("metadata") or {}
     namespace, name = key_of(pod)
     return {
         "apiVersion": "v1",
@@ -25,7 +25,9 @@ def claim_for(pod: Object, volume: Object) -> Object:
             "namespace": namespace,
             "name": f"{name}-{volume['name']}",
             "ownerReferences": [owner_reference(pod, resources.PODS)],
-            **{part: dict(given[part]) for part in ("annotations", "labels") if given.get(part)},
+            **{
+                part: dict(template_metadata[part]) for part in ("annotations", "labels") if template_metadata.get(part)
+            },
         },
         "spec": copy_object(template["spec"]),
     }
@@ -75,8 +77,8 @@ class EphemeralClaimController:
                 raise
         elif (controller_of(existing) or {}).get("uid") != pod["metadata"]["uid"]:
             # The claim may belong to a former Pod with the same name. Its deletion requeues this Pod.
-            why = f"PVC {key_of(claim)} was not created for pod {key_of(pod)} (pod is not owner)"
-            self._report_failure(pod, volume, why)
+            message = f"PVC {key_of(claim)} was not created for pod {key_of(pod)} (pod is not owner)"
+            self._report_failure(pod, volume, message)
 
-    def _report_failure(self, pod: Object, volume: Object, why: str) -> None:
-        self._events.record(pod, "Warning", "FailedBinding", f"ephemeral volume {volume['name']}: {why}")
+    def _report_failure(self, pod: Object, volume: Object, message: str) -> None:
+        self._events.record(pod, "Warning", "FailedBinding", f"ephemeral volume {volume['name']}: {message}")

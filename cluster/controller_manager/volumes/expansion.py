@@ -19,8 +19,8 @@ from cluster.machinery.quantity import Quantity
 def needs_expansion(claim: Object) -> bool:
     """Return whether a bound claim requests more than its current capacity."""
     status = claim.get("status") or {}
-    has = Quantity.parse((status.get("capacity") or {}).get("storage") or 0).value
-    return status.get("phase") == "Bound" and requested_bytes(claim) > has
+    capacity = Quantity.parse((status.get("capacity") or {}).get("storage") or 0).value
+    return status.get("phase") == "Bound" and requested_bytes(claim) > capacity
 
 
 class ExpansionController:

@@ -126,9 +126,9 @@ class LocalCapacity:
         return Requeue(RESYNC_INTERVAL)
 
     async def _disk_capacity(self, node: Object) -> DiskCapacity:
-        here = self._volumes.by_index(_BY_HOME, hostname_of(node))
+        node_volumes = self._volumes.by_index(_BY_HOME, hostname_of(node))
         if not has_kubelet(node):
-            return hollow_capacity(node, {v["metadata"]["name"]: capacity_bytes(v) for v in here})
+            return hollow_capacity(node, {v["metadata"]["name"]: capacity_bytes(v) for v in node_volumes})
         name = node["metadata"]["name"]
         disk = await self._disks.disk_capacity(name)
         strays = [volume for volume in disk.volumes if self._is_leftover(volume, node)]

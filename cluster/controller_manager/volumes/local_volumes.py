@@ -91,7 +91,7 @@ def volume_for(claim: Object, storage_class: Object, node: Object, location: Vol
     """The PersistentVolume of a directory or an image."""
     namespace, name = key_of(claim)
     # Node affinity matches the hostname label, which may differ from the Node's name.
-    here = {"key": HOSTNAME, "operator": "In", "values": [hostname_of(node)]}
+    on_node = {"key": HOSTNAME, "operator": "In", "values": [hostname_of(node)]}
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
@@ -111,7 +111,7 @@ def volume_for(claim: Object, storage_class: Object, node: Object, location: Vol
             "volumeMode": volume_mode(claim),
             "local": {"path": location.path},
             **({"mountOptions": options} if (options := storage_class.get("mountOptions")) else {}),
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}},
             "claimRef": {
                 "kind": "PersistentVolumeClaim",
                 "apiVersion": "v1",

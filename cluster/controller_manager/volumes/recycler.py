@@ -127,10 +127,10 @@ class Recycler:
     async def _fail(self, volume: Object, pod: Object) -> Requeue | None:
         now, uid = asyncio.get_running_loop().time(), pod["metadata"]["uid"]
         if uid not in self._retry_at:
-            why = recycling.failure_of(pod)
-            if (failed := bound_objects.volume_in_phase(volume, "Failed", why)) is not None:
+            detail = recycling.failure_of(pod)
+            if (failed := bound_objects.volume_in_phase(volume, "Failed", detail)) is not None:
                 await self._client.update(VOLUMES, failed, subresource="status")
-            self._events.record(volume, "Warning", "VolumeFailedRecycle", why)
+            self._events.record(volume, "Warning", "VolumeFailedRecycle", detail)
             metrics.ERRORS.inc(metrics.plugin_of(volume), "recycle")
             self._retry_at[uid] = now + RETRY_DELAY
         if now < self._retry_at[uid]:

@@ -89,7 +89,6 @@ def failure_of(pod: Object) -> str:
     states = [
         (container.get("state") or {}).get("terminated") or {} for container in status.get("containerStatuses") or ()
     ]
-    why = status.get("message") or next((state["message"] for state in states if state.get("message")), "")
-    return (
-        f"Recycle failed: pod {NAMESPACE}/{pod['metadata']['name']}: {why.strip()[:500] or 'it exited with an error'}"
-    )
+    detail = status.get("message") or next((state["message"] for state in states if state.get("message")), "")
+    detail = detail.strip()[:500] or "it exited with an error"
+    return f"Recycle failed: pod {NAMESPACE}/{pod['metadata']['name']}: {detail}"

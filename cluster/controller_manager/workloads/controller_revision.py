@@ -85,10 +85,10 @@ class RevisionKeeper:
         candidates = self._informer.by_index(BY_CONTROLLER, owner["metadata"]["uid"]) + self._informer.by_index(
             BY_CONTROLLER, f"orphan/{key_of(owner).namespace}"
         )
-        every = await self._claimer.claim(owner, selector_of(owner["spec"].get("selector")), candidates)
+        revisions = await self._claimer.claim(owner, selector_of(owner["spec"].get("selector")), candidates)
         data = revision_data(owner)
-        equal = [r for r in every if is_equivalent(r.get("data") or {}, data)]
-        highest = max((int(r.get("revision") or 0) for r in every), default=0)
+        equal = [r for r in revisions if is_equivalent(r.get("data") or {}, data)]
+        highest = max((int(r.get("revision") or 0) for r in revisions), default=0)
         collisions = int((owner.get("status") or {}).get("collisionCount") or 0)
         if equal:
             current = max(equal, key=lambda r: int(r.get("revision") or 0))
@@ -96,11 +96,11 @@ class RevisionKeeper:
                 changed = {**copy_object(current), "revision": highest + 1}
                 written = await self._client.update(REVISIONS, changed)
                 self._written.wrote(owner["metadata"]["uid"], self._informer, written)
-                every = [written if r is current else r for r in every]
+                revisions = [written if r is current else r for r in revisions]
                 current = written
-            return History(current, every, collisions)
+            return History(current, revisions, collisions)
         current, collisions = await self._create(owner, data, highest + 1, collisions)
-        return History(current, [*every, current], collisions)
+        return History(current, [*revisions, current], collisions)
 
     async def _create(self, owner: Object, data: Object, number: int, collisions: int) -> tuple[Object, int]:
         namespace, name = key_of(owner)

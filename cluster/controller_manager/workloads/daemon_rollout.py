@@ -256,13 +256,13 @@ def plan_update(
     planner = _Planner(daemon_set, digest, now)
     known = {node["metadata"]["name"]: node for node in nodes}
     wanted = [name for name, node in known.items() if should_run(daemon_set["spec"]["template"], node)[0]]
-    every = {**dict.fromkeys(wanted, ()), **by_node}
+    pods_by_node = {**dict.fromkeys(wanted, ()), **by_node}
     surge = surge_of(daemon_set, len(wanted))
     unavailable = _limit(daemon_set, "maxUnavailable", 1, len(wanted))
     if surge:
-        planner.surge(every, known, len(wanted), surge)
+        planner.surge(pods_by_node, known, len(wanted), surge)
     else:
-        planner.replace(every, max(unavailable, 1))
+        planner.replace(pods_by_node, max(unavailable, 1))
     return planner.plan
 
 

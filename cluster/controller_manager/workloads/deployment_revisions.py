@@ -70,6 +70,6 @@ def rolled_back(deployment: Object, replica_set: Object) -> Object:
     changed["spec"]["template"] = template = copy_object(replica_set["spec"]["template"])
     template["metadata"]["labels"].pop(HASH_LABEL, None)
     own = {k: v for k, v in changed["metadata"]["annotations"].items() if k in NOT_INHERITED}
-    then = replica_set["metadata"].get("annotations") or {}
-    changed["metadata"]["annotations"] = own | {k: v for k, v in then.items() if k not in NOT_INHERITED}
+    revision_annotations = replica_set["metadata"].get("annotations") or {}
+    changed["metadata"]["annotations"] = own | {k: v for k, v in revision_annotations.items() if k not in NOT_INHERITED}
     return changed

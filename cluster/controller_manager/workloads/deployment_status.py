@@ -25,10 +25,10 @@ def desired_replicas(obj: Object) -> int:
     return 1 if replicas is None else int(replicas)
 
 
-def terminating_replicas(every: Sequence[Object]) -> int | None:
+def terminating_replicas(replica_sets: Sequence[Object]) -> int | None:
     """Return the number of terminating Pods, or None if a synced ReplicaSet does not report it."""
     total = 0
-    for replica_set in every:
+    for replica_set in replica_sets:
         status = replica_set.get("status") or {}
         if status.get("terminatingReplicas") is None and status.get("observedGeneration"):
             return None
@@ -36,23 +36,23 @@ def terminating_replicas(every: Sequence[Object]) -> int | None:
     return total
 
 
-def counts(deployment: Object, new: Object | None, every: Sequence[Object]) -> Object:
+def counts(deployment: Object, new: Object | None, replica_sets: Sequence[Object]) -> Object:
     """Return the status counters, omitting zeros."""
 
     def total(field: str, sets: Sequence[Object]) -> int:
         return sum(int((s.get("status") or {}).get(field) or 0) for s in sets)
 
-    available = total("availableReplicas", every)
-    spec_total = sum(desired_replicas(s) for s in every)
+    available = total("availableReplicas", replica_sets)
+    spec_total = sum(desired_replicas(s) for s in replica_sets)
     totals = {
-        "replicas": total("replicas", every),
+        "replicas": total("replicas", replica_sets),
         "updatedReplicas": total("replicas", [new] if new is not None else []),
-        "readyReplicas": total("readyReplicas", every),
+        "readyReplicas": total("readyReplicas", replica_sets),
         "availableReplicas": available,
         "unavailableReplicas": max(spec_total - available, 0),
     }
     status: Object = {name: count for name, count in totals.items() if count}
-    terminating = terminating_replicas(every)
+    terminating = terminating_replicas(replica_sets)
     if terminating is not None:
         status["terminatingReplicas"] = terminating
     status["observedGeneration"] = deployment["metadata"].get("generation", 0)
@@ -167,7 +167,7 @@ def seconds_to_deadline(status: Mapping[str, Any], deployment: Object, now: date
 
 
 def full_status(
-    deployment: Object, new: Object | None, every: Sequence[Object], now: datetime.datetime, *, progress: bool
+    deployment: Object, new: Object | None, replica_sets: Sequence[Object], now: datetime.datetime, *, progress: bool
 ) -> Object:
     """
     Return the complete status.
@@ -175,11 +175,11 @@ def full_status(
     Args:
         progress: False while paused, scaling or being deleted, which changes only the Available condition.
     """
-    status = counts(deployment, new, every)
+    status = counts(deployment, new, replica_sets)
     progressing = (
         progressing_condition(deployment, new, status, now) if progress else condition(deployment, "Progressing")
     )
-    newest_first = [*([new] if new is not None else []), *every]
+    newest_first = [*([new] if new is not None else []), *replica_sets]
     failing = next((c for s in newest_first if (c := condition(s, "ReplicaFailure")) is not None), None)
     present = (deployment.get("status") or {}).get("conditions") or ()
     conditions = [c for c in present if c["type"] not in ("Available", "ReplicaFailure", "Progressing")]

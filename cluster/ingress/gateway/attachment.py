@@ -46,15 +46,15 @@ def _attach(route: Object, parent: Object, listeners: Sequence[GatewayListener],
     named = [listener for listener in listeners if section in (None, listener.name) and port in (None, listener.port)]
     if not named:
         return rejected("NoMatchingParent", f"the Gateway {parent['name']} has no such listener")
-    open_ones = [
+    allowed = [
         listener
         for listener in named
         if route["kind"] in listener.kinds and _is_namespace_allowed(route, listener, snapshot)
     ]
-    if not open_ones:
+    if not allowed:
         return rejected("NotAllowedByListeners", "no listener allows routes of this kind from this namespace")
     names = route["spec"].get("hostnames") or ()
-    places = tuple((listener, hosts) for listener in open_ones if (hosts := shared(listener.host, names)))
+    places = tuple((listener, hosts) for listener in allowed if (hosts := shared(listener.host, names)))
     if not places:
         return rejected("NoMatchingListenerHostname", "no hostname of the route matches a listener")
     return Attachment(parent, Condition("Accepted", True, "Accepted"), places)

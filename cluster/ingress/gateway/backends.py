@@ -78,8 +78,8 @@ def _port_of(route: Object, reference: Object, snapshot: Snapshot) -> tuple[Cond
     if (reference.get("group") or "", kind) != ("", "Service"):
         return unresolved("InvalidKind", f"{kind} {target} is not a Service")
     if not snapshot.grants.permit(route["kind"], namespace, "Service", target):
-        why = f"no ReferenceGrant in {target.namespace} lets {route['kind']}s of {namespace} use the Service"
-        return unresolved("RefNotPermitted", f"{why} {target.name}")
+        detail = f"no ReferenceGrant in {target.namespace} lets {route['kind']}s of {namespace} use the Service"
+        return unresolved("RefNotPermitted", f"{detail} {target.name}")
     service = snapshot.service(target)
     if service is None:
         return unresolved("BackendNotFound", f"Service {target} not found")
@@ -95,8 +95,8 @@ def _port_of(route: Object, reference: Object, snapshot: Snapshot) -> tuple[Cond
         return unresolved("BackendNotFound", f"the Service {target} has no port {reference.get('port')}")
     policy = _tls_policy(target, port, snapshot)
     if policy and route["kind"] != "TLSRoute":  # TLSRoute traffic is already encrypted
-        why = f"the BackendTLSPolicy {policy} requires TLS to the Service {target.name}, which is not supported"
-        return unresolved("UnsupportedProtocol", f"{why}: no traffic is sent, to avoid plaintext")
+        detail = f"the BackendTLSPolicy {policy} requires TLS to the Service {target.name}, which is not supported"
+        return unresolved("UnsupportedProtocol", f"{detail}: no traffic is sent, to avoid plaintext")
     return None, port
 
 

@@ -101,11 +101,11 @@ def _accepted_condition(gateway: Object, spec: Object, protocol: Protocol | None
     if conflict.is_true:
         return Condition("Accepted", False, conflict.reason, conflict.message)
     if protocol is Protocol.HTTPS and _requires_client_certificates(gateway, int(spec["port"])):
-        why = "client certificate validation (spec.tls.frontend) is not supported"
-        return Condition("Accepted", False, "UnsupportedValue", why)
+        message = "client certificate validation (spec.tls.frontend) is not supported"
+        return Condition("Accepted", False, "UnsupportedValue", message)
     if _terminates_tls_stream(protocol, spec):
-        why = "tls.mode must be Passthrough on a TLS listener; use an HTTPS listener to terminate TLS"
-        return Condition("Accepted", False, "UnsupportedValue", why)
+        message = "tls.mode must be Passthrough on a TLS listener; use an HTTPS listener to terminate TLS"
+        return Condition("Accepted", False, "UnsupportedValue", message)
     return Condition("Accepted", True, "Accepted")
 
 
@@ -135,11 +135,11 @@ def _conflict(spec: Object, all_specs: Sequence[Object]) -> Condition:
         if other is spec or other["port"] != spec["port"]:
             continue
         if other["protocol"] != spec["protocol"]:
-            why = f"port {spec['port']} is used for {other['protocol']} by the listener {other['name']}"
-            return Condition("Conflicted", True, "ProtocolConflict", why)
+            message = f"port {spec['port']} is used for {other['protocol']} by the listener {other['name']}"
+            return Condition("Conflicted", True, "ProtocolConflict", message)
         if host_of(other.get("hostname")) == host_of(spec.get("hostname")):
-            why = f"the listener {other['name']} has the same port and host name"
-            return Condition("Conflicted", True, "HostnameConflict", why)
+            message = f"the listener {other['name']} has the same port and host name"
+            return Condition("Conflicted", True, "HostnameConflict", message)
     return Condition("Conflicted", False, "NoConflicts")
 
 
@@ -159,8 +159,8 @@ def _certificates(
             if (reference.get("group") or "", reference.get("kind") or "Secret") != ("", "Secret"):
                 raise BadCertificate(f"{reference.get('kind')} {key} is not a Secret")
             if not snapshot.grants.permit("Gateway", namespace, "Secret", key):
-                why = f"no ReferenceGrant in {key.namespace} lets Gateways of {namespace} use the Secret {key.name}"
-                error_condition = error_condition or Condition("ResolvedRefs", False, "RefNotPermitted", why)
+                message = f"no ReferenceGrant in {key.namespace} lets Gateways of {namespace} use the Secret {key.name}"
+                error_condition = error_condition or Condition("ResolvedRefs", False, "RefNotPermitted", message)
                 continue
             certificates.append(_certificate(key, snapshot.secret(key)))
         except BadCertificate as error:

@@ -85,8 +85,8 @@ def _programmed_condition(translated: TranslatedGateway, rejected: Condition | N
     if rejected is not None or not any(listener.is_served for listener in translated.listeners):
         return Condition("Programmed", False, "Invalid", "no listener can be served")
     if not translated.binding or not translated.binding.addresses:
-        why = "the LoadBalancer Service has no address yet; set `load_balancer_addresses` in the inventory"
-        return Condition("Programmed", False, "AddressNotAssigned", why)
+        message = "the LoadBalancer Service has no address yet; set `load_balancer_addresses` in the inventory"
+        return Condition("Programmed", False, "AddressNotAssigned", message)
     return Condition("Programmed", True, "Programmed")
 
 

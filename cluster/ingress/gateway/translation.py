@@ -58,8 +58,8 @@ class TranslatedRoute:
             return [accepted, resolved]
         if self.has_no_valid_rules:
             return [Condition("Accepted", False, "UnsupportedValue", "; ".join(errors)), resolved]
-        why = f"Dropped Rule: {'; '.join(errors)}. Its requests are answered with 500"
-        return [accepted, resolved, Condition("PartiallyInvalid", True, "UnsupportedValue", why)]
+        message = f"Dropped Rule: {'; '.join(errors)}. Its requests are answered with 500"
+        return [accepted, resolved, Condition("PartiallyInvalid", True, "UnsupportedValue", message)]
 
     @property
     def has_no_valid_rules(self) -> bool:
@@ -142,11 +142,11 @@ def _translated_routes(
             continue
         try:
             translated = TranslatedRoute(route, attached, tuple(RULES[route["kind"]](route, snapshot)))
-            why = budgets.charge(route["metadata"]["namespace"], _cost(translated))
+            message = budgets.charge(route["metadata"]["namespace"], _cost(translated))
         except Exception as error:  # one route must not stop the others
             log.exception("cannot translate %s", _owner(route))
-            why = f"{type(error).__name__} while translating the route"
-        yield TranslatedRoute(route, attached, (Rule((), (), error=why),)) if why else translated
+            message = f"{type(error).__name__} while translating the route"
+        yield TranslatedRoute(route, attached, (Rule((), (), error=message),)) if message else translated
 
 
 def _cost(translated: TranslatedRoute) -> Cost:
@@ -187,8 +187,8 @@ def _open_listeners(gateways: Iterable[TranslatedGateway]) -> Iterable[Listener]
 def refusal(gateway: Object) -> Condition | None:
     """Return the condition that rejects the entire Gateway, or None if the Gateway is valid."""
     if (gateway["spec"].get("infrastructure") or {}).get("parametersRef"):
-        why = "spec.infrastructure.parametersRef is not supported"
-        return Condition("Accepted", False, "InvalidParameters", why)
+        message = "spec.infrastructure.parametersRef is not supported"
+        return Condition("Accepted", False, "InvalidParameters", message)
     addresses = gateway["spec"].get("addresses") or ()
     if len(addresses) > 1 or any(address.get("type", "IPAddress") != "IPAddress" for address in addresses):
         return Condition("Accepted", False, "UnsupportedAddress", "only one address, of type IPAddress, is supported")

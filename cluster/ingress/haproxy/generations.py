@@ -139,15 +139,15 @@ class Generation:
         return self.folder / MAIN
 
     def write(self, config: Configuration, endpoints: Endpoints) -> None:
-        here = str(self.folder)
+        folder = str(self.folder)
         for name, entries in config.maps.items():
             self._write(name, "".join(f"{key} {value}\n" for key, value in entries.items()))
         for name, text in config.lists.items():
-            self._write(name, text.replace(HERE, here))
+            self._write(name, text.replace(HERE, folder))
         for name, pem in config.certificates.items():
             self._write(name, pem)
         self.lines = render_lines(config, endpoints, self.name)
-        self._write(MAIN, "".join(f"{line.text}\n" for line in self.lines).replace(HERE, here))
+        self._write(MAIN, "".join(f"{line.text}\n" for line in self.lines).replace(HERE, folder))
 
     def _write(self, name: str, text: str) -> None:
         """Write a file atomically. No fsync is needed, because an invalid configuration is regenerated at startup."""

@@ -40,8 +40,8 @@ class HaproxySettings:
 
     def listening(self, port: int) -> str:
         """Return the arguments of the `bind` directive for a port."""
-        where = ",".join(f"{address}:{port}" for address in self.bind_addresses)
-        return f"{where} v6only" if any(":" in address for address in self.bind_addresses) else where
+        addresses = ",".join(f"{address}:{port}" for address in self.bind_addresses)
+        return f"{addresses} v6only" if any(":" in address for address in self.bind_addresses) else addresses
 
     @property
     def mirror_socket(self) -> str:

@@ -41,9 +41,9 @@ def stream_port(listening: str, port: int, listeners: Sequence[Listener], routes
     config = StreamPort([])
     rules: list[Text] = []
     for listener in sorted(listeners, key=lambda candidate: candidate.host.precedence):
-        here = [route for route in known if route.table == listener.table]
+        own_routes = [route for route in known if route.table == listener.table]
         # The sort is stable, so the first route of a host wins.
-        for route in sorted(here, key=lambda candidate: candidate.host.precedence):
+        for route in sorted(own_routes, key=lambda candidate: candidate.host.precedence):
             rules += _rules(config, route, is_tls)
         if is_tls and listener.host.name:  # do not fall through to the port's other listeners
             config.pools[NO_BACKEND] = (FixedResponse(404), _NO_OWNER)

@@ -18,39 +18,39 @@ Given = Mapping[str, str]
 Secret = Callable[[str], Mapping[str, bytes]]
 
 
-def basic_auth(given: Given, secret: Secret) -> BasicAuth:
-    if given["auth-type"] != "basic":
-        raise ValueError(f"{given['auth-type']!r} is not supported")
-    name, kind = given.get("auth-secret", ""), given.get("auth-secret-type", "auth-file")
+def basic_auth(annotations: Given, secret: Secret) -> BasicAuth:
+    if annotations["auth-type"] != "basic":
+        raise ValueError(f"{annotations['auth-type']!r} is not supported")
+    name, kind = annotations.get("auth-secret", ""), annotations.get("auth-secret-type", "auth-file")
     if kind not in ("auth-file", "auth-map"):
         raise ValueError(f"auth-secret-type is {kind!r}, not auth-file or auth-map")
     users = users_in(secret(name), is_map=kind == "auth-map")
     if not users:
         raise ValueError(f"Secret {name!r} is not in this namespace or lists no users")
-    return BasicAuth(given.get("auth-realm") or "Authentication required", users)
+    return BasicAuth(annotations.get("auth-realm") or "Authentication required", users)
 
 
-def external_auth(given: Given) -> ExternalAuth:
-    if given.get("auth-method", "GET") != "GET":
+def external_auth(annotations: Given) -> ExternalAuth:
+    if annotations.get("auth-method", "GET") != "GET":
         raise ValueError("auth-method must be GET")
-    url = variables.checked(given["auth-url"])
+    url = variables.checked(annotations["auth-url"])
     if is_node_local(destination_of(url)):
         raise ValueError(f"{url!r} is a loopback or link-local address of the node")
-    if login := given.get("auth-signin", ""):
-        parameter = given.get("auth-signin-redirect-param") or "rd"
+    if login := annotations.get("auth-signin", ""):
+        parameter = annotations.get("auth-signin-redirect-param") or "rd"
         if f"?{parameter}=" not in login and f"&{parameter}=" not in login:
             login += f"{'&' if '?' in login else '?'}{parameter}=$scheme://$http_host$escaped_request_uri"
         variables.checked(login)
-    return ExternalAuth(url, login, values.items(given.get("auth-response-headers", ""), MAX_AUTH_HEADERS))
+    return ExternalAuth(url, login, values.items(annotations.get("auth-response-headers", ""), MAX_AUTH_HEADERS))
 
 
-def client_auth(given: Given, secret: Secret) -> ClientAuth | None:
-    mode = given.get("auth-tls-verify-client", "on")
+def client_auth(annotations: Given, secret: Secret) -> ClientAuth | None:
+    mode = annotations.get("auth-tls-verify-client", "on")
     if mode == "off":
         return None
     if mode not in ("on", "optional"):
         raise ValueError(f"auth-tls-verify-client is {mode!r}, not on, off or optional")
-    name = given["auth-tls-secret"]
+    name = annotations["auth-tls-secret"]
     data = secret(name)
     if not data.get("ca.crt"):
         raise ValueError(f"no Secret {name!r} with a ca.crt exists in this namespace")

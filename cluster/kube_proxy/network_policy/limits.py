@@ -20,13 +20,13 @@ def excess_of(spec: Object) -> str:
             sets.update(selectors, named)
             rules += max(len(selectors) + bool(networks), 1) * max(len(named) + (len(ports) > len(named)), 1)
             entries += max(len(selectors) + networks, 1) * max(len(ports), 1)
-    for count, limit, what in (
+    for count, limit, noun in (
         (len(sets), MAX_SETS, "different selectors and named ports"),
         (rules, MAX_RULES, "combinations of selector and named port"),
         (entries, MAX_ENTRIES, "combinations of peer and port"),
     ):
         if count > limit:
-            return f"it has {count} {what}, and the limit is {limit}"
+            return f"it has {count} {noun}, and the limit is {limit}"
     return ""
 
 

@@ -221,7 +221,7 @@ def _peers(
 
 def _allowed_networks(kind: type[_One], blocks: Iterable[Object], version: int) -> tuple[_One, ...]:
     """Subtract the `except` ranges from ipBlocks, because nft rejects overlaps. Skip the other IP family."""
-    every: list[_One] = []
+    networks: list[_One] = []
     for block in blocks:
         if family_of(block["cidr"]).version != version:
             continue
@@ -229,10 +229,10 @@ def _allowed_networks(kind: type[_One], blocks: Iterable[Object], version: int) 
         holes = [kind(text, strict=False) for text in block.get("except") or () if family_of(text).version == version]
         start, end = int(whole.network_address), int(whole.broadcast_address) + 1
         for first, last in sorted((int(hole.network_address), int(hole.broadcast_address)) for hole in holes):
-            every += _covering(kind, whole.max_prefixlen, start, min(first, end))
+            networks += _covering(kind, whole.max_prefixlen, start, min(first, end))
             start = max(start, last + 1)
-        every += _covering(kind, whole.max_prefixlen, start, end)
-    return tuple(collapse_addresses(every))
+        networks += _covering(kind, whole.max_prefixlen, start, end)
+    return tuple(collapse_addresses(networks))
 
 
 def _covering(kind: type[_One], bits: int, start: int, end: int) -> Iterator[_One]:

@@ -138,7 +138,7 @@ def decode_secret(secret: Object, key: str) -> bytes | None:
 
 def _from_source(source: Object, config_maps: Lookup, secrets: Lookup, budget: SizeBudget) -> dict[str, str]:
     prefix = source.get("prefix") or ""
-    for field, lookup, what in (("configMapRef", config_maps, "configmap"), ("secretRef", secrets, "secret")):
+    for field, lookup, noun in (("configMapRef", config_maps, "configmap"), ("secretRef", secrets, "secret")):
         reference = source.get(field)
         if not reference:
             continue
@@ -146,7 +146,7 @@ def _from_source(source: Object, config_maps: Lookup, secrets: Lookup, budget: S
         if source_object is None:
             if reference.get("optional"):
                 return {}
-            raise MissingReference(f'{what} "{reference["name"]}" not found')
+            raise MissingReference(f'{noun} "{reference["name"]}" not found')
         data = source_object.get("data") or {}
         if field == "secretRef":
             data = {k: base64.b64decode(v).decode(errors="surrogateescape") for k, v in data.items()}

@@ -99,14 +99,14 @@ async def get(http: Object, pod_ip: str, port: int, purpose: Purpose, seconds: f
     """
     url = action_url(http.get("scheme") or "HTTP", http.get("host") or pod_ip, port, http.get("path") or "")
     deadline = None if seconds is None else asyncio.get_running_loop().time() + seconds
-    headers = given = headers_of(http, purpose)
+    headers = forwarded = headers_of(http, purpose)
     for _ in range(MAX_REDIRECTS):
         async with _response(url, request_bytes(url, headers, purpose), deadline) as (head, reader):
             location = _location(url, head)
             if location is None or (following := url.resolve(location)).host != url.host:
                 return Response(head.status, await _body(reader, head, deadline))
-        given = {name: values for name, values in given.items() if name in headers}
-        url, headers = following, redirected_headers(given, url, location, following)
+        forwarded = {name: values for name, values in forwarded.items() if name in headers}
+        url, headers = following, redirected_headers(forwarded, url, location, following)
     raise HttpFailed(head.location, f"stopped after {MAX_REDIRECTS} redirects")
 
 

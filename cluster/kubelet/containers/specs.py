@@ -101,13 +101,13 @@ def port_mappings(pod: Object) -> tuple[PortMapping, ...]:
     )
 
 
-def _profile(given: Mapping[str, str] | None, seccomp_root: str) -> SecurityProfile | None:
-    if not given:
+def _profile(profile: Mapping[str, str] | None, seccomp_root: str) -> SecurityProfile | None:
+    if not profile:
         return None
-    ref = given.get("localhostProfile") or ""
-    if given["type"] == "Localhost" and seccomp_root:
+    ref = profile.get("localhostProfile") or ""
+    if profile["type"] == "Localhost" and seccomp_root:
         ref = str(PurePosixPath(seccomp_root) / ref)
-    return SecurityProfile(given["type"], ref)
+    return SecurityProfile(profile["type"], ref)
 
 
 def supplemental_groups(pod: Object, volume_groups: Sequence[int] = ()) -> tuple[int, ...]:
@@ -203,8 +203,8 @@ def security(
         if user is None and not username:
             user = 0
     if chosen("runAsNonRoot"):
-        who = f'(pod: "{full_name(pod)}", container: {container["name"]})'
-        _check_non_root(user if isinstance(user, int) else None, username, chosen("runAsUser") is not None, who)
+        description = f'(pod: "{full_name(pod)}", container: {container["name"]})'
+        _check_non_root(user if isinstance(user, int) else None, username, chosen("runAsUser") is not None, description)
     privileged = bool(own.get("privileged"))
     capabilities = own.get("capabilities") or {}
     unmasked = own.get("procMount") == "Unmasked" or privileged
@@ -232,18 +232,18 @@ def security(
     )
 
 
-def _check_non_root(user: int | None, username: str, set_by_pod: bool, who: str) -> None:
+def _check_non_root(user: int | None, username: str, set_by_pod: bool, description: str) -> None:
     if user == 0:
         violation = (
             "container's runAsUser breaks non-root policy"
             if set_by_pod
             else ("container has runAsNonRoot and image will run as root")
         )
-        raise ConfigurationError(f"{violation} {who}")
+        raise ConfigurationError(f"{violation} {description}")
     if user is None and username:
         raise ConfigurationError(
             f"container has runAsNonRoot and image has non-numeric user ({username}),"
-            f" cannot verify user is non-root {who}"
+            f" cannot verify user is non-root {description}"
         )
 
 

@@ -112,10 +112,10 @@ class ContainerStart:
             files = await asyncio.to_thread(
                 read_files, container, {n: v.path for n, v in self.pod_resources.volumes.items()}
             )
-            given = await self._devices(start)
+            allocated = await self._devices(start)
             disks = await asyncio.to_thread(container_devices, container, self.pod_resources.volumes)
-            given = dataclasses.replace(given, devices=(*given.devices, *disks))
-            env = {**given.env, **self._environment(container, files)}
+            allocated = dataclasses.replace(allocated, devices=(*allocated.devices, *disks))
+            env = {**allocated.env, **self._environment(container, files)}
             attempt = start.attempt or await asyncio.to_thread(self._attempt_by_logs, start.container.name)
             mounts = await run_uninterrupted(asyncio.to_thread(self._mounts, start, attempt, env, images))
             inputs = ContainerInputs(
@@ -123,8 +123,8 @@ class ContainerStart:
                 restart_count=attempt,
                 image=image,
                 env=env,
-                mounts=(*given.mounts, *mounts),
-                given=given,
+                mounts=(*allocated.mounts, *mounts),
+                given=allocated,
                 target_id=self._target(container, observed),
                 users=self.pod_resources.sandbox.namespaces.users,
                 placement=self.node.exclusive.placement(uid_of(self.pod), start.container.name),
@@ -160,9 +160,9 @@ class ContainerStart:
     async def _devices(self, start: Start) -> ContainerDevices:
         """Return the container's devices. Raises DevicesUnavailable or DevicesMissing."""
         plugins = self.node.devices
-        given = await plugins.given(self.pod, start.container.name) if plugins is not None else ContainerDevices()
+        allocated = await plugins.given(self.pod, start.container.name) if plugins is not None else ContainerDevices()
         claimed = self.node.claims.given(self.pod, start.container.spec)
-        return dataclasses.replace(given, cdi=(*given.cdi, *claimed)) if claimed else given
+        return dataclasses.replace(allocated, cdi=(*allocated.cdi, *claimed)) if claimed else allocated
 
     async def _create(self, start: Start, spec: ContainerSpec) -> None:
         logs = Path(log_directory(self.node.settings.log_dir, self.pod)) / spec.log_path

@@ -79,9 +79,9 @@ class Attachments:
                     if not fault:
                         return dict(status.get("attachmentMetadata") or {})
                     error = status.get("attachError") or {}
-                    if why := error.get("message"):
+                    if message := error.get("message"):
                         is_full = error.get("errorCode") == _RESOURCE_EXHAUSTED
-                        raise AttachError(f"volume {handle} is not attached: {why}", is_full=is_full)
+                        raise AttachError(f"volume {handle} is not attached: {message}", is_full=is_full)
                     await asyncio.sleep(pause)
                     pause = min(2 * pause, LONGEST_PAUSE)
         except TimeoutError:

@@ -50,8 +50,8 @@ def of_volume(volume: Object, *, read_only: bool = False) -> CsiSource:
     csi = spec["csi"]
 
     def secret(name: str) -> tuple[str, str] | None:
-        given = csi.get(name)
-        return (given.get("namespace") or "", given["name"]) if given else None
+        reference = csi.get(name)
+        return (reference.get("namespace") or "", reference["name"]) if reference else None
 
     return CsiSource(
         driver=csi["driver"],

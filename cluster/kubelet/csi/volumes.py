@@ -330,18 +330,20 @@ class CsiVolumes:
             return
         if await driver.can(NodeCapability.MOUNT_GROUP):
             return
-        where = f"{record.uid}/volumes/kubernetes.io~csi/{record.name}/mount"
+        relative_path = f"{record.uid}/volumes/kubernetes.io~csi/{record.name}/mount"
         change = context.get("fsGroupChangePolicy") or ""
         warn = partial(self._record_event, pod, "Warning")
-        await apply_fs_group_with_events(self._records.target(record), int(group), change, warn, where)
+        await apply_fs_group_with_events(self._records.target(record), int(group), change, warn, relative_path)
         await asyncio.to_thread(self._records.write, dataclasses.replace(record, group=str(group)))
 
     # --- request fields ---
 
     async def _capability(self, driver: CsiDriver, source: CsiSource, pod: Object) -> api.Capability:
         group = (pod["spec"].get("securityContext") or {}).get("fsGroup")
-        given = "" if group is None or not await driver.can(NodeCapability.MOUNT_GROUP) else str(group)
-        return capability(source, fine_modes=await driver.can(NodeCapability.SINGLE_NODE_MULTI_WRITER), group=given)
+        mount_group = "" if group is None or not await driver.can(NodeCapability.MOUNT_GROUP) else str(group)
+        return capability(
+            source, fine_modes=await driver.can(NodeCapability.SINGLE_NODE_MULTI_WRITER), group=mount_group
+        )
 
     async def _secret(self, field: str, named: tuple[str, str] | None) -> dict[str, str]:
         """Return the decoded data of the Secret that a volume's `field` names. Raises VolumeError or ApiError."""
@@ -350,8 +352,8 @@ class CsiVolumes:
         secret = await self._objects.get(Reference(resources.SECRETS, *named))
         if secret is None:
             namespace, name = named
-            why = f"failed to find the secret {name} in the namespace {namespace} with error"
-            raise VolumeError(f'fetching {field} {namespace}/{name} failed: {why}: secrets "{name}" not found')
+            message = f"failed to find the secret {name} in the namespace {namespace} with error"
+            raise VolumeError(f'fetching {field} {namespace}/{name} failed: {message}: secrets "{name}" not found')
         return {key: base64.b64decode(value).decode() for key, value in (secret.get("data") or {}).items()}
 
     async def _tokens(self, pod: Object, rules: Object) -> dict[str, str]:
@@ -367,8 +369,8 @@ def _check_lifecycle_mode(source: CsiSource, driver_object: Object | None) -> No
     mode = "Ephemeral" if source.is_ephemeral else "Persistent"
     modes = (driver_object or {}).get("spec", {}).get("volumeLifecycleModes") or ["Persistent"]
     if mode not in modes:
-        why = "no CSIDriver object" if driver_object is None else f'only supports ["{modes[0]}"]'
-        raise VolumeError(f'volume mode "{mode}" not supported by driver {source.driver} ({why})')
+        message = "no CSIDriver object" if driver_object is None else f'only supports ["{modes[0]}"]'
+        raise VolumeError(f'volume mode "{mode}" not supported by driver {source.driver} ({message})')
 
 
 def _expansion_error(source: CsiSource, error: VolumeError, *, is_in_service: bool) -> MountError:

@@ -57,8 +57,8 @@ def load_providers(config: str, programs: str) -> tuple[CredentialProvider, ...]
         return ()
     providers: list[CredentialProvider] = []
     for document in _documents(Path(config)):
-        for given in document.get("providers") or ():
-            provider = _provider(given, Path(programs))
+        for entry in document.get("providers") or ():
+            provider = _provider(entry, Path(programs))
             if any(provider.name == other.name for other in providers):
                 raise SettingsError(f'duplicate provider name "{provider.name}" found in configuration file(s)')
             providers.append(provider)
@@ -86,37 +86,37 @@ def _documents(path: Path) -> Iterator[Object]:
         yield document
 
 
-def _provider(given: Object, programs: Path) -> CredentialProvider:
-    name = str(given.get("name") or "")
+def _provider(entry: Object, programs: Path) -> CredentialProvider:
+    name = str(entry.get("name") or "")
     if not name or "/" in name or " " in name or name in (".", ".."):
         raise SettingsError(f'provider name "{name}" must be a file name without a path or spaces')
     program = programs / name
     if not os.access(program, os.X_OK) or not program.is_file():
         raise SettingsError(f"plugin binary executable {program} did not exist")
-    if given.get("apiVersion") not in VERSIONS:
+    if entry.get("apiVersion") not in VERSIONS:
         raise SettingsError(f"provider {name}: apiVersion must be one of {', '.join(VERSIONS)}")
-    if not given.get("matchImages"):
+    if not entry.get("matchImages"):
         raise SettingsError(f"provider {name}: at least 1 item in matchImages is required")
-    if given.get("defaultCacheDuration") is None:
+    if entry.get("defaultCacheDuration") is None:
         raise SettingsError(f"provider {name}: defaultCacheDuration is required")
     return CredentialProvider(
         name=name,
         program=str(program),
-        api_version=given["apiVersion"],
-        images=tuple(map(str, given["matchImages"])),
-        cache_seconds=seconds(str(given["defaultCacheDuration"])),
-        arguments=tuple(map(str, given.get("args") or ())),
-        environment={str(e["name"]): str(e.get("value") or "") for e in given.get("env") or ()},
-        token=_token(name, given),
+        api_version=entry["apiVersion"],
+        images=tuple(map(str, entry["matchImages"])),
+        cache_seconds=seconds(str(entry["defaultCacheDuration"])),
+        arguments=tuple(map(str, entry.get("args") or ())),
+        environment={str(e["name"]): str(e.get("value") or "") for e in entry.get("env") or ()},
+        token=_token(name, entry),
     )
 
 
-def _token(name: str, given: Object) -> TokenAttributes | None:
-    attributes = given.get("tokenAttributes")
+def _token(name: str, entry: Object) -> TokenAttributes | None:
+    attributes = entry.get("tokenAttributes")
     if not attributes:
         return None
     prefix = f"provider {name}: tokenAttributes"
-    if given["apiVersion"] != f"{GROUP}/v1":
+    if entry["apiVersion"] != f"{GROUP}/v1":
         raise SettingsError(f"{prefix} is only supported for {GROUP}/v1 API version")
     required = tuple(attributes.get("requiredServiceAccountAnnotationKeys") or ())
     optional = tuple(attributes.get("optionalServiceAccountAnnotationKeys") or ())

@@ -103,14 +103,14 @@ def _servers(secret: Object, name: object) -> Mapping[str, Any]:
         raise PullSecretError(f"pull secret {name} is not a docker configuration") from error
 
 
-def _user_and_password(text: str, what: str) -> tuple[str, str]:
+def _user_and_password(text: str, description: str) -> tuple[str, str]:
     """Decode a base64 `auth` value, padded or not. Raises PullSecretError."""
     bare = "".join(text.split()).rstrip("=")
     try:
         pair = base64.b64decode(bare + "=" * (-len(bare) % 4), validate=True).decode(errors="replace")
     except ValueError as error:
-        raise PullSecretError(f"{what} is not valid base64") from error
+        raise PullSecretError(f"{description} is not valid base64") from error
     user, colon, password = pair.partition(":")
     if not colon:
-        raise PullSecretError(f"{what} is not the base64 of USER:PASSWORD")
+        raise PullSecretError(f"{description} is not the base64 of USER:PASSWORD")
     return user, password

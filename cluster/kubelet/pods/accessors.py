@@ -161,7 +161,7 @@ def crash_key(container: Object) -> str:
 
 def grace_period(pod: Object) -> int:
     """Return the grace period in seconds: from the deletion request, else from the spec, else 30."""
-    given = pod["metadata"].get("deletionGracePeriodSeconds")
-    if given is None:
-        given = pod["spec"].get("terminationGracePeriodSeconds")
-    return 30 if given is None else int(given)
+    seconds = pod["metadata"].get("deletionGracePeriodSeconds")
+    if seconds is None:
+        seconds = pod["spec"].get("terminationGracePeriodSeconds")
+    return 30 if seconds is None else int(seconds)

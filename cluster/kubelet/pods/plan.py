@@ -241,8 +241,8 @@ class _Planner:
         if current is None or current.state is not ContainerState.RUNNING:
             self._start(container, current)
             return False
-        if why := self._kill_reason(container, current):
-            self._replace(container, Kill(current, f"Init container {container.name} {why}"))
+        if kill_reason := self._kill_reason(container, current):
+            self._replace(container, Kill(current, f"Init container {container.name} {kill_reason}"))
             return False
         return not self._is_resized_by_restart(container, current) and current.id in self.probes.started
 
@@ -275,17 +275,17 @@ class _Planner:
         return not restarts(self.pod, container, last.exit_code if last.state is ContainerState.EXITED else 137)
 
     def _plan_running_app(self, container: PodContainer, current: Container) -> bool:
-        why = self._kill_reason(container, current)
-        if not why:
+        kill_reason = self._kill_reason(container, current)
+        if not kill_reason:
             self._is_resized_by_restart(container, current)
             return True
         if (
             _has_changed(container, current)
             or (container.spec.get("restartPolicy") or restart_policy(self.pod)) != "Never"
         ):
-            self._replace(container, Kill(current, f"Container {container.name} {why}, will be restarted"))
+            self._replace(container, Kill(current, f"Container {container.name} {kill_reason}, will be restarted"))
             return True
-        self.result.kill.append(Kill(current, f"Container {container.name} {why}"))
+        self.result.kill.append(Kill(current, f"Container {container.name} {kill_reason}"))
         return restarts(self.pod, container, 137)
 
     def _kill_reason(self, container: PodContainer, current: Container) -> str:

@@ -138,12 +138,12 @@ def _has_port_conflict(pod: Object, others: Sequence[Object]) -> bool:
     wanted = _host_ports(pod)
     if not wanted:
         return False
-    every = "0.0.0.0"  # noqa: S104
+    any_address = "0.0.0.0"  # noqa: S104
     numbers = {(protocol, port) for protocol, port, _ in wanted}
     return any(
         (protocol, port) in numbers
-        if ip == every
-        else not wanted.isdisjoint({(protocol, port, ip), (protocol, port, every)})
+        if ip == any_address
+        else not wanted.isdisjoint({(protocol, port, ip), (protocol, port, any_address)})
         for other in others
         for protocol, port, ip in _host_ports(other)
     )

@@ -65,8 +65,13 @@ def resize_of(pod: Object, container: Object, actuated: Granted) -> Resize:
         return Resize.NONE
     before = with_resources(pod, {**resources_of(pod), **actuated})
     former = next(c.spec for c in resizable(before) if c.name == name)
-    wanted, had = enforced_resources(pod, container), enforced_resources(before, former)
-    changed = {n for n in COMPUTE for now, was in zip(wanted, had, strict=True) if now.get(n) != was.get(n)}
+    wanted, previous = enforced_resources(pod, container), enforced_resources(before, former)
+    changed = {
+        n
+        for n in COMPUTE
+        for now, old_amounts in zip(wanted, previous, strict=True)
+        if now.get(n) != old_amounts.get(n)
+    }
     if not changed:
         same = actuated.get(POD_LEVEL, {}) == resources_of(pod)[POD_LEVEL]
         return Resize.NONE if same else Resize.IN_PLACE  # only the pod's cgroup changes

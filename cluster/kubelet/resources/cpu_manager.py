@@ -80,12 +80,12 @@ class CpuManager:
 
     def _reusable(self, pod: Object) -> CpuSet:
         """Return the CPUs of the pod's init containers that no sidecar or app container holds."""
-        given, done, kept = self._assignments.get(uid_of(pod), {}), NO_CPUS, NO_CPUS
+        assigned, done, kept = self._assignments.get(uid_of(pod), {}), NO_CPUS, NO_CPUS
         for item in (*init_containers(pod), *app_containers(pod)):
             if item.kind is ContainerKind.INIT:
-                done |= given.get(item.name, NO_CPUS)
+                done |= assigned.get(item.name, NO_CPUS)
             else:
-                kept |= given.get(item.name, NO_CPUS)
+                kept |= assigned.get(item.name, NO_CPUS)
         return done - kept
 
     def _free(self, pod: Object) -> CpuSet:
@@ -99,8 +99,8 @@ class CpuManager:
         count = exclusive_cpu_count(pod, item.spec)
         if not count:
             return None
-        has = self._assignments.get(uid_of(pod), {}).get(item.name)
-        free, reusable = (has, NO_CPUS) if has else (self._free(pod), self._reusable(pod))
+        assigned = self._assignments.get(uid_of(pod), {}).get(item.name)
+        free, reusable = (assigned, NO_CPUS) if assigned else (self._free(pod), self._reusable(pod))
 
         def can(nodes: Nodes) -> bool:
             near = cpus_near(self.topology, nodes)
@@ -153,7 +153,7 @@ class CpuManager:
         """Load the state file. Blocking. Raises StateUnusable."""
         try:
             state = orjson.loads(self.file.read_bytes())
-            given = {
+            assignments = {
                 uid: {name: parse_cpus(cpus) for name, cpus in containers.items()}
                 for uid, containers in (state.get("entries") or {}).items()
             }
@@ -165,7 +165,7 @@ class CpuManager:
             raise StateUnusable(f"cannot read {self.file}: {error}") from error
         if policy != POLICY:
             raise StateUnusable(f'{self.file} was written for policy "{policy}", not "{POLICY}"')
-        self._assignments = given
+        self._assignments = assignments
         if known | self._assigned_cpus | (self.reserved if self.strict else NO_CPUS) != frozenset(self.topology):
             raise StateUnusable(
                 f'current set of available CPUs "{cpu_list(self.topology)}" doesn\'t match with CPUs in {self.file}'
@@ -173,7 +173,9 @@ class CpuManager:
 
     def save(self) -> None:
         """Write the state file. Blocking, but the file is small. Raises OSError."""
-        entries = {uid: {n: cpu_list(cpus) for n, cpus in given.items()} for uid, given in self._assignments.items()}
+        entries = {
+            uid: {n: cpu_list(cpus) for n, cpus in assigned.items()} for uid, assigned in self._assignments.items()
+        }
         state = {"policyName": POLICY, "defaultCpuSet": cpu_list(self.shared), "entries": entries}
         new = self.file.with_suffix(".new")
         new.write_bytes(orjson.dumps(state))

@@ -110,8 +110,8 @@ class Allocations:
 
     def missing(self, pod: Object, item: PodContainer) -> list[tuple[str, int]]:
         """Return the requested resources that are not allocated to the container yet."""
-        have = {held.resource for held in self.of(uid_of(pod), item.name)}
-        return [(resource, count) for resource, count in self.wanted(item) if resource not in have]
+        allocated = {held.resource for held in self.of(uid_of(pod), item.name)}
+        return [(resource, count) for resource, count in self.wanted(item) if resource not in allocated]
 
     def left_by_init(self, pod: Object, resource: str) -> frozenset[str]:
         """Return the devices of the pod's init containers that later containers can reuse."""

@@ -189,8 +189,8 @@ class DevicePlugins:
         for resource, count in self._allocations.wanted(item):
             if plugin := self._plugins.get(resource):
                 free = plugin.healthy - self._allocations.in_use(resource)
-                has = self._allocations.of(uid_of(pod), item.name)
-                own = frozenset[str]().union(*(held.devices for held in has if held.resource == resource))
+                allocated = self._allocations.of(uid_of(pod), item.name)
+                own = frozenset[str]().union(*(held.devices for held in allocated if held.resource == resource))
                 reusable = own or self._allocations.left_by_init(pod, resource)
                 all_hints.append(device_hints(count, plugin.places, free, reusable))
         return all_hints
@@ -245,11 +245,11 @@ class DevicePlugins:
         return all_given
 
 
-def _with(given: ContainerDevices, response: Any) -> ContainerDevices:
+def _with(devices: ContainerDevices, response: Any) -> ContainerDevices:
     return ContainerDevices(
-        (*given.devices, *(Device(d.container_path, d.host_path, d.permissions or "mrw") for d in response.devices)),
-        (*given.mounts, *(Mount(m.container_path, m.host_path, read_only=m.read_only) for m in response.mounts)),
-        {**given.env, **response.envs},
-        {**given.annotations, **response.annotations},
-        (*given.cdi, *(device.name for device in response.cdi_devices)),
+        (*devices.devices, *(Device(d.container_path, d.host_path, d.permissions or "mrw") for d in response.devices)),
+        (*devices.mounts, *(Mount(m.container_path, m.host_path, read_only=m.read_only) for m in response.mounts)),
+        {**devices.env, **response.envs},
+        {**devices.annotations, **response.annotations},
+        (*devices.cdi, *(device.name for device in response.cdi_devices)),
     )

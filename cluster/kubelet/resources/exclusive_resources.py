@@ -158,10 +158,10 @@ class ExclusiveResources:
         hints = [*(manager.hints(pod, item) for manager in self._managers), *self._devices(pod, item)]
         if all(resource_hints is None for resource_hints in hints):
             return None
-        every = frozenset(self._memory.capacity) if self._memory is not None else NOWHERE
-        every |= numa_nodes(self._cpus.topology) if self._cpus is not None else NOWHERE
-        every = every.union(*(hint.nodes or () for resource_hints in hints for hint in resource_hints or ()))
-        nodes, allowed = merge(self._policy, hints, every)
+        all_nodes = frozenset(self._memory.capacity) if self._memory is not None else NOWHERE
+        all_nodes |= numa_nodes(self._cpus.topology) if self._cpus is not None else NOWHERE
+        all_nodes = all_nodes.union(*(hint.nodes or () for resource_hints in hints for hint in resource_hints or ()))
+        nodes, allowed = merge(self._policy, hints, all_nodes)
         if not allowed:
             raise ResourcesRefused("TopologyAffinityError", "Resources cannot be allocated with Topology locality")
         return nodes

@@ -44,32 +44,32 @@ class MemoryManager:
     def _assigned_memory(self, nodes: Nodes, but: str = "") -> int:
         used = 0
         for uid, blocks in self._assignments.items():
-            here = [block for block in blocks.values() if block.nodes == nodes and uid != but]
-            first = max((block.size for block in here if block.is_init), default=0)
-            used += max(first, sum(block.size for block in here if not block.is_init))
+            on_nodes = [block for block in blocks.values() if block.nodes == nodes and uid != but]
+            first = max((block.size for block in on_nodes if block.is_init), default=0)
+            used += max(first, sum(block.size for block in on_nodes if not block.is_init))
         return used
 
     def _has(self, nodes: Nodes, size: int, uid: str, *, is_init: bool) -> bool:
-        blocks = [block for given in self._assignments.values() for block in given.values()]
+        blocks = [block for assigned in self._assignments.values() for block in assigned.values()]
         if any(block.nodes & nodes and block.nodes != nodes for block in blocks):
             return False
         own = [block for block in self._assignments.get(uid, {}).values() if block.nodes == nodes]
         first = max((block.size for block in own if block.is_init), default=0)
         rest = sum(block.size for block in own if not block.is_init)
-        then = max(first, size) if is_init else max(first, rest + size)
-        return sum(self.capacity[node] for node in nodes) - self._assigned_memory(nodes, but=uid) >= max(then, rest)
+        needed = max(first, size) if is_init else max(first, rest + size)
+        return sum(self.capacity[node] for node in nodes) - self._assigned_memory(nodes, but=uid) >= max(needed, rest)
 
     def hints(self, pod: Object, item: PodContainer) -> list[Hint] | None:
         size, uid = self._requested_memory(pod, item.spec), uid_of(pod)
         if not size:
             return None
-        has, is_init = self._assignments.get(uid, {}).get(item.name), item.kind is ContainerKind.INIT
+        assigned, is_init = self._assignments.get(uid, {}).get(item.name), item.kind is ContainerKind.INIT
 
         def can(nodes: Nodes) -> bool:
-            return nodes == has.nodes if has is not None else self._has(nodes, size, uid, is_init=is_init)
+            return nodes == assigned.nodes if assigned is not None else self._has(nodes, size, uid, is_init=is_init)
 
-        every = frozenset(self.capacity)
-        return hints_for(every, lambda nodes: sum(self.capacity[node] for node in nodes) >= size, can)
+        all_nodes = frozenset(self.capacity)
+        return hints_for(all_nodes, lambda nodes: sum(self.capacity[node] for node in nodes) >= size, can)
 
     def allocate(self, pod: Object, item: PodContainer, nodes: Nodes | None) -> None:
         """Assign a container's memory to NUMA nodes that include `nodes`. Raises ResourcesRefused or OSError."""
@@ -80,8 +80,8 @@ class MemoryManager:
         around = [node_set for node_set in sets_of(frozenset(self.capacity)) if (nodes or frozenset()) <= node_set]
         chosen = next((node_set for node_set in around if self._has(node_set, size, uid, is_init=is_init)), None)
         if chosen is None:
-            why = "[memorymanager] failed to find NUMA nodes that have the memory"
-            raise ResourcesRefused("UnexpectedAdmissionError", f"Allocate failed due to {why}, which is unexpected")
+            message = "[memorymanager] failed to find NUMA nodes that have the memory"
+            raise ResourcesRefused("UnexpectedAdmissionError", f"Allocate failed due to {message}, which is unexpected")
         self._assignments.setdefault(uid, {})[item.name] = Block(chosen, size, is_init)
         self.save()
 
@@ -108,9 +108,9 @@ class MemoryManager:
             self._assignments = {
                 uid: {
                     name: Block(frozenset(b["numaAffinity"]), b["size"], bool(b.get("init")))
-                    for name, [b] in given.items()
+                    for name, [b] in containers.items()
                 }
-                for uid, given in entries.items()
+                for uid, containers in entries.items()
             }
         except FileNotFoundError:
             return
@@ -124,9 +124,9 @@ class MemoryManager:
         entries = {
             uid: {
                 name: [{"numaAffinity": sorted(b.nodes), "type": "memory", "size": b.size, "init": b.is_init}]
-                for name, b in given.items()
+                for name, b in containers.items()
             }
-            for uid, given in self._assignments.items()
+            for uid, containers in self._assignments.items()
         }
         new = self.file.with_suffix(".new")
         new.write_bytes(orjson.dumps({"policyName": POLICY, "entries": entries}))

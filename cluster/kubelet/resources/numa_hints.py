@@ -75,8 +75,8 @@ def merge(policy: str, hints: Sequence[Sequence[Hint] | None], nodes: Nodes) -> 
             best = candidate if best is None else _better(best, candidate, max(smallest, default=0))
     if best is None:
         best = Hint(nodes, False)
-    where = None if policy == SINGLE and best.nodes == nodes else best.nodes
-    return where, best.preferred or policy == BEST_EFFORT
+    affinity = None if policy == SINGLE and best.nodes == nodes else best.nodes
+    return affinity, best.preferred or policy == BEST_EFFORT
 
 
 def _better(best: Hint, other: Hint, wanted: int) -> Hint:

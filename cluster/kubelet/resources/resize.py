@@ -58,8 +58,10 @@ class PodResize:
     async def _act(self, pod: Object, runs: Sequence[Container]) -> None:
         node, resources = self._node, self.resources
         limits = {run.id: _memory_limit(pod, run.name, {}) for run in runs}
-        had = {run.id: _memory_limit(pod, run.name, resources.actuated) for run in runs}
-        shrinking = {run.id: run.name for run in runs if limits[run.id] and not 0 < had[run.id] <= limits[run.id]}
+        old_limits = {run.id: _memory_limit(pod, run.name, resources.actuated) for run in runs}
+        shrinking = {
+            run.id: run.name for run in runs if limits[run.id] and not 0 < old_limits[run.id] <= limits[run.id]
+        }
         if shrinking:
             used = {u.container_id: u.memory_usage or u.memory_working_set for u in await node.runtime.usage()}
             errors = [
@@ -82,6 +84,6 @@ class PodResize:
 
 def _memory_limit(pod: Object, name: str, granted: Granted) -> int:
     """Return the container's memory limit in bytes, or 0 if it has none."""
-    then = with_resources(pod, {**resources_of(pod), **granted})
-    container = find_container(then, name)
-    return enforced_resources(then, container.spec)[1].get("memory", 0) if container is not None else 0
+    resized = with_resources(pod, {**resources_of(pod), **granted})
+    container = find_container(resized, name)
+    return enforced_resources(resized, container.spec)[1].get("memory", 0) if container is not None else 0

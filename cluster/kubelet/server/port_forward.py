@@ -24,10 +24,10 @@ async def bridge_ports(request: web.BaseRequest, url: str, ports: Sequence[int])
     try:
         streams: dict[int, int] = {}
         for index, port in enumerate(ports):
-            about = {"port": str(port), "requestid": str(index)}
-            streams[2 * index + 1] = await runtime.open({"streamtype": "error", **about})
+            headers = {"port": str(port), "requestid": str(index)}
+            streams[2 * index + 1] = await runtime.open({"streamtype": "error", **headers})
             await runtime.send(streams[2 * index + 1], b"", last=True)
-            streams[2 * index] = await runtime.open({"streamtype": "data", **about})
+            streams[2 * index] = await runtime.open({"streamtype": "data", **headers})
         socket = web.WebSocketResponse(protocols=PROTOCOLS, max_msg_size=0, compress=False)
         await socket.prepare(request)
         for channel in sorted(streams):

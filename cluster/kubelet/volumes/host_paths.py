@@ -24,8 +24,8 @@ def check_host_path(path: str, kind: str) -> None:
         "BlockDevice": (stat.S_ISBLK, "block device"),
     }  # fmt: skip
     if kind in tests:
-        check, what = tests[kind]
+        check, description = tests[kind]
         with contextlib.suppress(FileNotFoundError, NotADirectoryError):
             if check(target.stat().st_mode):
                 return
-        raise VolumeError(f"hostPath type check failed: {path} is not a {what}")
+        raise VolumeError(f"hostPath type check failed: {path} is not a {description}")

@@ -35,8 +35,8 @@ def locked(place: Path, *, exclusive: bool) -> Iterator[None]:
         try:
             fcntl.flock(opened, (fcntl.LOCK_EX if exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
         except BlockingIOError:
-            what = "mounted" if exclusive else "copied"
-            raise VolumeError(f"volume {volume.name} is being {what}; will retry afterwards") from None
+            activity = "mounted" if exclusive else "copied"
+            raise VolumeError(f"volume {volume.name} is being {activity}; will retry afterwards") from None
         yield
 
 

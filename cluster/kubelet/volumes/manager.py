@@ -248,8 +248,8 @@ def _hold_exclusively(marker: Path, is_running: bool) -> None:
     if marker.exists():
         return
     if not is_running and any(marker.parents[2].glob(f"*/{EXCLUSIVE}/{marker.name}")):
-        why = VolumeError("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
-        raise MountError("MountVolume.SetUp", marker.name, why)
+        error = VolumeError("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
+        raise MountError("MountVolume.SetUp", marker.name, error)
     marker.parent.mkdir(parents=True, exist_ok=True)
     marker.touch()
 

@@ -77,8 +77,8 @@ class PersistentVolumes:
         if group is not None and not bound.read_only:
             if not others:
                 policy = context.get("fsGroupChangePolicy") or ""
-                where = f"{uid}/volumes/{LOCAL}/{name}"
-                await apply_fs_group_with_events(source, int(group), policy, partial(self._warn, pod), where)
+                relative_path = f"{uid}/volumes/{LOCAL}/{name}"
+                await apply_fs_group_with_events(source, int(group), policy, partial(self._warn, pod), relative_path)
             elif (current_group := (await asyncio.to_thread(source.stat)).st_gid) != group:
                 text = f"The requested fsGroup is {group}, but the volume {name} has GID {current_group}."
                 self._warn(pod, "AlreadyMountedVolume", f"{text} The volume may not be shareable.")

@@ -69,10 +69,10 @@ def nested_mount_points(pod: Object, name: str, files: Collection[str], budget: 
     """
     points = set()
     for container in all_containers(pod):
-        given = container.spec.get("volumeMounts") or ()
-        if not any(mount["name"] == name for mount in given):
+        volume_mounts = container.spec.get("volumeMounts") or ()
+        if not any(mount["name"] == name for mount in volume_mounts):
             continue
-        mounts = {_absolute(m["mountPath"]): m for m in given if len(m["mountPath"]) <= MAX_PATH_LENGTH}
+        mounts = {_absolute(m["mountPath"]): m for m in volume_mounts if len(m["mountPath"]) <= MAX_PATH_LENGTH}
         for path, mount in mounts.items():
             outer = path.rpartition("/")[0]
             while outer and outer not in mounts:
@@ -122,8 +122,8 @@ def _user(pod: Object, container: Object) -> int | None:
 
 
 def _mode(source: Object) -> int:
-    given = source.get("defaultMode")
-    return DEFAULT_MODE if given is None else int(given)
+    mode = source.get("defaultMode")
+    return DEFAULT_MODE if mode is None else int(mode)
 
 
 def _config_map(source: Object, name: str, mode: int, sources: FileSources) -> dict[str, FileContent]:

@@ -58,32 +58,32 @@ def open_below(base: Path, parts: tuple[str, ...], *, create: bool = True) -> in
 
     With `create`, missing directories are created with the mode of the volume's root, as upstream does.
     """
-    here = os.open(base, FLAGS)
-    mode = stat.S_IMODE(os.fstat(here).st_mode)
+    directory_fd = os.open(base, FLAGS)
+    mode = stat.S_IMODE(os.fstat(directory_fd).st_mode)
     for part in parts:
         try:
-            existing = _step(here, part, mode) if create else os.open(part, FLAGS, dir_fd=here)
+            existing = _step(directory_fd, part, mode) if create else os.open(part, FLAGS, dir_fd=directory_fd)
         finally:
-            os.close(here)
+            os.close(directory_fd)
         if stat.S_ISLNK(os.fstat(existing).st_mode):
             os.close(existing)
             raise OutsideVolume(f'failed to prepare subPath: "{part}" became a link while it was mounted')
-        here = existing
-    return here
+        directory_fd = existing
+    return directory_fd
 
 
-def _step(here: int, part: str, mode: int) -> int:
+def _step(directory_fd: int, part: str, mode: int) -> int:
     try:
-        return os.open(part, FLAGS, dir_fd=here)
+        return os.open(part, FLAGS, dir_fd=directory_fd)
     except FileNotFoundError:
-        os.mkdir(part, 0o750, dir_fd=here)
+        os.mkdir(part, 0o750, dir_fd=directory_fd)
     # Set the mode through a descriptor, because the name may already refer to another file.
-    descriptor = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC, dir_fd=here)
+    descriptor = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC, dir_fd=directory_fd)
     try:
         os.fchmod(descriptor, mode)
     finally:
         os.close(descriptor)
-    return os.open(part, FLAGS, dir_fd=here)
+    return os.open(part, FLAGS, dir_fd=directory_fd)
 
 
 def _bind(descriptor: int, target: Path) -> None:

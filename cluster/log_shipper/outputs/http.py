@@ -85,10 +85,10 @@ class HttpOutput:
         ]
         if not left:
             return
-        why = str(left[0][1].get("error") or left[0][1])[:300]
+        message = str(left[0][1].get("error") or left[0][1])[:300]
         if all(result.get("status") in REFUSALS for _, result in left):
-            raise RefusedError(why)
-        raise RetryableError(why, [record for record, _ in left])
+            raise RefusedError(message)
+        raise RetryableError(message, [record for record, _ in left])
 
     def _post(self, path: str, content_type: str, body: bytes) -> bytes:
         headers = {"Content-Type": content_type, "User-Agent": "hanse-log-shipper", **self._auth_headers()}
@@ -107,8 +107,8 @@ class HttpOutput:
             raise RetryableError(f"{type(error).__name__}: {error}") from error
         if response.status < 300:
             return content
-        why = f"{response.status} {response.reason}: {content[:300].decode(errors='replace').strip()}"
-        raise RefusedError(why) if response.status in REFUSALS else RetryableError(why)
+        message = f"{response.status} {response.reason}: {content[:300].decode(errors='replace').strip()}"
+        raise RefusedError(message) if response.status in REFUSALS else RetryableError(message)
 
     def _connect(self) -> http.client.HTTPConnection:
         host, port = self._receiver.servers[0]
@@ -118,14 +118,14 @@ class HttpOutput:
 
     def _auth_headers(self) -> Mapping[str, str]:
         try:
-            given = self._receiver.credentials()
+            credentials = self._receiver.credentials()
         except OSError as error:
             raise RetryableError(f"cannot read the credentials: {error}") from error
-        if not given:
+        if not credentials:
             return {}
-        if ":" in given:
-            return {"Authorization": f"Basic {base64.b64encode(given.encode()).decode()}"}
-        return {"Authorization": f"Bearer {given}"}
+        if ":" in credentials:
+            return {"Authorization": f"Basic {base64.b64encode(credentials.encode()).decode()}"}
+        return {"Authorization": f"Bearer {credentials}"}
 
 
 def tls(receiver: Receiver) -> ssl.SSLContext:

@@ -57,11 +57,11 @@ class KafkaOutput:
         if len(arrived) == len(records):
             return
         self.close()  # queued records would otherwise interleave with the retried ones
-        why = next(iter(failures.values()), None)
-        if why is not None and why.code() in TOO_LARGE:
-            raise RefusedError(str(why))
+        failure = next(iter(failures.values()), None)
+        if failure is not None and failure.code() in TOO_LARGE:
+            raise RefusedError(str(failure))
         first = min(set(range(len(records))) - arrived)
-        raise RetryableError(str(why or f"no acknowledgement within {TIMEOUT:g} s"), records[first:])
+        raise RetryableError(str(failure or f"no acknowledgement within {TIMEOUT:g} s"), records[first:])
 
     def close(self) -> None:
         if self._producer is not None:

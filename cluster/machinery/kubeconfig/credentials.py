@@ -52,13 +52,13 @@ class Credentials:
         if self._login is None:
             return False
         before = self._given
-        given = await self._login.credential(before if refused else None)
-        if given is before:
+        credential = await self._login.credential(before if refused else None)
+        if credential is before:
             return False
-        self._given = given
-        if before is not None and before.certificate == given.certificate:
+        self._given = credential
+        if before is not None and before.certificate == credential.certificate:
             return False
-        self._tls = TlsFiles(replace(self._config, cert_data=given.certificate, key_data=given.key))
+        self._tls = TlsFiles(replace(self._config, cert_data=credential.certificate, key_data=credential.key))
         return before is not None
 
     def context(self) -> ssl.SSLContext:
@@ -98,7 +98,7 @@ class Credentials:
         except (OSError, ValueError) as error:
             if self._config.token:
                 return self._config.token
-            why = getattr(error, "strerror", None) or error
+            detail = getattr(error, "strerror", None) or error
             raise CredentialsError(
-                f"cannot read the token file {self._config.token_file}: {why}. Check its path and mode."
+                f"cannot read the token file {self._config.token_file}: {detail}. Check its path and mode."
             ) from error

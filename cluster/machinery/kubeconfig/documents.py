@@ -96,8 +96,8 @@ def named(documents: Sequence[Document], section: str, name: str, inner: str) ->
                 if not isinstance(held, dict):
                     raise KubeconfigError(f"{document.source}: {inner} of {name!r} is not a mapping. Correct the file.")
                 return held, document
-    where = ", ".join(document.source for document in documents)
-    raise KubeconfigError(f"{where}: {section} has no entry {name!r}. Add it, or choose another context.")
+    sources = ", ".join(document.source for document in documents)
+    raise KubeconfigError(f"{sources}: {section} has no entry {name!r}. Add it, or choose another context.")
 
 
 def extension(section: Mapping[str, Any], name: str) -> Any:

@@ -40,36 +40,36 @@ class ExecConfig:
 
 def read_exec(user: Mapping[str, Any], name: str, cluster: Mapping[str, Any], document: Document) -> ExecConfig | None:
     """Return the user's exec configuration, or None if there is none. Raises KubeconfigError."""
-    given = user.get("exec")
-    if not given:
+    section = user.get("exec")
+    if not section:
         return None
 
-    def invalid(what: str, hint: str) -> KubeconfigError:
-        return KubeconfigError(f"{document.source}: exec of user {name!r}: {what}. {hint}")
+    def invalid(detail: str, hint: str) -> KubeconfigError:
+        return KubeconfigError(f"{document.source}: exec of user {name!r}: {detail}. {hint}")
 
-    if not isinstance(given, dict) or not given.get("command"):
+    if not isinstance(section, dict) or not section.get("command"):
         raise invalid("no command is set", "Set `command`.")
-    version = str(given.get("apiVersion") or "")
+    version = str(section.get("apiVersion") or "")
     if version not in API_VERSIONS:
         raise invalid(
             f"apiVersion is {version or 'missing'}; supported are {' and '.join(API_VERSIONS)}",
             "Update the tool that generated the kubeconfig, then regenerate it.",
         )
-    mode = given.get("interactiveMode") or (IF_AVAILABLE if version.endswith("beta1") else "")
+    mode = section.get("interactiveMode") or (IF_AVAILABLE if version.endswith("beta1") else "")
     if mode not in (NEVER, IF_AVAILABLE, ALWAYS):
         raise invalid(f"interactiveMode is {mode or 'missing'}", f"Use {NEVER}, {IF_AVAILABLE} or {ALWAYS}.")
-    env = given.get("env") or []
+    env = section.get("env") or []
     if not isinstance(env, list) or not all(isinstance(entry, dict) and entry.get("name") for entry in env):
         raise invalid("env is not a list of names and values", "Use `{name: …, value: …}` for each entry.")
-    command = str(given["command"])
+    command = str(section["command"])
     return ExecConfig(
         api_version=version,
         command=str(document.base / command) if "/" in command else command,
-        args=tuple(str(arg) for arg in given.get("args") or ()),
+        args=tuple(str(arg) for arg in section.get("args") or ()),
         env=tuple((str(entry["name"]), str(entry.get("value") or "")) for entry in env),
         interactive_mode=mode,
-        install_hint=_escape_control_characters(str(given.get("installHint") or "")),
-        provide_cluster_info=bool(given.get("provideClusterInfo")),
+        install_hint=_escape_control_characters(str(section.get("installHint") or "")),
+        provide_cluster_info=bool(section.get("provideClusterInfo")),
         cluster_config=json.dumps(extension(cluster, CLUSTER_EXTENSION), default=str),
     )
 

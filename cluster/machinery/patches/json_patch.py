@@ -57,9 +57,9 @@ def apply(doc: Object, ops: Any, *, strict: bool = False) -> Object:
 
 
 def _checked(ops: Any) -> list[Object]:
-    where = "Go value of type []handlers.jsonPatchOp"
+    go_type = "Go value of type []handlers.jsonPatchOp"
     if not isinstance(ops, list):
-        raise BadRequest(f"error decoding patch: json: cannot unmarshal {go_kind(ops)} into {where}")
+        raise BadRequest(f"error decoding patch: json: cannot unmarshal {go_kind(ops)} into {go_type}")
     if len(ops) > OPERATION_LIMIT:
         raise RequestEntityTooLarge(
             f"The allowed maximum operations in a JSON patch is {OPERATION_LIMIT}, got {len(ops)}"

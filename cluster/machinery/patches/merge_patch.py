@@ -15,8 +15,8 @@ def apply(doc: Object, patch: Any) -> Object:
 def require_map(patch: Any) -> Object:
     """Return the patch if it is a JSON object. Raises BadRequest with upstream's message."""
     if not isinstance(patch, dict):
-        where = "Go value of type map[string]interface {}"
-        raise BadRequest(f"error decoding patch: json: cannot unmarshal {go_kind(patch)} into {where}")
+        go_type = "Go value of type map[string]interface {}"
+        raise BadRequest(f"error decoding patch: json: cannot unmarshal {go_kind(patch)} into {go_type}")
     return patch
 
 

@@ -34,15 +34,15 @@ def untyped_live(resource: Shaped, live: Object, error: field_sets.UnkeyedItemEr
     errors: list[str] = []
     _check(resource.shape, live, "", errors)
     fault = next((fault for fault in errors if str(error) in fault), str(error))
-    what = f"failed to convert new object ({_describe_object(resource, live)}) to smd typed: {fault}"
-    return ApiError(f"failed to create manager for existing fields: {what}", reason="")
+    message = f"failed to convert new object ({_describe_object(resource, live)}) to smd typed: {fault}"
+    return ApiError(f"failed to create manager for existing fields: {message}", reason="")
 
 
 def _describe_object(resource: Shaped, obj: Object) -> str:
     metadata = obj.get("metadata") if isinstance(obj.get("metadata"), dict) else {}
-    where = f"{(metadata or {}).get('namespace') or ''}/{(metadata or {}).get('name') or ''}"
+    key = f"{(metadata or {}).get('namespace') or ''}/{(metadata or {}).get('name') or ''}"
     group = resource.api_version if "/" in resource.api_version else f"/{resource.api_version}"
-    return f"{where}; {group}, Kind={resource.kind}"
+    return f"{key}; {group}, Kind={resource.kind}"
 
 
 def _check(shape: Shape, value: Any, path: str, errors: list[str]) -> None:

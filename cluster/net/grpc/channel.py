@@ -133,8 +133,8 @@ class Channel:
                 async with asyncio.timeout_at(deadline or None):
                     await asyncio.wait([self._connecting])
             except TimeoutError:
-                why = f"timed out connecting to {self.target}"
-                raise GrpcError("DEADLINE_EXCEEDED", why, processed=False) from None
+                message = f"timed out connecting to {self.target}"
+                raise GrpcError("DEADLINE_EXCEEDED", message, processed=False) from None
             if self._last_error:
                 raise self._unreachable()
         return self._connection
@@ -165,8 +165,8 @@ class Channel:
         finally:
             self._connecting = None
 
-    def _record_failure(self, why: str) -> None:
-        self._last_error = why
+    def _record_failure(self, message: str) -> None:
+        self._last_error = message
         self._pause = min(max(self._pause * 2, FIRST_PAUSE), LONGEST_PAUSE)
         self._retry_at = asyncio.get_running_loop().time() + self._pause * random.uniform(0.8, 1.2)  # noqa: S311
 

@@ -106,9 +106,9 @@ class Connection(asyncio.Protocol):
             self._on_unusable(self)
             self._calls.accept_no_more()
 
-    def close(self, why: str) -> None:
+    def close(self, message: str) -> None:
         """Close the connection and fail all its calls."""
-        self._fail_all_calls(why)
+        self._fail_all_calls(message)
         self._close()
 
     def abort(self) -> None:
@@ -123,22 +123,22 @@ class Connection(asyncio.Protocol):
             self._outbox.flush()
             transport.close()
 
-    def _fail(self, error_code: int, why: str) -> None:
+    def _fail(self, error_code: int, message: str) -> None:
         """Abort the connection after a protocol violation or a keepalive timeout."""
-        log.debug("ending the connection to %s: %s", self._name, why)
+        log.debug("ending the connection to %s: %s", self._name, message)
         transport, self._transport = self._transport, None
         self._outbox.connect(None)
         if transport is not None:
-            transport.write(frames.go_away(error_code, why))
+            transport.write(frames.go_away(error_code, message))
             # close() would wait for the write buffer to drain, and this peer may never read.
             transport.abort()
-        self._fail_all_calls(f"the connection to {self._name} ended: {why}")
+        self._fail_all_calls(f"the connection to {self._name} ended: {message}")
 
-    def _fail_all_calls(self, why: str) -> None:
+    def _fail_all_calls(self, message: str) -> None:
         self._retire()
-        self._calls.finish_all(GrpcError("UNAVAILABLE", why))
+        self._calls.finish_all(GrpcError("UNAVAILABLE", message))
         if not self.settled.done():
-            self.settled.set_exception(GrpcError("UNAVAILABLE", why, processed=False))
+            self.settled.set_exception(GrpcError("UNAVAILABLE", message, processed=False))
             self.settled.exception()  # mark as retrieved, in case there is no waiter
         if self._timer is not None:
             self._timer.cancel()

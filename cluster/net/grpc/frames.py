@@ -81,8 +81,8 @@ def reset(stream: int, error_code: int) -> bytes:
     return frame(RST_STREAM, 0, stream, error_code.to_bytes(4, "big"))
 
 
-def go_away(error_code: int, why: str) -> bytes:
-    return frame(GOAWAY, 0, 0, bytes(4) + error_code.to_bytes(4, "big") + why.encode()[:200])
+def go_away(error_code: int, message: str) -> bytes:
+    return frame(GOAWAY, 0, 0, bytes(4) + error_code.to_bytes(4, "big") + message.encode()[:200])
 
 
 def settings(values: dict[int, int]) -> bytes:

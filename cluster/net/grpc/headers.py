@@ -61,8 +61,8 @@ def _huffman_codes() -> dict[tuple[int, int], int]:
 _HUFFMAN = _huffman_codes()
 
 
-def _compression_error(why: str) -> ProtocolError:
-    return ProtocolError(_COMPRESSION_ERROR, f"a header block is not valid: {why}")
+def _compression_error(message: str) -> ProtocolError:
+    return ProtocolError(_COMPRESSION_ERROR, f"a header block is not valid: {message}")
 
 
 def _from_huffman(data: bytes) -> bytes:

@@ -160,10 +160,10 @@ class OpenCalls:
         for call in list(self._calls.values()):
             self.finish(call, GrpcError(error.code, error.details, processed=call.sent))
 
-    def refuse_after(self, last: int, why: str) -> None:
+    def refuse_after(self, last: int, message: str) -> None:
         """Fail the calls after stream `last`, which the peer's GOAWAY reports as unprocessed."""
         for call in [call for call in self._calls.values() if call.id > last]:
-            self.finish(call, GrpcError("UNAVAILABLE", why, processed=False))
+            self.finish(call, GrpcError("UNAVAILABLE", message, processed=False))
 
     def _open_waiting(self) -> None:
         while self._waiting and self.accepting and len(self._calls) < self._max_calls:

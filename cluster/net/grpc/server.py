@@ -104,8 +104,8 @@ class ServerConnection(asyncio.Protocol):
                     self._write(frames.window_update(0, len(payload)))
                 self._on_data(flags, stream, frames.content(kind, flags, payload))
             case frames.SETTINGS if not flags & frames.ACK:
-                given = dict(frames.read_settings(payload))
-                self._initial_window = given.get(frames.INITIAL_WINDOW_SIZE, self._initial_window)
+                peer_settings = dict(frames.read_settings(payload))
+                self._initial_window = peer_settings.get(frames.INITIAL_WINDOW_SIZE, self._initial_window)
                 self._write(frames.frame(frames.SETTINGS, frames.ACK, 0))
                 self._send_responses()
             case frames.WINDOW_UPDATE:

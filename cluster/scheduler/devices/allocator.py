@@ -203,11 +203,11 @@ class Search:
 
 def attribute_of(device: Device, name: str) -> tuple[str, Any] | None:
     """Return a device attribute's type and value, so that 1 and "1" differ."""
-    given = device.spec.get("attributes") or {}
-    value = given.get(name)
+    attributes = device.spec.get("attributes") or {}
+    value = attributes.get(name)
     domain, short = qualified(name, device.id.driver)
     if value is None and domain == device.id.driver:
-        value = given.get(short)
+        value = attributes.get(short)
     return next(iter(value.items())) if value else None
 
 
@@ -243,11 +243,13 @@ def _configurations(claim: Object, chosen: Mapping[str, Alternative]) -> list[Ob
     for name, device_class in classes.items():
         requests = [w.name for w in chosen.values() if w.device_class["metadata"]["name"] == name]
         given_by_class = (device_class.get("spec") or {}).get("config") or ()
-        configurations += [{"source": "FromClass", "requests": requests, **given} for given in given_by_class]
-    for given in claim["spec"]["devices"].get("config") or ():
-        names = given.get("requests") or ()
+        configurations += [
+            {"source": "FromClass", "requests": requests, **class_config} for class_config in given_by_class
+        ]
+    for config in claim["spec"]["devices"].get("config") or ():
+        names = config.get("requests") or ()
         if any(alternative.is_named_by(names) for alternative in chosen.values()):
-            configurations.append({"source": "FromClaim", **given})
+            configurations.append({"source": "FromClaim", **config})
     return configurations
 
 

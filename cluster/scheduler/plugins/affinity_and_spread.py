@@ -243,9 +243,9 @@ class Neighbours:
         """
         if not self._soft:
             return None
-        every = self._rules.every_label
+        needs_all_labels = self._rules.every_label
         keys = [spread.topology_key for spread, _, _ in self._soft]
-        counted = [not every or all(key in node.labels for key in keys) for node, _ in places]
+        counted = [not needs_all_labels or all(key in node.labels for key in keys) for node, _ in places]
         weights = []
         for key in keys:
             if key == HOSTNAME_LABEL:

@@ -95,15 +95,15 @@ def _parse_fit_args(reading: ConfigReader, args: Fields, path: str) -> Arguments
 
 
 def _strategy(reading: ConfigReader, value: Any, path: str) -> ScoringStrategy:
-    given = reading.fields(value, path)
-    if not given:
+    fields = reading.fields(value, path)
+    if not fields:
         return ScoringStrategy()
-    reading.known(given, path, ("type", "resources", "requestedToCapacityRatio"))
-    type_ = reading.text(given.get("type"), f"{path}.type")
+    reading.known(fields, path, ("type", "resources", "requestedToCapacityRatio"))
+    type_ = reading.text(fields.get("type"), f"{path}.type")
     if type_ not in _STRATEGIES:
         reading.errors.append(not_supported(f"{path}.type", type_, _STRATEGIES))
-    resources = _resources(reading, given.get("resources"), f"{path}.resources", most=100)
-    ratio, at = given.get("requestedToCapacityRatio"), f"{path}.requestedToCapacityRatio"
+    resources = _resources(reading, fields.get("resources"), f"{path}.resources", most=100)
+    ratio, at = fields.get("requestedToCapacityRatio"), f"{path}.requestedToCapacityRatio"
     shape: tuple[tuple[int, int], ...] = ()
     if type_ == "RequestedToCapacityRatio":
         if ratio is None:
@@ -153,16 +153,16 @@ def _parse_balanced_args(reading: ConfigReader, args: Fields, path: str) -> Argu
 def _spread(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "defaultConstraints", "defaultingType"))
     type_ = reading.text(args.get("defaultingType"), f"{path}.defaultingType") or "System"
-    given = reading.objects(args.get("defaultConstraints"), f"{path}.defaultConstraints")
+    entries = reading.objects(args.get("defaultConstraints"), f"{path}.defaultConstraints")
     if type_ not in ("System", "List"):
         reading.errors.append(not_supported(f"{path}.defaultingType", type_, ("List", "System")))
     if type_ == "System":
-        if given:
+        if entries:
             text = "when .defaultConstraints are not empty"
             reading.errors.append(invalid(f"{path}.defaultingType", type_, text))
         return {}
     spreads: list[DefaultSpread] = []
-    for at, constraint in given:
+    for at, constraint in entries:
         spread = _default_spread(reading, constraint, at)
         if any((s.topology_key, s.hard) == (spread.topology_key, spread.hard) for s in spreads):
             action = constraint.get("whenUnsatisfiable")
@@ -205,9 +205,9 @@ def _parse_device_args(reading: ConfigReader, args: Fields, path: str) -> Argume
 
 
 def _within(
-    reading: ConfigReader, given: Fields, path: str, name: str, default: int, low: int, high: int | None
+    reading: ConfigReader, fields: Fields, path: str, name: str, default: int, low: int, high: int | None
 ) -> int:
-    value = reading.number(given.get(name), f"{path}.{name}", default)
+    value = reading.number(fields.get(name), f"{path}.{name}", default)
     if value < low or (high is not None and value > high):
         limits = f"[{low}, inf)" if high is None else f"[{low}, {high}]"
         reading.errors.append(invalid(f"{path}.{name}", value, f"not in valid range {limits}"))

@@ -94,13 +94,13 @@ def _device_claims(pod: Object) -> Iterable[tuple[str | None, bool]]:
         status["name"]: status.get("resourceClaimName")
         for status in (pod.get("status") or {}).get("resourceClaimStatuses") or ()
     }
-    for given in pod["spec"].get("resourceClaims") or ():
-        if given.get("resourceClaimName"):
-            yield given["resourceClaimName"], False
-        elif given["name"] not in generated:
+    for pod_claim in pod["spec"].get("resourceClaims") or ():
+        if pod_claim.get("resourceClaimName"):
+            yield pod_claim["resourceClaimName"], False
+        elif pod_claim["name"] not in generated:
             yield None, True
-        elif generated[given["name"]]:  # else no claim was needed
-            yield generated[given["name"]], True
+        elif generated[pod_claim["name"]]:  # else no claim was needed
+            yield generated[pod_claim["name"]], True
 
 
 def _requested_classes(claim: Object) -> Iterable[tuple[str, str]]:

@@ -39,8 +39,12 @@ class DefaultSelectors:
             self._services.pop(key.namespace, None)
 
     def set_owner(self, kind: str, owner: Object) -> None:
-        given = (owner.get("spec") or {}).get("selector")
-        selector = Selector.from_labels(given or {}) if kind == "ReplicationController" else selector_of(given)
+        owner_selector = (owner.get("spec") or {}).get("selector")
+        selector = (
+            Selector.from_labels(owner_selector or {})
+            if kind == "ReplicationController"
+            else selector_of(owner_selector)
+        )
         key = (kind, key_of(owner))
         if self._owners.get(key) != selector:
             self._owners[key] = selector

@@ -65,27 +65,27 @@ class Plugins:
     preempts: bool
 
 
-def read_plugins(reading: ConfigReader, given: Fields, path: str) -> Plugins:
+def read_plugins(reading: ConfigReader, fields: Fields, path: str) -> Plugins:
     """Return the plugins that a profile enables. Errors are added to `reading`."""
-    reading.known(given, path, (*EXTENSION_POINTS, "multiPoint"))
-    everywhere = _read_set(reading, given.get("multiPoint"), f"{path}.multiPoint", "")
+    reading.known(fields, path, (*EXTENSION_POINTS, "multiPoint"))
+    everywhere = _read_set(reading, fields.get("multiPoint"), f"{path}.multiPoint", "")
     multi = {} if "*" in everywhere.disabled else dict.fromkeys(POINTS, 0)
     multi = {name: weight for name, weight in multi.items() if name not in everywhere.disabled} | everywhere.enabled
     on: dict[str, dict[str, int]] = {}
     for point in EXTENSION_POINTS:
-        here = _read_set(reading, given.get(point), f"{path}.{point}", point)
+        point_set = _read_set(reading, fields.get(point), f"{path}.{point}", point)
         on[point] = {
-            name: weight for name, weight in multi.items() if point in POINTS[name] and not here.turns_off(name)
-        } | here.enabled
+            name: weight for name, weight in multi.items() if point in POINTS[name] and not point_set.turns_off(name)
+        } | point_set.enabled
     for name, point in _ALWAYS.items():
         if name not in on[point]:
             reading.errors.append(
                 invalid(f"{path}.{point}", name, "cannot be disabled: no other plugin can replace it")
             )
-    for first, then in (("preFilter", "filter"), ("preScore", "score")):
-        for name in on[then]:
+    for first, second in (("preFilter", "filter"), ("preScore", "score")):
+        for name in on[second]:
             if first in POINTS[name] and name not in on[first]:
-                text = f"is disabled here but enabled at {then}, which requires it"
+                text = f"is disabled here but enabled at {second}, which requires it"
                 reading.errors.append(invalid(f"{path}.{first}", name, text))
     return Plugins(
         filters=FILTERS & frozenset(on["filter"]),
@@ -95,10 +95,10 @@ def read_plugins(reading: ConfigReader, given: Fields, path: str) -> Plugins:
 
 
 def _read_set(reading: ConfigReader, value: object, path: str, point: str) -> _Set:
-    given = reading.fields(value, path)
-    reading.known(given, path, ("enabled", "disabled"))
+    fields = reading.fields(value, path)
+    reading.known(fields, path, ("enabled", "disabled"))
     enabled: dict[str, int] = {}
-    for at, plugin in reading.objects(given.get("enabled"), f"{path}.enabled"):
+    for at, plugin in reading.objects(fields.get("enabled"), f"{path}.enabled"):
         reading.known(plugin, at, ("name", "weight"))
         name, weight = reading.text(plugin.get("name"), f"{at}.name"), reading.number(plugin.get("weight"), at, 0)
         if name not in POINTS:
@@ -112,7 +112,7 @@ def _read_set(reading: ConfigReader, value: object, path: str, point: str) -> _S
         else:
             enabled[name] = weight or (1 if point == "score" else 0)
     disabled = set()
-    for at, plugin in reading.objects(given.get("disabled"), f"{path}.disabled"):
+    for at, plugin in reading.objects(fields.get("disabled"), f"{path}.disabled"):
         reading.known(plugin, at, ("name", "weight"))
         name = reading.text(plugin.get("name"), f"{at}.name")
         if name != "*" and name not in POINTS:

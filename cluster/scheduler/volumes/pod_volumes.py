@@ -51,9 +51,9 @@ class Volumes:
         claims = claims_of(pod.pod, self.claim, self.supply.storage_class)
         if claims.fault and "VolumeBinding" in filters:
             return Unmet("VolumeBinding", claims.fault)
-        every = (*claims.bound, *claims.late)
+        all_claims = (*claims.bound, *claims.late)
         plugins: Iterable[tuple[str, Callable[[], Restrictions | Limits | Binding | Zones]]] = (
-            ("VolumeRestrictions", lambda: Restrictions(pod.pod, every, self.state)),
+            ("VolumeRestrictions", lambda: Restrictions(pod.pod, all_claims, self.state)),
             ("NodeVolumeLimits", lambda: Limits(pod.pod, self.attached)),
             ("VolumeBinding", lambda: Binding(claims, self.supply)),
             ("VolumeZone", lambda: Zones(self._volumes_of(claims.bound))),

@@ -35,9 +35,9 @@ class VolumeBinder:
         self._waiting: defaultdict[Key | str, set[asyncio.Event]] = defaultdict(set)
         """Waiting bindings, by claim key and by Pod UID."""
 
-    def changed(self, about: Key | str) -> None:
+    def changed(self, key: Key | str) -> None:
         """Wake the bindings that wait for a claim, or for the Pod with this UID."""
-        for event in self._waiting.get(about, ()):
+        for event in self._waiting.get(key, ()):
             event.set()
 
     async def bind(
@@ -63,8 +63,8 @@ class VolumeBinder:
             ApiError: A write failed; Conflict if the object changed concurrently.
         """
         event = asyncio.Event()
-        about: list[Key | str] = [pod.uid, *(key_of(promise.claim) for promise in promises)]
-        for key in about:
+        keys: list[Key | str] = [pod.uid, *(key_of(promise.claim) for promise in promises)]
+        for key in keys:
             self._waiting[key].add(event)
         try:
             async with asyncio.timeout(seconds):
@@ -78,7 +78,7 @@ class VolumeBinder:
         except TimeoutError as error:
             raise NotBound("binding volumes: context deadline exceeded") from error
         finally:
-            for key in about:
+            for key in keys:
                 self._waiting[key].discard(event)
                 if not self._waiting[key]:
                     del self._waiting[key]

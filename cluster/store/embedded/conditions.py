@@ -30,13 +30,13 @@ def holds(compare: Any, current: Any | None) -> bool:
     if compare.target == pb.Compare.VALUE and current is None:
         return False
     name = _COMPARED[compare.target]
-    have = 0 if current is None else getattr(current, name)
+    actual = 0 if current is None else getattr(current, name)
     wanted = getattr(compare, name)
     if compare.result == pb.Compare.EQUAL:
-        return bool(have == wanted)
+        return bool(actual == wanted)
     if compare.result == pb.Compare.NOT_EQUAL:
-        return bool(have != wanted)
-    return bool(have > wanted) if compare.result == pb.Compare.GREATER else bool(have < wanted)
+        return bool(actual != wanted)
+    return bool(actual > wanted) if compare.result == pb.Compare.GREATER else bool(actual < wanted)
 
 
 def check(operations: Sequence[Any], leases: Container[int], *, accepts_puts: bool) -> list[int]:

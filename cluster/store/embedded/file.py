@@ -148,7 +148,7 @@ class Reserve:
         """Try to allocate the full reserve, and return whether it is intact."""
         if self.intact or self._path is None:
             return True
-        had = self._remaining_bytes()
+        size_before = self._remaining_bytes()
         try:
             handle = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             try:
@@ -157,7 +157,7 @@ class Reserve:
                 os.close(handle)
             self.intact = True
         except OSError:
-            self._cut(had)
+            self._cut(size_before)
         return self.intact
 
     def release_slice(self) -> bool:

@@ -103,12 +103,16 @@ def _check_node_selection(spec: Object) -> Errors:
     for key in ("allNodes", "perDeviceNodeSelection"):
         if spec.get(key) is False:
             errors.append(field_errors.invalid(f"spec.{key}", False, "must be either unset or set to true"))
-    given = [key for key in _NODE_SELECTION_FIELDS if spec.get(key) or (key == "nodeSelector" and selector is not None)]
+    set_fields = [
+        key for key in _NODE_SELECTION_FIELDS if spec.get(key) or (key == "nodeSelector" and selector is not None)
+    ]
     detail = f"exactly one of {', '.join(f'`{key}`' for key in _NODE_SELECTION_FIELDS)} is required"
-    if not given:
+    if not set_fields:
         errors.append(field_errors.required("spec", detail))
-    elif len(given) > 1:
-        errors.append(field_errors.invalid("spec", _format_key_set(given), f"{detail}, but multiple fields are set"))
+    elif len(set_fields) > 1:
+        errors.append(
+            field_errors.invalid("spec", _format_key_set(set_fields), f"{detail}, but multiple fields are set")
+        )
     return errors
 
 
@@ -181,9 +185,9 @@ def _check_attribute(path: str, attribute: Object) -> Errors:
     for key, check in (("strings", _check_text), ("versions", _check_version)):
         for index, value in enumerate(listed(attribute, key)):
             errors += check(f"{path}.{key}[{index}]", value)
-    given = [key for key in ("bool", "int", "string", "version", *_LISTS) if attribute.get(key) is not None]
-    if len(given) != 1:
-        value = shown("resource.DeviceAttribute", attribute) if given else ""
+    set_fields = [key for key in ("bool", "int", "string", "version", *_LISTS) if attribute.get(key) is not None]
+    if len(set_fields) != 1:
+        value = shown("resource.DeviceAttribute", attribute) if set_fields else ""
         errors.append(field_errors.invalid(path, value, "exactly one value must be specified"))
     return errors
 
@@ -219,15 +223,15 @@ def _check_own_nodes(path: str, device: Object, *, wanted: bool) -> Errors:
         errors += validate_node_selector(f"{path}.nodeSelector", selector)
     if everywhere is False:
         errors.append(field_errors.invalid(f"{path}.allNodes", False, "must be either unset or set to true"))
-    given = [
+    set_fields = [
         key for key in _NODE_SELECTION_FIELDS[:3] if device.get(key) or (key == "nodeSelector" and selector is not None)
     ]
     detail = (
         "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when `perDeviceNodeSelection` is set to "
         "true in the ResourceSlice spec"
     )
-    if not given:
+    if not set_fields:
         errors.append(field_errors.required(path, detail))
-    elif len(given) > 1:
-        errors.append(field_errors.invalid(path, _format_key_set(given), detail))
+    elif len(set_fields) > 1:
+        errors.append(field_errors.invalid(path, _format_key_set(set_fields), detail))
     return errors

@@ -20,9 +20,9 @@ def validate_rule(path: str, rule: Object) -> Errors:
     for index, operation in enumerate(operations):
         errors += one_of(f"{path}.operations[{index}]", operation, _OPERATIONS)
     for key, shown in (("apiGroups", "API groups"), ("apiVersions", "API versions")):
-        given = listed(rule, key)
-        errors += [] if given else [field_errors.required(f"{path}.{key}")]
-        errors += _check_wildcard(f"{path}.{key}", given, shown)
+        values = listed(rule, key)
+        errors += [] if values else [field_errors.required(f"{path}.{key}")]
+        errors += _check_wildcard(f"{path}.{key}", values, shown)
     errors += [
         field_errors.required(f"{path}.apiVersions[{index}]")
         for index, version in enumerate(listed(rule, "apiVersions"))

@@ -74,7 +74,7 @@ def check_deprecation(path: str, version: Object) -> Errors:
 
 def check_column(path: str, column: Object) -> Errors:
     errors = [] if text(column, "name") else [field_errors.required(f"{path}.name")]
-    kind, form, where = text(column, "type"), text(column, "format"), text(column, "jsonPath")
+    kind, form, json_path = text(column, "type"), text(column, "format"), text(column, "jsonPath")
     detail = f"must be one of {','.join(_COLUMN_TYPES)}"
     if not kind:
         errors.append(field_errors.required(f"{path}.type", detail))
@@ -83,14 +83,14 @@ def check_column(path: str, column: Object) -> Errors:
     if form and form not in _COLUMN_FORMATS:
         errors.append(field_errors.invalid(f"{path}.format", form, f"must be one of {','.join(_COLUMN_FORMATS)}"))
     return errors + (
-        _check_simple_path(f"{path}.JSONPath", where) if where else [field_errors.required(f"{path}.JSONPath")]
+        _check_simple_path(f"{path}.JSONPath", json_path) if json_path else [field_errors.required(f"{path}.JSONPath")]
     )
 
 
-def _check_simple_path(path: str, where: str) -> Errors:
-    if where.startswith("."):
+def _check_simple_path(path: str, json_path: str) -> Errors:
+    if json_path.startswith("."):
         return []
-    return [field_errors.invalid(path, where, "must be a simple json path starting with .")]
+    return [field_errors.invalid(path, json_path, "must be a simple json path starting with .")]
 
 
 def check_scale(path: str, scale: Any) -> Errors:
@@ -102,13 +102,13 @@ def check_scale(path: str, scale: Any) -> Errors:
         ("statusReplicasPath", (".status.",), "should be a json path under .status"),
         ("labelSelectorPath", (".spec.", ".status."), "should be a json path under either .spec or .status"),
     ):
-        where = text(scale, key)
-        if not where:
+        json_path = text(scale, key)
+        if not json_path:
             errors += [] if key == "labelSelectorPath" else [field_errors.required(f"{path}.{key}")]
-        elif faults := _check_simple_path(f"{path}.{key}", where):
+        elif faults := _check_simple_path(f"{path}.{key}", json_path):
             errors += faults
-        elif not where.startswith(roots):
-            errors.append(field_errors.invalid(f"{path}.{key}", where, detail))
+        elif not json_path.startswith(roots):
+            errors.append(field_errors.invalid(f"{path}.{key}", json_path, detail))
     return errors
 
 
@@ -116,25 +116,25 @@ def check_selectable(path: str, fields: Sequence[Object], schema: Schema) -> Err
     errors: Errors = []
     seen: set[str] = set()
     for index, entry in enumerate(fields):
-        location, where = f"{path}[{index}].jsonPath", text(entry, "jsonPath")
-        if not where:
+        location, json_path = f"{path}[{index}].jsonPath", text(entry, "jsonPath")
+        if not json_path:
             errors.append(field_errors.required(location))
             continue
         try:
-            normalized, part = field_at(schema, where, keys=False)
+            normalized, part = field_at(schema, json_path, keys=False)
         except BadPathError as error:
-            errors.append(field_errors.invalid(location, where, f"is an invalid path: {error}"))
+            errors.append(field_errors.invalid(location, json_path, f"is an invalid path: {error}"))
             continue
         if normalized.partition(".")[0] == "metadata":
-            errors.append(field_errors.invalid(location, where, "must not point to fields in metadata"))
+            errors.append(field_errors.invalid(location, json_path, "must not point to fields in metadata"))
         if part.get("type") not in ("boolean", "integer", "string"):
             detail = (
                 "must point to a field of type string, boolean or integer. "
                 "Enum string fields and strings with formats are allowed."
             )
-            errors.append(field_errors.invalid(location, where, detail))
+            errors.append(field_errors.invalid(location, json_path, detail))
         if normalized in seen:
-            errors.append(field_errors.duplicate(location, where))
+            errors.append(field_errors.duplicate(location, json_path))
         seen.add(normalized)
     if len(seen) > _SELECTABLE_LIMIT:
         errors.append(field_errors.too_many(path, len(seen), _SELECTABLE_LIMIT))
@@ -163,17 +163,17 @@ def check_conversion(conversion: Object) -> Errors:
     strategy = text(conversion, "strategy")
     errors = choice(f"{path}.strategy", strategy, ("None", "Webhook"))
     webhook = mapping(conversion, "webhook")
-    client, given = webhook.get("clientConfig"), review_versions(webhook, "conversionReviewVersions")
+    client, versions = webhook.get("clientConfig"), review_versions(webhook, "conversionReviewVersions")
     if strategy == "Webhook":
         if client is None:
             detail = "required when strategy is set to Webhook"
             errors.append(field_errors.required(f"{path}.webhookClientConfig", detail))
         else:
             errors += validate_client(f"{path}.webhookClientConfig", client)
-        return errors + validate_review_versions(f"{path}.conversionReviewVersions", given, "")
+        return errors + validate_review_versions(f"{path}.conversionReviewVersions", versions, "")
     detail = "should not be set when strategy is not set to Webhook"
     if client is not None:
         errors.append(field_errors.forbidden(f"{path}.webhookClientConfig", detail))
-    if given:
+    if versions:
         errors.append(field_errors.forbidden(f"{path}.conversionReviewVersions", detail))
     return errors

@@ -35,8 +35,11 @@ class _InternalVersions:
     def has_status(self, version: Object | None = None) -> bool:
         """Return whether this version, or any version if None, has the status subresource."""
         own = self.versions if version is None else [version]
-        given = [self.shared.get("subresources"), *(entry.get("subresources") for entry in own)]
-        return any(isinstance(subresources, dict) and subresources.get("status") is not None for subresources in given)
+        subresources_per_version = [self.shared.get("subresources"), *(entry.get("subresources") for entry in own)]
+        return any(
+            isinstance(subresources, dict) and subresources.get("status") is not None
+            for subresources in subresources_per_version
+        )
 
 
 def _to_internal(versions: Sequence[Object]) -> _InternalVersions:

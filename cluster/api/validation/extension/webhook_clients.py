@@ -37,8 +37,8 @@ def validate_bundle(path: str, client: Object) -> Errors:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.load_verify_locations(cadata=base64.b64decode(bundle, validate=True).decode("ascii"))
     except (ssl.SSLError, binascii.Error, UnicodeDecodeError, ValueError):
-        why = "unable to load root certificates: unable to parse bytes as PEM block"
-        return [field_errors.invalid(f"{path}.caBundle", bundle, why)]
+        detail = "unable to load root certificates: unable to parse bytes as PEM block"
+        return [field_errors.invalid(f"{path}.caBundle", bundle, detail)]
     return []
 
 
@@ -99,8 +99,10 @@ def _check_url(path: str, url: str) -> Errors:
     try:
         parts = urlsplit(url)
         if not parts.scheme and ":" in url.partition("/")[0]:
-            why = "missing protocol scheme" if url.startswith(":") else "first path segment in URL cannot contain colon"
-            raise ValueError(why)
+            cause = (
+                "missing protocol scheme" if url.startswith(":") else "first path segment in URL cannot contain colon"
+            )
+            raise ValueError(cause)
         port_fault = "" if parts.port is None or parts.port > 0 else "invalid port"
     except ValueError as error:
         return [

@@ -75,21 +75,21 @@ def _check_endpoint(path: str, endpoint: Object, kind: str) -> Errors:
         location, entries = f"{path}.hints.{key}", listed(hints, key)
         if len(entries) > _HINTS:
             return [*errors, field_errors.too_many(location, len(entries), _HINTS)]
-        given = [text(entry, "name") for entry in entries]
-        for index, name in enumerate(given):
-            if name in given[:index]:
+        hint_names = [text(entry, "name") for entry in entries]
+        for index, name in enumerate(hint_names):
+            if name in hint_names[:index]:
                 errors.append(field_errors.duplicate(f"{location}[{index}].name", name))
             errors += named(f"{location}[{index}].name", name, check)
     return errors
 
 
 def _check_address(path: str, index: int, address: str, kind: str) -> Errors:
-    where = f"{path}[{index}]"
+    field_path = f"{path}[{index}]"
     if kind == "FQDN":
-        return _check_domain(where, address)
+        return _check_domain(field_path, address)
     if kind not in ("IPv4", "IPv6"):
         return []
-    faults = ip_address(where, address) if kind == "IPv4" else canonical_ip(where, address)
+    faults = ip_address(field_path, address) if kind == "IPv4" else canonical_ip(field_path, address)
     if faults:
         return faults
     errors = (
@@ -97,7 +97,7 @@ def _check_address(path: str, index: int, address: str, kind: str) -> Errors:
         if (":" in address) == (kind == "IPv6")
         else [field_errors.invalid(path, address, f"must be an {kind} address")]
     )
-    return errors + endpoint_address(where, address)
+    return errors + endpoint_address(field_path, address)
 
 
 def _check_domain(path: str, name: str) -> Errors:
@@ -110,8 +110,8 @@ def _check_domain(path: str, name: str) -> Errors:
     if len(parts) < 2:
         detail = "should be a domain with at least two segments separated by dots"
         return [field_errors.invalid(path, name, detail)]
-    wrong = next((part for part in parts if names.dns_label(part)), None)
-    return [] if wrong is None else [field_errors.invalid(path, wrong, ",".join(names.dns_label(wrong)))]
+    bad_label = next((part for part in parts if names.dns_label(part)), None)
+    return [] if bad_label is None else [field_errors.invalid(path, bad_label, ",".join(names.dns_label(bad_label)))]
 
 
 def _check_ports(ports: Sequence[Object]) -> Errors:

@@ -59,15 +59,15 @@ def _check_subset(path: str, subset: Object) -> Errors:
         for index, address in enumerate(addresses):
             errors += _check_address(f"{path}.{key}[{index}]", address)
     for index, port in enumerate(ports):
-        where, name = f"{path}.ports[{index}]", text(port, "name")
+        field_path, name = f"{path}.ports[{index}]", text(port, "name")
         if len(ports) > 1 and not name:
-            errors.append(field_errors.required(f"{where}.name"))
+            errors.append(field_errors.required(f"{field_path}.name"))
         elif name:
-            errors += named(f"{where}.name", name, names.dns_label)
-        errors += port_number(f"{where}.port", port.get("port") or 0)
-        errors += required_one_of(f"{where}.protocol", text(port, "protocol"), PROTOCOLS)
+            errors += named(f"{field_path}.name", name, names.dns_label)
+        errors += port_number(f"{field_path}.port", port.get("port") or 0)
+        errors += required_one_of(f"{field_path}.protocol", text(port, "protocol"), PROTOCOLS)
         if (protocol := port.get("appProtocol")) is not None:
-            errors += named(f"{where}.appProtocol", protocol, names.qualified_name)
+            errors += named(f"{field_path}.appProtocol", protocol, names.qualified_name)
     return errors
 
 

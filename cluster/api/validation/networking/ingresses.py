@@ -99,25 +99,25 @@ def _check_path(path: str, entry: Object) -> Errors:
     if kind is None:
         return [field_errors.required(f"{path}.pathType", "pathType must be specified")]
     errors: Errors = []
-    where = f"{path}.path"
+    field_path = f"{path}.path"
     match kind:
         case "Exact" | "Prefix":
             if not location.startswith("/"):
-                errors.append(field_errors.invalid(where, location, "must be an absolute path"))
+                errors.append(field_errors.invalid(field_path, location, "must be an absolute path"))
             if location:
                 errors += [
-                    field_errors.invalid(where, location, f"must not contain '{bad}'")
+                    field_errors.invalid(field_path, location, f"must not contain '{bad}'")
                     for bad in _BAD_SEQUENCES
                     if bad in location
                 ]
                 errors += [
-                    field_errors.invalid(where, location, f"cannot end with '{bad}'")
+                    field_errors.invalid(field_path, location, f"cannot end with '{bad}'")
                     for bad in _BAD_ENDINGS
                     if location.endswith(bad)
                 ]
         case "ImplementationSpecific":
             if location and not location.startswith("/"):
-                errors.append(field_errors.invalid(where, location, "must be an absolute path"))
+                errors.append(field_errors.invalid(field_path, location, "must be an absolute path"))
         case _:
             supported = ("Exact", "ImplementationSpecific", "Prefix")
             errors.append(field_errors.not_supported(f"{path}.pathType", kind, supported))

@@ -48,8 +48,8 @@ def _check_policy_port(path: str, port: Object) -> Errors:
         errors += one_of(f"{path}.protocol", protocol, ("TCP", "UDP", "SCTP"))
     if number is None or isinstance(number, str):
         if end is not None:
-            why = "non-numeric" if number else "not specified"
-            detail = f"may not be specified when `port` is {why}"
+            cause = "non-numeric" if number else "not specified"
+            detail = f"may not be specified when `port` is {cause}"
             errors.append(field_errors.invalid(f"{path}.endPort", end, detail))
         return errors if number is None else errors + named(f"{path}.port", number, port_name)
     errors += port_number(f"{path}.port", number)
@@ -62,15 +62,15 @@ def _check_policy_port(path: str, port: Object) -> Errors:
 
 
 def _check_peer(path: str, peer: Object) -> Errors:
-    given = [key for key in ("podSelector", "namespaceSelector", "ipBlock") if peer.get(key) is not None]
+    set_fields = [key for key in ("podSelector", "namespaceSelector", "ipBlock") if peer.get(key) is not None]
     errors: Errors = []
     for key in ("podSelector", "namespaceSelector"):
         errors += validate_selector(f"{path}.{key}", peer.get(key))
-    if "ipBlock" in given:
+    if "ipBlock" in set_fields:
         errors += _check_block(f"{path}.ipBlock", peer["ipBlock"])
-    if not given:
+    if not set_fields:
         errors.append(field_errors.required(path, "must specify a peer"))
-    elif "ipBlock" in given and len(given) > 1:
+    elif "ipBlock" in set_fields and len(set_fields) > 1:
         errors.append(field_errors.forbidden(path, "may not specify both ipBlock and another peer"))
     return errors
 
@@ -82,11 +82,11 @@ def _check_block(path: str, block: Object) -> Errors:
     errors = cidr(f"{path}.cidr", network)
     outer = parsed_cidr(network)
     for index, excluded in enumerate(listed(block, "except")):
-        where = f"{path}.except[{index}]"
-        errors += cidr(where, excluded)
+        field_path = f"{path}.except[{index}]"
+        errors += cidr(field_path, excluded)
         inner = parsed_cidr(excluded)
         if outer and inner and not _strictly_inside(inner.network, outer.network):
-            errors.append(field_errors.invalid(where, excluded, "must be a strict subset of `cidr`"))
+            errors.append(field_errors.invalid(field_path, excluded, "must be a strict subset of `cidr`"))
     return errors
 
 

@@ -38,7 +38,7 @@ _DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
 
 def validate_service(service: Object, old: Object | None = None) -> Errors:
     """Validate a Service. Addresses that are already in `old` skip strict format validation."""
-    spec, was = mapping(service, "spec"), mapping(old or {}, "spec")
+    spec, old_spec = mapping(service, "spec"), mapping(old or {}, "spec")
     kind, ports = text(spec, "type"), listed(spec, "ports")
     headless = listed(spec, "clusterIPs") == ["None"]
     annotations = mapping(mapping(service, "metadata"), "annotations")
@@ -50,12 +50,12 @@ def validate_service(service: Object, old: Object | None = None) -> Errors:
     errors += validate_labels(mapping(spec, "selector"), "spec.selector")
     errors += _check_affinity(spec)
     if kind != "ExternalName":
-        errors += check_cluster_addresses(spec, listed(was, "clusterIPs"), headless=headless)
-    stored = set(listed(was, "externalIPs"))
+        errors += check_cluster_addresses(spec, listed(old_spec, "clusterIPs"), headless=headless)
+    stored = set(listed(old_spec, "externalIPs"))
     for index, address in enumerate(listed(spec, "externalIPs")):
-        where = f"spec.externalIPs[{index}]"
-        faults = [] if address in stored else ip_address(where, address)
-        errors += faults or endpoint_address(where, address)
+        field_path = f"spec.externalIPs[{index}]"
+        faults = [] if address in stored else ip_address(field_path, address)
+        errors += faults or endpoint_address(field_path, address)
     errors += required_one_of("spec.type", kind, TYPES)
     if kind == "ClusterIP":
         errors += [
@@ -161,12 +161,12 @@ def _check_load_balancer(spec: Object, kind: str, annotations: Object, old: Obje
         for index, value in enumerate(ranges):
             errors += [] if value.strip() in known else cidr(f"{path}[{index}]", value.strip())
     elif noted is not None:
-        where = f"metadata.annotations[{RANGES}]"
+        field_path = f"metadata.annotations[{RANGES}]"
         if kind != "LoadBalancer":
-            errors.append(field_errors.forbidden(where, only))
+            errors.append(field_errors.forbidden(field_path, only))
         if mapping(mapping(old or {}, "metadata"), "annotations").get(RANGES) != noted and noted.strip():
             for value in noted.split(","):
-                errors += cidr(where, value.strip())
+                errors += cidr(field_path, value.strip())
     allocates = spec.get("allocateLoadBalancerNodePorts")
     if allocates is not None and kind != "LoadBalancer":
         errors.append(field_errors.forbidden("spec.allocateLoadBalancerNodePorts", only))
@@ -236,21 +236,21 @@ def validate_service_status(new: Object, old: Object) -> Errors:
     known = {text(ingress, "ip") for ingress in _ingresses(old)}
     errors: Errors = []
     for index, ingress in enumerate(ingresses):
-        where, address, mode = f"{path}[{index}]", text(ingress, "ip"), ingress.get("ipMode")
+        field_path, address, mode = f"{path}[{index}]", text(ingress, "ip"), ingress.get("ipMode")
         if address and address not in known:
-            errors += ip_address(f"{where}.ip", address)
+            errors += ip_address(f"{field_path}.ip", address)
         if mode is None:
             if address:
-                errors.append(field_errors.required(f"{where}.ipMode", "must be specified when `ip` is set"))
+                errors.append(field_errors.required(f"{field_path}.ipMode", "must be specified when `ip` is set"))
         elif not address:
-            errors.append(field_errors.forbidden(f"{where}.ipMode", "may not be specified when `ip` is not set"))
+            errors.append(field_errors.forbidden(f"{field_path}.ipMode", "may not be specified when `ip` is not set"))
         else:
-            errors += one_of(f"{where}.ipMode", mode, ("Proxy", "VIP"))
+            errors += one_of(f"{field_path}.ipMode", mode, ("Proxy", "VIP"))
         if hostname := text(ingress, "hostname"):
-            errors += named(f"{where}.hostname", hostname, names.dns_subdomain)
+            errors += named(f"{field_path}.hostname", hostname, names.dns_subdomain)
             if parsed_ip(hostname):
                 detail = "must be a DNS name, not an IP address"
-                errors.append(field_errors.invalid(f"{where}.hostname", hostname, detail))
+                errors.append(field_errors.invalid(f"{field_path}.hostname", hostname, detail))
     return errors
 
 

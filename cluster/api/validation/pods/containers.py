@@ -55,15 +55,15 @@ def validate_containers(spec: Object, path: str, pod: PodFacts) -> Errors:
     containers = listed(spec, "containers")
     errors: Errors = [] if containers else [field_errors.required(f"{path}.containers")]
     for index, container in enumerate(containers):
-        where = f"{path}.containers[{index}]"
-        errors += _check_common(where, container, pod)
+        field_path = f"{path}.containers[{index}]"
+        errors += _check_common(field_path, container, pod)
         name = text(container, "name")
         if name in pod.seen:
-            errors.append(field_errors.duplicate(f"{where}.name", name))
+            errors.append(field_errors.duplicate(f"{field_path}.name", name))
         pod.seen.add(name)
-        errors += _check_running(where, container, pod)
+        errors += _check_running(field_path, container, pod)
         if container.get("restartPolicy") is not None or container.get("restartPolicyRules"):
-            errors += _check_restart_policy(where, container)
+            errors += _check_restart_policy(field_path, container)
     errors += _check_host_ports(containers, f"{path}.containers")
     for index, container in enumerate(listed(spec, "initContainers")):
         errors += _check_init_container(f"{path}.initContainers", index, container, pod)
@@ -87,8 +87,12 @@ def _check_common(path: str, container: Object, pod: PodFacts) -> Errors:
         errors.append(field_errors.required(f"{path}.image"))
     policy = text(container, "terminationMessagePolicy")
     if policy not in ("File", "FallbackToLogsOnError"):
-        where = f"{path}.terminationMessagePolicy"
-        errors += one_of(where, policy, ("File", "FallbackToLogsOnError")) if policy else [field_errors.required(where)]
+        field_path = f"{path}.terminationMessagePolicy"
+        errors += (
+            one_of(field_path, policy, ("File", "FallbackToLogsOnError"))
+            if policy
+            else [field_errors.required(field_path)]
+        )
     if ports := listed(container, "ports"):
         errors += _check_ports(ports, f"{path}.ports")
     errors += validate_environment(container, path)
@@ -137,37 +141,37 @@ def _check_restart_policy(path: str, container: Object) -> Errors:
     if len(rules) > _MAX_RULES:
         errors.append(field_errors.too_many(f"{path}.restartPolicyRules", len(rules), _MAX_RULES))
     for index, rule in enumerate(rules):
-        where, codes = f"{path}.restartPolicyRules[{index}]", rule.get("exitCodes")
-        errors += one_of(f"{where}.action", text(rule, "action"), ("Restart", "RestartAllContainers"))
+        field_path, codes = f"{path}.restartPolicyRules[{index}]", rule.get("exitCodes")
+        errors += one_of(f"{field_path}.action", text(rule, "action"), ("Restart", "RestartAllContainers"))
         if codes is None:
-            errors.append(field_errors.required(f"{where}.exitCodes", "must be specified"))
+            errors.append(field_errors.required(f"{field_path}.exitCodes", "must be specified"))
             continue
-        errors += one_of(f"{where}.exitCodes.operator", text(codes, "operator"), ("In", "NotIn"))
+        errors += one_of(f"{field_path}.exitCodes.operator", text(codes, "operator"), ("In", "NotIn"))
         if len(listed(codes, "values")) > _MAX_EXIT_CODES:
             count = len(codes["values"])
-            errors.append(field_errors.too_many(f"{where}.exitCodes.values", count, _MAX_EXIT_CODES))
+            errors.append(field_errors.too_many(f"{field_path}.exitCodes.values", count, _MAX_EXIT_CODES))
     return errors
 
 
 def _check_init_container(path: str, index: int, container: Object, pod: PodFacts) -> Errors:
-    where, name, sidecar = f"{path}[{index}]", text(container, "name"), container.get("restartPolicy") == "Always"
-    errors = _check_common(where, container, pod)
+    field_path, name, sidecar = f"{path}[{index}]", text(container, "name"), container.get("restartPolicy") == "Always"
+    errors = _check_common(field_path, container, pod)
     if container.get("restartPolicy") is not None or container.get("restartPolicyRules"):
-        errors += _check_restart_policy(where, container)
+        errors += _check_restart_policy(field_path, container)
     if name in pod.seen:
-        errors.append(field_errors.duplicate(f"{where}.name", name))
+        errors.append(field_errors.duplicate(f"{field_path}.name", name))
     elif name:
         pod.seen.add(name)
     errors += _check_host_ports([container], path)
     if sidecar:
-        return errors + _check_running(where, container, pod)
+        return errors + _check_running(field_path, container, pod)
     for key in ("lifecycle", "livenessProbe", "readinessProbe", "startupProbe"):
         if container.get(key) is not None:
-            errors.append(field_errors.forbidden(f"{where}.{key}", _NO_SIDECAR))
+            errors.append(field_errors.forbidden(f"{field_path}.{key}", _NO_SIDECAR))
     for number, policy in enumerate(listed(container, "resizePolicy")):
         if policy.get("restartPolicy") == "RestartContainer":
             detail = "must not be set to 'RestartContainer' for non-sidecar initContainers"
-            at = f"{where}.resizePolicy[{number}].restartPolicy"
+            at = f"{field_path}.resizePolicy[{number}].restartPolicy"
             errors.append(field_errors.invalid(at, "RestartContainer", detail))
     return errors
 
@@ -211,14 +215,14 @@ def _check_ports(ports: Sequence[Object], path: str) -> Errors:
                 seen.add(name)
         number = port.get("containerPort") or 0
         if not 0 < number < 65536:
-            where = f"{path}[{index}].containerPort"
-            errors += port_number(where, number) if number else [field_errors.required(where)]
+            field_path = f"{path}[{index}].containerPort"
+            errors += port_number(field_path, number) if number else [field_errors.required(field_path)]
         if host_port := port.get("hostPort"):
             errors += port_number(f"{path}[{index}].hostPort", host_port)
         if text(port, "protocol") not in PROTOCOLS:
-            where = f"{path}[{index}].protocol"
+            field_path = f"{path}[{index}].protocol"
             protocol = text(port, "protocol")
-            errors += one_of(where, protocol, PROTOCOLS) if protocol else [field_errors.required(where)]
+            errors += one_of(field_path, protocol, PROTOCOLS) if protocol else [field_errors.required(field_path)]
     return errors
 
 
@@ -243,22 +247,22 @@ def check_claimed_resources(path: str, spec: Object) -> tuple[frozenset[str], Er
     errors: Errors = []
     seen: set[str] = set()
     for index, claim in enumerate(claims):
-        where, name = f"{path}.resourceClaims[{index}]", text(claim, "name")
+        field_path, name = f"{path}.resourceClaims[{index}]", text(claim, "name")
         if not name:
-            errors.append(field_errors.required(f"{where}.name"))
+            errors.append(field_errors.required(f"{field_path}.name"))
         elif name in seen:
-            errors.append(field_errors.duplicate(f"{where}.name", name))
+            errors.append(field_errors.duplicate(f"{field_path}.name", name))
         else:
-            errors += named(f"{where}.name", name, names.dns_label)
+            errors += named(f"{field_path}.name", name, names.dns_label)
             seen.add(name)
-        given = [key for key in ("resourceClaimName", "resourceClaimTemplateName") if claim.get(key) is not None]
-        if len(given) != 1:
+        set_fields = [key for key in ("resourceClaimName", "resourceClaimTemplateName") if claim.get(key) is not None]
+        if len(set_fields) != 1:
             detail = (
                 "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified"
-                if given
+                if set_fields
                 else "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"
             )
-            errors.append(field_errors.invalid(where, shown("core.PodResourceClaim", claim), detail))
-        for key in given:
-            errors += named(f"{where}.{key}", claim[key], names.dns_subdomain)
+            errors.append(field_errors.invalid(field_path, shown("core.PodResourceClaim", claim), detail))
+        for key in set_fields:
+            errors += named(f"{field_path}.{key}", claim[key], names.dns_subdomain)
     return frozenset(text(claim, "name") for claim in claims if text(claim, "name")), errors

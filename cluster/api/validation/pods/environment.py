@@ -54,23 +54,23 @@ def validate_environment(container: Object, path: str) -> Errors:
 
 def _check_value_from(path: str, source: Object, value: str) -> Errors:
     errors: Errors = []
-    given = [key for key in _SOURCES if source.get(key) is not None]
-    for key in given:
-        where, reference = f"{path}.{key}", source[key]
+    set_fields = [key for key in _SOURCES if source.get(key) is not None]
+    for key in set_fields:
+        field_path, reference = f"{path}.{key}", source[key]
         match key:
             case "fieldRef":
-                errors += check_field_reference(where, reference, _POD_FIELDS)
+                errors += check_field_reference(field_path, reference, _POD_FIELDS)
             case "resourceFieldRef":
-                errors += check_resource_reference(where, reference, in_volume=False)
+                errors += check_resource_reference(field_path, reference, in_volume=False)
             case "fileKeyRef":
-                errors += _check_file_key(where, reference)
+                errors += _check_file_key(field_path, reference)
             case _:
-                errors += _check_key_reference(where, reference)
-    if not given:
+                errors += _check_key_reference(field_path, reference)
+    if not set_fields:
         errors.append(field_errors.invalid(path, "", _NO_SOURCE))
     elif value:
         errors.append(field_errors.invalid(path, "", "may not be specified when `value` is not empty"))
-    elif len(given) > 1:
+    elif len(set_fields) > 1:
         errors.append(field_errors.invalid(path, "", _MORE_THAN_ONE))
     return errors
 
@@ -160,12 +160,16 @@ def _check_environment_source(path: str, index: int, source: Object) -> Errors:
     errors: Errors = []
     if prefix := text(source, "prefix"):
         errors += named(f"{path}[{index}].prefix", prefix, environment_name)
-    given = [key for key in ("configMapRef", "secretRef") if source.get(key) is not None]
-    for key in given:
-        where, name = f"{path}[{index}].{key}.name", text(source[key], "name")
-        errors += named(where, name, names.as_prefix(names.dns_subdomain)) if name else [field_errors.required(where)]
-    if not given:
+    set_fields = [key for key in ("configMapRef", "secretRef") if source.get(key) is not None]
+    for key in set_fields:
+        field_path, name = f"{path}[{index}].{key}.name", text(source[key], "name")
+        errors += (
+            named(field_path, name, names.as_prefix(names.dns_subdomain))
+            if name
+            else [field_errors.required(field_path)]
+        )
+    if not set_fields:
         errors.append(field_errors.invalid(path, "", "must specify one of: `configMapRef` or `secretRef`"))
-    elif len(given) > 1:
+    elif len(set_fields) > 1:
         errors.append(field_errors.invalid(path, "", _MORE_THAN_ONE))
     return errors

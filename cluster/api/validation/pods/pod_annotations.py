@@ -30,8 +30,8 @@ def validate_pod_annotations(path: str, annotations: Mapping[str, str], spec: Ob
     if MIRROR in annotations and not text(spec, "nodeName"):
         detail = "must set spec.nodeName if mirror pod annotation is set"
         errors.append(field_errors.invalid(f"{path}[{MIRROR}]", annotations[MIRROR], detail))
-    if given := annotations.get(TOLERATIONS):
-        errors += _check_tolerations(path, given)
+    if annotation := annotations.get(TOLERATIONS):
+        errors += _check_tolerations(path, annotation)
     if (cost := annotations.get(DELETION_COST)) is not None and not _is_cost(cost):
         errors.append(field_errors.invalid(f"{path}[{DELETION_COST}]", cost, "must be a 32bit integer"))
     for key in sorted(annotations):
@@ -40,9 +40,9 @@ def validate_pod_annotations(path: str, annotations: Mapping[str, str], spec: Ob
     return errors + _check_app_armor(path, annotations, spec)
 
 
-def _check_tolerations(path: str, given: str) -> Errors:
+def _check_tolerations(path: str, annotation: str) -> Errors:
     try:
-        tolerations = json.loads(given)
+        tolerations = json.loads(annotation)
     except ValueError as error:
         return [field_errors.invalid(path, TOLERATIONS, str(error))]
     return validate_tolerations(f"{path}.{TOLERATIONS}", tolerations or ())
@@ -86,31 +86,33 @@ def check_profiles_agree(path: str, annotations: Mapping[str, str], spec: Object
     pod_context = mapping(spec, "securityContext")
     errors: Errors = []
     if SECCOMP_OF_POD in annotations and pod_context.get("seccompProfile") is not None:
-        where = f"{path}.securityContext.seccompProfile"
-        errors += _agree(where, annotations[SECCOMP_OF_POD], pod_context["seccompProfile"], _SECCOMP, "seccomp")
-    for where, container in every_container(spec, path):
+        field_path = f"{path}.securityContext.seccompProfile"
+        errors += _agree(field_path, annotations[SECCOMP_OF_POD], pod_context["seccompProfile"], _SECCOMP, "seccomp")
+    for field_path, container in every_container(spec, path):
         profile = mapping(container, "securityContext").get("seccompProfile")
-        given = annotations.get(SECCOMP_OF_CONTAINER + text(container, "name"))
-        if given is not None and profile is not None:
-            errors += _agree(f"{where}.securityContext.seccompProfile", given, profile, _SECCOMP, "seccomp")
-    for where, container in every_container(spec, path):
+        annotation = annotations.get(SECCOMP_OF_CONTAINER + text(container, "name"))
+        if annotation is not None and profile is not None:
+            errors += _agree(f"{field_path}.securityContext.seccompProfile", annotation, profile, _SECCOMP, "seccomp")
+    for field_path, container in every_container(spec, path):
         profile = mapping(container, "securityContext").get("appArmorProfile") or pod_context.get("appArmorProfile")
-        given = annotations.get(APP_ARMOR + text(container, "name"))
-        if given is not None and profile is not None:
-            errors += _agree(f"{where}.securityContext.appArmorProfile", given, profile, _APP_ARMOR, "apparmor")
+        annotation = annotations.get(APP_ARMOR + text(container, "name"))
+        if annotation is not None and profile is not None:
+            errors += _agree(
+                f"{field_path}.securityContext.appArmorProfile", annotation, profile, _APP_ARMOR, "apparmor"
+            )
     return errors
 
 
-def _agree(path: str, annotation: str, profile: Object, kinds: Mapping[str, str], what: str) -> Errors:
+def _agree(path: str, annotation: str, profile: Object, kinds: Mapping[str, str], noun: str) -> Errors:
     if text(profile, "type") != "Localhost":
         if kinds.get(annotation) == text(profile, "type"):
             return []
     elif annotation.startswith(_LOCALHOST):
         if annotation.removeprefix(_LOCALHOST) == profile.get("localhostProfile"):
             return []
-        detail = f"{what} profile in annotation and field must match"
+        detail = f"{noun} profile in annotation and field must match"
         return [field_errors.forbidden(f"{path}.localhostProfile", detail)]
-    return [field_errors.forbidden(f"{path}.type", f"{what} type in annotation and field must match")]
+    return [field_errors.forbidden(f"{path}.type", f"{noun} type in annotation and field must match")]
 
 
 def validate_annotations_update(path: str, new: Mapping[str, str], old: Mapping[str, str], spec: Object) -> Errors:

@@ -60,10 +60,10 @@ def _check_order(new: Object, old: Object) -> Errors:
     return errors
 
 
-def _check_removed(path: str, new: Object, old: Object, what: str) -> Errors:
+def _check_removed(path: str, new: Object, old: Object, noun: str) -> Errors:
     after, before = mapping(new, "resources"), mapping(old, "resources")
     return [
-        field_errors.forbidden(f"{path}.{key}", f"{what} {key} cannot be removed")
+        field_errors.forbidden(f"{path}.{key}", f"{noun} {key} cannot be removed")
         for key in ("requests", "limits")
         if mapping(before, key).keys() - mapping(after, key).keys()
     ]
@@ -97,14 +97,14 @@ def _check_rest(new: Object, old: Object) -> Errors:
     for index, (after, before) in enumerate(
         zip(listed(new, "initContainers"), listed(old, "initContainers"), strict=True)
     ):
-        where = f"spec.initContainers[{index}]"
+        field_path = f"spec.initContainers[{index}]"
         if _without_resizable_fields(after) != _without_resizable_fields(before) or _claims(before):
             detail = "only cpu and memory resources for init or sidecar containers are mutable"
-            errors.append(field_errors.forbidden(where, detail))
+            errors.append(field_errors.forbidden(field_path, detail))
         if after != before and after.get("restartPolicy") != "Always":
             errors += [
                 field_errors.forbidden(
-                    where, "non-sidecar init containers with a resize policy of RestartContainer cannot be resized"
+                    field_path, "non-sidecar init containers with a resize policy of RestartContainer cannot be resized"
                 )
                 for policy in listed(after, "resizePolicy")
                 if policy.get("restartPolicy") == "RestartContainer"

@@ -98,8 +98,8 @@ def _check_pod_spec(path: str, spec: Object, pod_name: str, *, in_pod: bool) -> 
     if spec.get("dnsConfig") is not None or text(spec, "dnsPolicy") == "None":
         errors += _check_dns_config(f"{path}.dnsConfig", spec)
     for index, gate in enumerate(listed(spec, "readinessGates")):
-        where = f"{path}.readinessGates[{index}].conditionType"
-        errors += named(where, text(gate, "conditionType"), names.qualified_name)
+        field_path = f"{path}.readinessGates[{index}].conditionType"
+        errors += named(field_path, text(gate, "conditionType"), names.qualified_name)
     errors += _check_scheduling_gates(f"{path}.schedulingGates", spec)
     errors += validate_spread(f"{path}.topologySpreadConstraints", listed(spec, "topologySpreadConstraints"))
     errors += validate_host_processes(path, spec) if _has_windows_options(spec) else []
@@ -120,8 +120,8 @@ def _check_user_namespace(path: str, spec: Object) -> Errors:
         if spec.get(key)
     ]
     return errors + [
-        field_errors.forbidden(f"{where}.volumeDevices", _OWN_USERS)
-        for where, container in every_container(spec, path)
+        field_errors.forbidden(f"{field_path}.volumeDevices", _OWN_USERS)
+        for field_path, container in every_container(spec, path)
         if listed(container, "volumeDevices")
     ]
 
@@ -169,12 +169,12 @@ def _check_files(path: str, spec: Object) -> Errors:
     """Validate the volumes that `fileKeyRef` variables refer to."""
     errors: Errors = []
     volumes = {text(volume, "name"): volume for volume in listed(spec, "volumes")}
-    for where, container in every_container(spec, path):
+    for field_path, container in every_container(spec, path):
         for index, variable in enumerate(listed(container, "env")):
             reference = mapping(variable, "valueFrom").get("fileKeyRef")
             if reference is None:
                 continue
-            at, name = f"{where}.env[{index}].valueFrom.fileKeyRef.volumeName", text(reference, "volumeName")
+            at, name = f"{field_path}.env[{index}].valueFrom.fileKeyRef.volumeName", text(reference, "volumeName")
             if name not in volumes:
                 errors.append(field_errors.not_found(at, name))
             elif volumes[name].get("emptyDir") is None:

@@ -15,35 +15,35 @@ _STATUSES = ("containerStatuses", "initContainerStatuses", "ephemeralContainerSt
 
 def validate_pod_status(new: Object, old: Object) -> Errors:
     after, before = (mapping(mapping(pod, "metadata"), "annotations") for pod in (new, old))
-    status, was, spec = mapping(new, "status"), mapping(old, "status"), mapping(old, "spec")
+    status, old_status, spec = mapping(new, "status"), mapping(old, "status"), mapping(old, "spec")
     errors: Errors = []
     if after != before:
         errors += validate_annotations_update("metadata.annotations", after, before, mapping(new, "spec"))
     for index, condition in enumerate(listed(status, "conditions")):
         generation, kind = condition.get("observedGeneration") or 0, text(condition, "type")
         if generation < 0:
-            where = f"status.conditions[{index}].observedGeneration"
-            errors.append(field_errors.invalid(where, generation, _NOT_NEGATIVE))
+            field_path = f"status.conditions[{index}].observedGeneration"
+            errors.append(field_errors.invalid(field_path, generation, _NOT_NEGATIVE))
         if kind not in _SYSTEM_CONDITIONS:
             errors += named(f"status.conditions[{index}].Type", kind, names.qualified_name)
-    errors += _check_nominated(status, was, spec)
+    errors += _check_nominated(status, old_status, spec)
     if (generation := status.get("observedGeneration") or 0) < 0:
         errors.append(field_errors.invalid("status.observedGeneration", generation, _NOT_NEGATIVE))
-    errors += immutable("status.qosClass", status.get("qosClass"), was.get("qosClass"))
+    errors += immutable("status.qosClass", status.get("qosClass"), old_status.get("qosClass"))
     for key in _STATUSES:
-        errors += _check_ended(f"status.{key}", key, listed(status, key), listed(was, key), spec)
+        errors += _check_ended(f"status.{key}", key, listed(status, key), listed(old_status, key), spec)
     errors += _check_claims(listed(status, "resourceClaimStatuses"), spec)
-    errors += _check_addresses("podIPs", listed(status, "podIPs"), listed(was, "podIPs"))
+    errors += _check_addresses("podIPs", listed(status, "podIPs"), listed(old_status, "podIPs"))
     hosts = listed(status, "hostIPs")
     if hosts and text(status, "hostIP") != text(hosts[0], "ip"):
         detail = "must be equal to `hostIP`"
         errors.append(field_errors.invalid("status.hostIPs[0].ip", text(hosts[0], "ip"), detail))
-    return errors + _check_addresses("hostIPs", hosts, listed(was, "hostIPs"))
+    return errors + _check_addresses("hostIPs", hosts, listed(old_status, "hostIPs"))
 
 
-def _check_nominated(status: Object, was: Object, spec: Object) -> Errors:
+def _check_nominated(status: Object, old_status: Object, spec: Object) -> Errors:
     node = text(status, "nominatedNodeName")
-    if not node or node == text(was, "nominatedNodeName"):
+    if not node or node == text(old_status, "nominatedNodeName"):
         return []
     errors = named("status.nominatedNodeName", node, names.dns_subdomain)
     if text(spec, "nodeName"):
@@ -88,15 +88,15 @@ def _check_claims(statuses: Sequence[Object], spec: Object) -> Errors:
     errors: Errors = []
     seen: set[str] = set()
     for index, status in enumerate(statuses):
-        where, name = f"status.resourceClaimStatuses[{index}]", text(status, "name")
+        field_path, name = f"status.resourceClaimStatuses[{index}]", text(status, "name")
         if name not in known:
             detail = "must match the name of an entry in `spec.resourceClaims`"
-            errors.append(field_errors.invalid(f"{where}.name", name, detail))
+            errors.append(field_errors.invalid(f"{field_path}.name", name, detail))
         if name in seen:
-            errors.append(field_errors.duplicate(f"{where}.name", name))
+            errors.append(field_errors.duplicate(f"{field_path}.name", name))
         seen.add(name)
         if (claim := status.get("resourceClaimName")) is not None:
-            errors += named(f"{where}.resourceClaimName", claim, names.dns_subdomain)
+            errors += named(f"{field_path}.resourceClaimName", claim, names.dns_subdomain)
     return errors
 
 

@@ -159,10 +159,10 @@ def _narrowed(masked: Object, old: Object) -> Errors:
         detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
         errors.append(field_errors.invalid("spec.nodeSelector", masked.get("nodeSelector"), detail))
     _copy_field(masked, old, "nodeSelector")
-    was, now = (mapping(spec, "affinity").get("nodeAffinity") for spec in (old, masked))
-    if was == now:
+    previous, now = (mapping(spec, "affinity").get("nodeAffinity") for spec in (old, masked))
+    if previous == now:
         return errors
-    errors += _check_terms(mapping(now or {}, _REQUIRED), mapping(was or {}, _REQUIRED))
+    errors += _check_terms(mapping(now or {}, _REQUIRED), mapping(previous or {}, _REQUIRED))
     affinity = {**mapping(masked, "affinity")}
     _copy_field(affinity, mapping(old, "affinity"), "nodeAffinity")
     if affinity or "affinity" in old:

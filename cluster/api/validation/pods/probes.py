@@ -22,15 +22,15 @@ def validate_probes(path: str, container: Object, grace_seconds: int | None) -> 
         probe = container.get(key)
         if probe is None:
             continue
-        where = f"{path}.{key}"
-        errors += _check_probe(where, probe, grace_seconds)
+        field_path = f"{path}.{key}"
+        errors += _check_probe(field_path, probe, grace_seconds)
         if key == "readinessProbe":
             if (grace := probe.get("terminationGracePeriodSeconds")) is not None:
                 detail = "must not be set for readinessProbes"
-                errors.append(field_errors.invalid(f"{where}.terminationGracePeriodSeconds", grace, detail))
+                errors.append(field_errors.invalid(f"{field_path}.terminationGracePeriodSeconds", grace, detail))
         elif (probe.get("successThreshold") or 0) != 1:
             threshold = probe.get("successThreshold") or 0
-            errors.append(field_errors.invalid(f"{where}.successThreshold", threshold, "must be 1"))
+            errors.append(field_errors.invalid(f"{field_path}.successThreshold", threshold, "must be 1"))
     return errors
 
 
@@ -54,12 +54,12 @@ def validate_lifecycle(path: str, lifecycle: Object | None, grace_seconds: int |
 
 
 def _check_handler(path: str, handler: Object, grace_seconds: int | None) -> Errors:
-    given = [key for key in _HANDLERS if handler.get(key) is not None]
-    if not given:
+    set_fields = [key for key in _HANDLERS if handler.get(key) is not None]
+    if not set_fields:
         return [field_errors.required(path, "must specify a handler type")]
-    errors = _check_action(given[0], f"{path}.{given[0]}", handler[given[0]], grace_seconds)
+    errors = _check_action(set_fields[0], f"{path}.{set_fields[0]}", handler[set_fields[0]], grace_seconds)
     return errors + [
-        field_errors.forbidden(f"{path}.{key}", "may not specify more than 1 handler type") for key in given[1:]
+        field_errors.forbidden(f"{path}.{key}", "may not specify more than 1 handler type") for key in set_fields[1:]
     ]
 
 

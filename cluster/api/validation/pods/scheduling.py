@@ -61,10 +61,10 @@ def _check_required_term(path: str, term: Object) -> Errors:
     """Validate a required term. Unlike in a preferred term, the values must be valid label values."""
     errors: Errors = []
     for index, requirement in enumerate(listed(term, "matchExpressions")):
-        where = f"{path}.matchExpressions[{index}]"
-        errors += _check_node_requirement(where, requirement)
+        field_path = f"{path}.matchExpressions[{index}]"
+        errors += _check_node_requirement(field_path, requirement)
         for number, value in enumerate(listed(requirement, "values")):
-            errors += named(f"{where}.values[{number}]", value, names.label_value)
+            errors += named(f"{field_path}.values[{number}]", value, names.label_value)
     return errors + each(f"{path}.matchFields", listed(term, "matchFields"), _check_node_field)
 
 
@@ -119,14 +119,14 @@ def _check_label_keys(path: str, holder: Object) -> Errors:
         return []
     selector = holder.get("labelSelector")
     errors: Errors = []
-    for where, keys in ((f"{path}.matchLabelKeys", alike), (f"{path}.mismatchLabelKeys", unlike)):
+    for field_path, keys in ((f"{path}.matchLabelKeys", alike), (f"{path}.mismatchLabelKeys", unlike)):
         if keys and selector is None:
-            errors.append(field_errors.forbidden(where, "must not be specified when labelSelector is not set"))
+            errors.append(field_errors.forbidden(field_path, "must not be specified when labelSelector is not set"))
         elif keys:
             errors += [
                 error
                 for index, key in enumerate(keys)
-                for error in named(f"{where}[{index}]", key, names.qualified_name)
+                for error in named(f"{field_path}[{index}]", key, names.qualified_name)
             ]
     positions = {key: index for index, key in reversed(list(enumerate(alike)))}
     mismatched = set(unlike)
@@ -196,8 +196,8 @@ def _check_spread(path: str, constraint: Object, *, repeated: bool) -> Errors:
         errors.append(field_errors.required(f"{path}.topologyKey", "can not be empty"))
     errors += one_of(f"{path}.whenUnsatisfiable", action, ("DoNotSchedule", "ScheduleAnyway"))
     if repeated:
-        where = f"{path}.{{topologyKey, whenUnsatisfiable}}"
-        errors.append(field_errors.duplicate(where, f"{{{key}, {action}}}"))
+        field_path = f"{path}.{{topologyKey, whenUnsatisfiable}}"
+        errors.append(field_errors.duplicate(field_path, f"{{{key}, {action}}}"))
     domains = constraint.get("minDomains")
     if domains is not None:
         if domains <= 0:

@@ -45,20 +45,20 @@ def _check_sysctls(path: str, context: Object, spec: Object) -> Errors:
     errors: Errors = []
     seen: set[str] = set()
     for index, sysctl in enumerate(listed(context, "sysctls")):
-        where, name = f"{path}[{index}].name", text(sysctl, "name")
+        field_path, name = f"{path}[{index}].name", text(sysctl, "name")
         if not name:
-            errors.append(field_errors.required(where))
+            errors.append(field_errors.required(field_path))
         elif len(name) > _SYSCTL_LIMIT or not re.fullmatch(_SYSCTL_NAME, name):
             detail = f"must have at most {_SYSCTL_LIMIT} characters and match regex ^{_SYSCTL_NAME}$"
-            errors.append(field_errors.invalid(where, name, detail))
+            errors.append(field_errors.invalid(field_path, name, detail))
         elif name in seen:
-            errors.append(field_errors.duplicate(where, name))
+            errors.append(field_errors.duplicate(field_path, name))
         seen.add(name)
         dotted = name.replace("/", ".")
         if spec.get("hostNetwork") and dotted.startswith("net."):
-            errors.append(field_errors.invalid(where, name, "may not be specified when 'hostNetwork' is true"))
+            errors.append(field_errors.invalid(field_path, name, "may not be specified when 'hostNetwork' is true"))
         elif spec.get("hostIPC") and (dotted.startswith(_IPC_SYSCTLS) or dotted == "kernel.sem"):
-            errors.append(field_errors.invalid(where, name, "may not be specified when 'hostIPC' is true"))
+            errors.append(field_errors.invalid(field_path, name, "may not be specified when 'hostIPC' is true"))
     return errors
 
 
@@ -90,46 +90,46 @@ def _check_profiles(path: str, context: Object) -> Errors:
     return errors + _check_app_armor(f"{path}.appArmorProfile", context.get("appArmorProfile"))
 
 
-def _check_type(path: str, kind: str, what: str) -> Errors:
+def _check_type(path: str, kind: str, noun: str) -> Errors:
     if not kind:
-        return [field_errors.required(f"{path}.type", f"type is required when {what} is set")]
+        return [field_errors.required(f"{path}.type", f"type is required when {noun} is set")]
     return one_of(f"{path}.type", kind, _PROFILES)
 
 
 def _check_seccomp(path: str, profile: Object | None) -> Errors:
     if profile is None:
         return []
-    local, where = profile.get("localhostProfile"), f"{path}.localhostProfile"
+    local, field_path = profile.get("localhostProfile"), f"{path}.localhostProfile"
     errors = _check_type(path, text(profile, "type"), "seccompProfile")
     if text(profile, "type") == "Localhost":
         if local is None:
-            errors.append(field_errors.required(where, "must be set when seccomp type is Localhost"))
+            errors.append(field_errors.required(field_path, "must be set when seccomp type is Localhost"))
         else:
-            errors += relative_path(where, local)
+            errors += relative_path(field_path, local)
     elif local is not None:
         detail = "can only be set when seccomp type is Localhost"
-        errors.append(field_errors.invalid(where, shown("core.SeccompProfile", profile), detail))
+        errors.append(field_errors.invalid(field_path, shown("core.SeccompProfile", profile), detail))
     return errors
 
 
 def _check_app_armor(path: str, profile: Object | None) -> Errors:
     if profile is None:
         return []
-    kind, local, where = text(profile, "type"), profile.get("localhostProfile"), f"{path}.localhostProfile"
+    kind, local, field_path = text(profile, "type"), profile.get("localhostProfile"), f"{path}.localhostProfile"
     if kind not in _PROFILES:
         return _check_type(path, kind, "appArmorProfile")
     if kind != "Localhost":
         if local is None:
             return []
-        return [field_errors.invalid(where, local, "can only be set when AppArmor type is Localhost")]
+        return [field_errors.invalid(field_path, local, "can only be set when AppArmor type is Localhost")]
     errors: Errors = []
     if local is None or not local.strip():
         if local:
-            errors.append(field_errors.invalid(where, local, "must not be padded with whitespace"))
+            errors.append(field_errors.invalid(field_path, local, "must not be padded with whitespace"))
         else:
-            errors.append(field_errors.required(where, "must be set when AppArmor type is Localhost"))
+            errors.append(field_errors.required(field_path, "must be set when AppArmor type is Localhost"))
     elif local != local.strip():
-        errors.append(field_errors.invalid(where, local, "must not be padded with whitespace"))
+        errors.append(field_errors.invalid(field_path, local, "must not be padded with whitespace"))
     if local and len(local) > _PROFILE_LIMIT:
-        errors.append(field_errors.too_long(where, _PROFILE_LIMIT))
+        errors.append(field_errors.too_long(field_path, _PROFILE_LIMIT))
     return errors

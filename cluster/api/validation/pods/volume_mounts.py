@@ -93,30 +93,30 @@ def _check_devices(devices: list[Object], path: str, volumes: Mapping[str, Objec
     paths: set[str] = set()
     mounted = {text(mount, "name"): text(mount, "mountPath") for mount in mounts}
     for index, device in enumerate(devices):
-        where, name, target = f"{path}[{index}]", text(device, "name"), text(device, "devicePath")
+        field_path, name, target = f"{path}[{index}]", text(device, "name"), text(device, "devicePath")
         if not name:
-            errors.append(field_errors.required(f"{where}.name"))
+            errors.append(field_errors.required(f"{field_path}.name"))
         if name in names:
-            errors.append(field_errors.invalid(f"{where}.name", name, "must be unique"))
+            errors.append(field_errors.invalid(f"{field_path}.name", name, "must be unique"))
         volume = volumes.get(name)
         if volume is None:
-            errors.append(field_errors.not_found(f"{where}.name", name))
+            errors.append(field_errors.not_found(f"{field_path}.name", name))
         elif volume.get("persistentVolumeClaim") is None and volume.get("ephemeral") is None:
             detail = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode"
-            errors.append(field_errors.invalid(f"{where}.name", name, detail))
+            errors.append(field_errors.invalid(f"{field_path}.name", name, detail))
         if not target:
-            errors.append(field_errors.required(f"{where}.devicePath"))
+            errors.append(field_errors.required(f"{field_path}.devicePath"))
         if target in paths:
-            errors.append(field_errors.invalid(f"{where}.devicePath", target, "must be unique"))
+            errors.append(field_errors.invalid(f"{field_path}.devicePath", target, "must be unique"))
         if ".." in target.split("/"):
-            errors.append(field_errors.invalid(f"{where}.devicePath", target, "can not contain backsteps ('..')"))
+            errors.append(field_errors.invalid(f"{field_path}.devicePath", target, "can not contain backsteps ('..')"))
         else:
             paths.add(target)
         if name in mounted:
-            errors.append(field_errors.invalid(f"{where}.name", name, "must not already exist in volumeMounts"))
+            errors.append(field_errors.invalid(f"{field_path}.name", name, "must not already exist in volumeMounts"))
         if target in mounted.values():
             detail = "must not already exist as a path in volumeMounts"
-            errors.append(field_errors.invalid(f"{where}.devicePath", target, detail))
+            errors.append(field_errors.invalid(f"{field_path}.devicePath", target, detail))
         if name:
             names.add(name)
     return errors

@@ -44,7 +44,9 @@ def validate_windows_options(path: str, options: Object | None) -> Errors:
             detail = f"gmsaCredentialSpec size must be under {_CREDENTIAL_LIMIT // 1024} KiB"
             errors.append(field_errors.invalid(f"{path}.gmsaCredentialSpec", credentials, detail))
     if (user := options.get("runAsUserName")) is not None:
-        errors += [field_errors.invalid(f"{path}.runAsUserName", user, f"runAsUserName{why}") for why in _user(user)]
+        errors += [
+            field_errors.invalid(f"{path}.runAsUserName", user, f"runAsUserName{cause}") for cause in _user(user)
+        ]
     return errors
 
 
@@ -79,11 +81,13 @@ def validate_host_processes(path: str, spec: Object) -> Errors:
     containers = every_container(spec, path)
     errors: Errors = []
     count = 0
-    for where, container in containers:
+    for container_path, container in containers:
         own = mapping(mapping(container, "securityContext"), "windowsOptions").get("hostProcess")
         if pod_level is not None and own is not None and pod_level != own:
             detail = f"pod hostProcess value must be identical if both are specified, was {str(pod_level).lower()}"
-            errors.append(field_errors.invalid(f"{where}.securityContext.windowsOptions.hostProcess", own, detail))
+            errors.append(
+                field_errors.invalid(f"{container_path}.securityContext.windowsOptions.hostProcess", own, detail)
+            )
         count += bool(pod_level if own is None else own)
     if not count:
         return errors
@@ -108,9 +112,9 @@ def validate_system(path: str, spec: Object) -> Errors:
         contexts = [(path, spec), *every_container(spec, path)]
         return [
             field_errors.forbidden(
-                f"{where}.securityContext.windowsOptions", "windows options cannot be set for a linux pod"
+                f"{context_path}.securityContext.windowsOptions", "windows options cannot be set for a linux pod"
             )
-            for where, holder in contexts
+            for context_path, holder in contexts
             if mapping(holder, "securityContext").get("windowsOptions") is not None
         ]
     if name != "windows":
@@ -122,8 +126,10 @@ def validate_system(path: str, spec: Object) -> Errors:
         if spec.get(key) is not None and (spec[key] or key in ("hostUsers", "shareProcessNamespace"))
     ]
     errors += _forbid_fields(f"{path}.securityContext", context, _POD_CONTEXT)
-    for where, container in every_container(spec, path):
-        errors += _forbid_fields(f"{where}.securityContext", mapping(container, "securityContext"), _CONTAINER_CONTEXT)
+    for field_path, container in every_container(spec, path):
+        errors += _forbid_fields(
+            f"{field_path}.securityContext", mapping(container, "securityContext"), _CONTAINER_CONTEXT
+        )
     return errors
 
 

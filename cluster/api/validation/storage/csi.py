@@ -65,19 +65,19 @@ def _check_token_requests(path: str, requests: list[Any]) -> Errors:
     errors: Errors = []
     seen: set[str] = set()
     for index, request in enumerate(requests):
-        where, audience, seconds = f"{path}[{index}]", text(request, "audience"), request.get("expirationSeconds")
+        field_path, audience, seconds = f"{path}[{index}]", text(request, "audience"), request.get("expirationSeconds")
         if audience in seen:
-            errors.append(field_errors.duplicate(f"{where}.audience", audience))
+            errors.append(field_errors.duplicate(f"{field_path}.audience", audience))
             continue
         seen.add(audience)
         if seconds is None:
             continue
         if seconds < _TOKEN_SECONDS:
             detail = "may not specify a duration less than 10 minutes"
-            errors.append(field_errors.invalid(f"{where}.expirationSeconds", seconds, detail))
+            errors.append(field_errors.invalid(f"{field_path}.expirationSeconds", seconds, detail))
         if seconds > 1 << 32:
             detail = "may not specify a duration larger than 2^32 seconds"
-            errors.append(field_errors.invalid(f"{where}.expirationSeconds", seconds, detail))
+            errors.append(field_errors.invalid(f"{field_path}.expirationSeconds", seconds, detail))
     return errors
 
 

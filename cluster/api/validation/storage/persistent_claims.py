@@ -48,15 +48,17 @@ def validate_claim_template(path: str, template: Object) -> Errors:
 
 
 def validate_claim_spec(path: str, spec: Object) -> Errors:
-    modes, where = listed(spec, "accessModes"), f"{path}.resources[storage]"
+    modes, field_path = listed(spec, "accessModes"), f"{path}.resources[storage]"
     errors = [] if modes else [field_errors.required(f"{path}.accessModes", "at least 1 access mode is required")]
     errors += validate_selector(f"{path}.selector", spec.get("selector"))
     errors += check_access_modes(f"{path}.accessModes", modes)
     requests = mapping(mapping(spec, "resources"), "requests")
     if "storage" not in requests:
-        errors.append(field_errors.required(where))
+        errors.append(field_errors.required(field_path))
     else:
-        errors += positive_quantity(where, requests["storage"]) or check_amount(where, "storage", requests["storage"])
+        errors += positive_quantity(field_path, requests["storage"]) or check_amount(
+            field_path, "storage", requests["storage"]
+        )
     if name := spec.get("storageClassName"):
         errors += named(f"{path}.storageClassName", name, names.dns_subdomain)
     if (mode := spec.get("volumeMode")) is not None:
@@ -121,16 +123,16 @@ def validate_claim_update(new: Object, old: Object) -> Errors:
         errors.append(field_errors.forbidden("spec", f"{_FIXED}\n{changes}"))
     wanted = quantity("", mapping(mapping(new_spec, "resources"), "requests").get("storage", "0"))[0]
     requested = quantity("", mapping(mapping(old_spec, "resources"), "requests").get("storage", "0"))[0]
-    given = quantity("", mapping(mapping(old, "status"), "capacity").get("storage", "0"))[0]
-    if wanted < requested and wanted <= given:
+    capacity = quantity("", mapping(mapping(old, "status"), "capacity").get("storage", "0"))[0]
+    if wanted < requested and wanted <= capacity:
         detail = "field can not be less than status.capacity"
         errors.append(field_errors.forbidden("spec.resources.requests.storage", detail))
     errors += immutable("volumeMode", new_spec.get("volumeMode"), old_spec.get("volumeMode"))
     chosen, current = new_spec.get("volumeAttributesClassName"), mapping(old, "status")
     left = chosen != old_spec.get("volumeAttributesClassName") and not chosen
     if left and current.get("currentVolumeAttributesClassName") is not None:
-        what = "nil" if chosen is None else "empty string"
-        detail = f"update to {what} is forbidden when status.currentVolumeAttributesClassName is not nil"
+        shown_value = "nil" if chosen is None else "empty string"
+        detail = f"update to {shown_value} is forbidden when status.currentVolumeAttributesClassName is not nil"
         errors.append(field_errors.forbidden("spec.volumeAttributesClassName", detail))
     return errors
 

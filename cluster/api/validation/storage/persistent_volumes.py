@@ -105,11 +105,11 @@ def _check_attributes_class(spec: Object) -> Errors:
 
 def _check_volume_source(spec: Object) -> Errors:
     errors: Errors = []
-    given = [key for key in _SOURCES if spec.get(key) is not None]
-    if not given:
+    set_fields = [key for key in _SOURCES if spec.get(key) is not None]
+    if not set_fields:
         return [field_errors.required("spec", "must specify a volume type")]
-    for key in given:
-        if key != given[0] and key != "flexVolume":
+    for key in set_fields:
+        if key != set_fields[0] and key != "flexVolume":
             errors.append(field_errors.forbidden(f"spec.{'cephFS' if key == 'cephfs' else key}", MORE_THAN_ONE))
         elif key == "local":
             errors += _check_local(spec, spec[key])
@@ -119,7 +119,7 @@ def _check_volume_source(spec: Object) -> Errors:
             errors += iscsi("spec.iscsi", spec[key], "must be valid format")
         else:
             errors += check_source("spec", {key: spec[key]})
-        if key == given[0] and (secret := spec[key].get("secretRef")) is not None:
+        if key == set_fields[0] and (secret := spec[key].get("secretRef")) is not None:
             missing = [part for part in _OF_SECRETS.get(key, ()) if not text(secret, part)]
             errors += [field_errors.required(f"spec.{key}.secretRef.{part}") for part in missing]
     return errors
@@ -138,8 +138,8 @@ def _check_csi(path: str, source: Object) -> Errors:
     for key in _CSI_SECRETS:
         if (secret := source.get(key)) is not None:
             for part, check in (("name", names.dns_subdomain), ("namespace", names.dns_label)):
-                value, where = text(secret, part), f"{path}.{key}.{part}"
-                errors += named(where, value, check) if value else [field_errors.required(where)]
+                value, field_path = text(secret, part), f"{path}.{key}.{part}"
+                errors += named(field_path, value, check) if value else [field_errors.required(field_path)]
     return errors
 
 

@@ -64,12 +64,12 @@ def validate_projected(path: str, volume: Object) -> Errors:
     errors = _mode(f"{path}.defaultMode", volume.get("defaultMode"))
     taken: set[str] = set()
     for index, projection in enumerate(listed(volume, "sources")):
-        where = f"{path}.sources[{index}]"
-        given = [key for key in _PROJECTIONS if projection.get(key) is not None]
-        for key in given:
-            errors += _PROJECTIONS[key](path, f"{where}.{key}", projection[key], taken)
-        if len(given) > 1:
-            errors.append(field_errors.forbidden(where, "may not specify more than 1 volume type per source"))
+        field_path = f"{path}.sources[{index}]"
+        set_fields = [key for key in _PROJECTIONS if projection.get(key) is not None]
+        for key in set_fields:
+            errors += _PROJECTIONS[key](path, f"{field_path}.{key}", projection[key], taken)
+        if len(set_fields) > 1:
+            errors.append(field_errors.forbidden(field_path, "may not specify more than 1 volume type per source"))
     return errors
 
 

@@ -58,9 +58,9 @@ def _check_topologies(path: str, topologies: list[Object]) -> Errors:
     # Upstream compares with as many empty terms as there are terms.
     seen: list[dict[str, set[str]]] = [{} for _ in topologies]
     for index, term in enumerate(topologies):
-        where, values_by_key = f"{path}[{index}].matchLabelExpressions", dict[str, set[str]]()
+        field_path, values_by_key = f"{path}[{index}].matchLabelExpressions", dict[str, set[str]]()
         for number, expression in enumerate(listed(term, "matchLabelExpressions")):
-            key, values, location = text(expression, "key"), listed(expression, "values"), f"{where}[{number}]"
+            key, values, location = text(expression, "key"), listed(expression, "values"), f"{field_path}[{number}]"
             if not values:
                 errors.append(field_errors.required(f"{location}.values"))
             errors += duplicates_of_all(f"{location}.values", values)
@@ -68,7 +68,7 @@ def _check_topologies(path: str, topologies: list[Object]) -> Errors:
             if key in values_by_key:
                 errors.append(field_errors.duplicate(f"{location}.key", key))
             values_by_key[key] = set(values)
-        errors += [field_errors.duplicate(where, "") for earlier in seen if earlier == values_by_key]
+        errors += [field_errors.duplicate(field_path, "") for earlier in seen if earlier == values_by_key]
         seen.append(values_by_key)
     return errors
 
@@ -84,8 +84,8 @@ def duplicates_of_all(path: str, values: list[str]) -> Errors:
 
 def validate_storage_class_update(new: Object, old: Object) -> Errors:
     errors = validate_storage_class(new)
-    given = dict(sorted(mapping(new, "parameters").items())) or new.get("parameters")
-    errors += immutable("parameters", given, old.get("parameters"))
+    parameters = dict(sorted(mapping(new, "parameters").items())) or new.get("parameters")
+    errors += immutable("parameters", parameters, old.get("parameters"))
     for key in ("provisioner", "reclaimPolicy", "volumeBindingMode"):
         errors += immutable(key, new.get(key), old.get(key))
     return errors

@@ -40,14 +40,14 @@ def validate_volumes(volumes: Sequence[Object], path: str, pod_name: str = "") -
         f"{pod_name}-{text(volume, 'name')}" for volume in volumes if pod_name and volume.get("ephemeral")
     }
     for index, volume in enumerate(volumes):
-        where, name = f"{path}[{index}]", text(volume, "name")
-        faults = check_source(where, volume, pod_name=pod_name)
+        field_path, name = f"{path}[{index}]", text(volume, "name")
+        faults = check_source(field_path, volume, pod_name=pod_name)
         if not name:
-            faults.append(field_errors.required(f"{where}.name"))
+            faults.append(field_errors.required(f"{field_path}.name"))
         else:
-            faults += named(f"{where}.name", name, names.dns_label)
+            faults += named(f"{field_path}.name", name, names.dns_label)
         if name in by_name:
-            faults.append(field_errors.duplicate(f"{where}.name", name))
+            faults.append(field_errors.duplicate(f"{field_path}.name", name))
         if faults:
             errors += faults
         else:
@@ -55,20 +55,22 @@ def validate_volumes(volumes: Sequence[Object], path: str, pod_name: str = "") -
         claimed = text(mapping(volume, "persistentVolumeClaim"), "claimName")
         if claimed and claimed in ephemeral_claims:
             detail = "must not reference a PVC that gets created for an ephemeral volume"
-            errors.append(field_errors.invalid(f"{where}.persistentVolumeClaim.claimName", claimed, detail))
+            errors.append(field_errors.invalid(f"{field_path}.persistentVolumeClaim.claimName", claimed, detail))
     return by_name, errors
 
 
 def check_source(path: str, volume: Object, *, pod_name: str = "") -> Errors:
     """Validate the first source, and report any others as forbidden."""
     errors: Errors = []
-    given = [key for key in volume if key in VOLUME_SOURCES and volume[key] is not None]
-    if not given:
+    set_fields = [key for key in volume if key in VOLUME_SOURCES and volume[key] is not None]
+    if not set_fields:
         return [field_errors.required(path, "must specify a volume type")]
-    if len(given) > 1:
-        given.sort(key=list(VOLUME_SOURCES).index)
-        errors = [field_errors.forbidden(f"{path}.{_TOO_MANY_AS.get(key, key)}", MORE_THAN_ONE) for key in given[1:]]
-    key, source = given[0], volume[given[0]]
+    if len(set_fields) > 1:
+        set_fields.sort(key=list(VOLUME_SOURCES).index)
+        errors = [
+            field_errors.forbidden(f"{path}.{_TOO_MANY_AS.get(key, key)}", MORE_THAN_ONE) for key in set_fields[1:]
+        ]
+    key, source = set_fields[0], volume[set_fields[0]]
     source_errors = VOLUME_SOURCES[key](f"{path}.{_VALIDATED_AS.get(key, key)}", source)
     name = text(volume, "name")
     initiated = key == "iscsi" and source.get("initiatorName") is not None
@@ -145,8 +147,8 @@ def _claim(path: str, source: Object) -> Errors:
 
 def _ephemeral(path: str, source: Object) -> Errors:
     template = source.get("volumeClaimTemplate")
-    where = f"{path}.volumeClaimTemplate"
-    return [field_errors.required(where)] if template is None else validate_claim_template(where, template)
+    field_path = f"{path}.volumeClaimTemplate"
+    return [field_errors.required(field_path)] if template is None else validate_claim_template(field_path, template)
 
 
 def iscsi(path: str, source: Object, other_name: str = "must be valid format starting with iqn, eui, or naa") -> Errors:
@@ -241,8 +243,8 @@ def _azure_disk(path: str, source: Object) -> Errors:
 
 def _storage_os(path: str, source: Object) -> Errors:
     name, namespace = text(source, "volumeName"), text(source, "volumeNamespace")
-    where = f"{path}.volumeName"
-    errors = named(where, name, names.dns_label) if name else [field_errors.required(where)]
+    field_path = f"{path}.volumeName"
+    errors = named(field_path, name, names.dns_label) if name else [field_errors.required(field_path)]
     errors += named(f"{path}.volumeNamespace", namespace, names.dns_label) if namespace else []
     return errors + _secret_name(path, source)
 

@@ -86,19 +86,19 @@ def _check_metric(path: str, metric: Object) -> Errors:
     if not kind:
         errors.append(field_errors.required(f"{path}.type", "must specify a metric source type"))
     errors += one_of(f"{path}.type", kind, _TYPES)
-    given = [key for key in _SOURCES.values() if metric.get(key) is not None]
-    if given:
-        errors += _check_source(f"{path}.{given[0]}", given[0], metric[given[0]])
+    set_fields = [key for key in _SOURCES.values() if metric.get(key) is not None]
+    if set_fields:
+        errors += _check_source(f"{path}.{set_fields[0]}", set_fields[0], metric[set_fields[0]])
     expected = _SOURCES.get(kind, "")
     if not expected:
         errors += one_of(f"{path}.type", kind, _TYPES)
-    elif expected not in given:
+    elif expected not in set_fields:
         detail = "must populate information for the given metric source"
         errors.append(field_errors.required(f"{path}.{expected}", detail))
-    if len(given) != 1:
+    if len(set_fields) != 1:
         errors += [
             field_errors.forbidden(f"{path}.{key}", "must populate the given metric source only")
-            for key in given
+            for key in set_fields
             if key != expected
         ]
     return errors
@@ -113,19 +113,19 @@ def _check_source(path: str, kind: str, source: Object) -> Errors:
         errors += _check_version(f"{path}.describedObject", described, needs_group=False)
     if kind == "containerResource":
         name, container = text(source, "name"), text(source, "container")
-        where = f"{path}.name"
+        field_path = f"{path}.name"
         errors += (
-            check_container_resource(where, name)
+            check_container_resource(field_path, name)
             if name
-            else [field_errors.required(where, "must specify a resource name")]
+            else [field_errors.required(field_path, "must specify a resource name")]
         )
         errors += required_name(f"{path}.container", container, names.dns_label, "must specify a container")
     elif kind == "resource":
         if not text(source, "name"):
             errors.append(field_errors.required(f"{path}.name", "must specify a resource name"))
     else:
-        where, name = f"{path}.metric.name", text(mapping(source, "metric"), "name")
-        errors += required_name(where, name, names.path_segment, "must specify a metric name")
+        field_path, name = f"{path}.metric.name", text(mapping(source, "metric"), "name")
+        errors += required_name(field_path, name, names.path_segment, "must specify a metric name")
     return errors + _check_target(f"{path}.target", target) + _check_unions(f"{path}.target", target, kind)
 
 
@@ -180,23 +180,23 @@ def _check_behavior(path: str, behavior: Object | None) -> Errors:
         rules = (behavior or {}).get(direction)
         if rules is None:
             continue
-        where = f"{path}.{direction}"
+        field_path = f"{path}.{direction}"
         window = rules.get("stabilizationWindowSeconds")
         if window is not None and window < 0:
             detail = "must be greater than or equal to zero"
-            errors.append(field_errors.invalid(f"{where}.stabilizationWindowSeconds", window, detail))
+            errors.append(field_errors.invalid(f"{field_path}.stabilizationWindowSeconds", window, detail))
         if window is not None and window > _MAX_WINDOW_SECONDS:
             detail = f"must be less than or equal to {_MAX_WINDOW_SECONDS}"
-            errors.append(field_errors.invalid(f"{where}.stabilizationWindowSeconds", window, detail))
+            errors.append(field_errors.invalid(f"{field_path}.stabilizationWindowSeconds", window, detail))
         if (choice := rules.get("selectPolicy")) is not None:
-            errors += one_of(f"{where}.selectPolicy", choice, ("Disabled", "Max", "Min"))
+            errors += one_of(f"{field_path}.selectPolicy", choice, ("Disabled", "Max", "Min"))
         policies = listed(rules, "policies")
         if not policies:
-            errors.append(field_errors.required(f"{where}.policies", "must specify at least one Policy"))
+            errors.append(field_errors.required(f"{field_path}.policies", "must specify at least one Policy"))
         for index, policy in enumerate(policies):
-            errors += _check_scaling_policy(f"{where}.policies[{index}]", policy)
+            errors += _check_scaling_policy(f"{field_path}.policies[{index}]", policy)
         if (tolerance := rules.get("tolerance")) is not None:
-            errors += not_negative_quantity(f"{where}.tolerance", tolerance)
+            errors += not_negative_quantity(f"{field_path}.tolerance", tolerance)
     return errors
 
 

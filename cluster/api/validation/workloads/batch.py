@@ -68,14 +68,14 @@ def _check_generated(metadata: Object, spec: Object) -> Errors:
         return []
     uid, name = text(metadata, "uid"), text(metadata, "name")
     expected = dict(zip(_LABELS, (uid, name, uid, name), strict=True))
-    given = mapping(mapping(mapping(spec, "template"), "metadata"), "labels")
+    labels = mapping(mapping(mapping(spec, "template"), "metadata"), "labels")
     errors: Errors = []
     for key, value in expected.items():
-        where, detail = f"spec.template.metadata.labels[{key}]", f"must be '{value}'"
-        if key not in given:
-            errors.append(field_errors.required(where, detail))
-        elif given[key] != value:
-            errors.append(field_errors.invalid(where, dict(sorted(given.items())), detail))
+        field_path, detail = f"spec.template.metadata.labels[{key}]", f"must be '{value}'"
+        if key not in labels:
+            errors.append(field_errors.required(field_path, detail))
+        elif labels[key] != value:
+            errors.append(field_errors.invalid(field_path, dict(sorted(labels.items())), detail))
     if not validate_selector("", selector) and not selector_matches(selector, expected):
         errors.append(field_errors.invalid("spec.selector", in_order(selector), "`selector` not auto-generated"))
     return errors
@@ -105,11 +105,11 @@ def _check_job_spec(path: str, spec: Object) -> Errors:
     if policy is not None:
         errors += validate_failure_policy(f"{path}.podFailurePolicy", policy, spec)
     if success is not None:
-        where = f"{path}.successPolicy"
+        field_path = f"{path}.successPolicy"
         if spec.get("completionMode") != "Indexed":
-            errors.append(field_errors.invalid(where, shown("batch.SuccessPolicy", success), _INDEXED_ONLY))
+            errors.append(field_errors.invalid(field_path, shown("batch.SuccessPolicy", success), _INDEXED_ONLY))
         else:
-            errors += validate_success_policy(where, success, spec.get("completions"))
+            errors += validate_success_policy(field_path, success, spec.get("completions"))
     if (replacement := spec.get("podReplacementPolicy")) is not None:
         supported = ("Failed",) if policy is not None else ("Failed", "TerminatingOrFailed")
         errors += one_of(f"{path}.podReplacementPolicy", replacement, supported)
@@ -209,8 +209,8 @@ def validate_job_update(new: Object, old: Object) -> Errors:
     new_spec, old_spec = mapping(new, "spec"), mapping(old, "spec")
     errors = validate_job(new) + _check_spec_and_selector(new_spec)
     errors += _check_completions(new_spec, old_spec)
-    selector, was = (selectors.shown(spec.get("selector")) for spec in (new_spec, old_spec))
-    errors += immutable("spec.selector", selector, was)
+    selector, previous = (selectors.shown(spec.get("selector")) for spec in (new_spec, old_spec))
+    errors += immutable("spec.selector", selector, previous)
     after, before = mapping(new_spec, "template"), mapping(old_spec, "template")
     if _may_change_template(old):
         before = _with_directives(before, after)
@@ -220,8 +220,8 @@ def validate_job_update(new: Object, old: Object) -> Errors:
     elif after != before:
         errors.append(field_errors.invalid("spec.template", shown("core.PodTemplateSpec", after), "field is immutable"))
     for key in _FIXED:
-        value, was = new_spec.get(key), old_spec.get(key)
-        if value != was:
+        value, previous = new_spec.get(key), old_spec.get(key)
+        if value != previous:
             value = shown(_FIXED_TYPES[key], value) if key in _FIXED_TYPES else value
             errors.append(field_errors.invalid(f"spec.{key}", value, "field is immutable"))
     return errors

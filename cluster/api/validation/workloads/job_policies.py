@@ -25,16 +25,16 @@ def validate_failure_policy(path: str, policy: Object, spec: Object) -> Errors:
         text(container, "name") for key in ("containers", "initContainers") for container in listed(template, key)
     }
     for index, rule in enumerate(rules):
-        where, action = f"{path}.rules[{index}]", text(rule, "action")
+        field_path, action = f"{path}.rules[{index}]", text(rule, "action")
         codes, conditions = rule.get("onExitCodes"), listed(rule, "onPodConditions")
         if action == "FailIndex" and spec.get("backoffLimitPerIndex") is None:
             detail = "requires the backoffLimitPerIndex to be set"
-            errors.append(field_errors.invalid(f"{where}.action", action, detail))
-        errors += _among(f"{where}.action", action, _ACTIONS)
+            errors.append(field_errors.invalid(f"{field_path}.action", action, detail))
+        errors += _among(f"{field_path}.action", action, _ACTIONS)
         if codes is not None:
-            errors += _check_exit_codes(f"{where}.onExitCodes", codes, containers)
+            errors += _check_exit_codes(f"{field_path}.onExitCodes", codes, containers)
         if conditions:
-            errors += _check_conditions(f"{where}.onPodConditions", conditions)
+            errors += _check_conditions(f"{field_path}.onPodConditions", conditions)
         if (codes is None) != (not conditions):
             continue
         detail = (
@@ -42,7 +42,7 @@ def validate_failure_policy(path: str, policy: Object, spec: Object) -> Errors:
             if codes is None
             else "specifying both OnExitCodes and OnPodConditions is not supported"
         )
-        errors.append(field_errors.invalid(where, field_errors.OMITTED, detail))
+        errors.append(field_errors.invalid(field_path, field_errors.OMITTED, detail))
     return errors
 
 
@@ -97,32 +97,32 @@ def _check_success_rule(path: str, rule: Object, completions: int) -> Errors:
         detail = "at least one of succeededCount or succeededIndexes must be specified"
         errors.append(field_errors.required(path, detail))
     if indexes is not None:
-        where = f"{path}.succeededIndexes"
+        field_path = f"{path}.succeededIndexes"
         if len(indexes) > _MAX_INDEXES:
-            errors.append(field_errors.too_long(where, _MAX_INDEXES))
+            errors.append(field_errors.too_long(field_path, _MAX_INDEXES))
         try:
             total = sum(last - first + 1 for first, last in parse_indexes(indexes, completions))
         except ValueError as error:
-            errors.append(field_errors.invalid(where, indexes, f"error parsing succeededIndexes: {error}"))
+            errors.append(field_errors.invalid(field_path, indexes, f"error parsing succeededIndexes: {error}"))
     if count is None:
         return errors
-    where = f"{path}.succeededCount"
-    errors += not_negative(where, count)
+    field_path = f"{path}.succeededCount"
+    errors += not_negative(field_path, count)
     if count > completions:
         detail = f"must be less than or equal to {completions} (the number of specified completions)"
-        errors.append(field_errors.invalid(where, count, detail))
+        errors.append(field_errors.invalid(field_path, count, detail))
     if indexes is not None and count > total:
         detail = (
             f"must be less than or equal to {total} (the number of indexes in the specified succeededIndexes field)"
         )
-        errors.append(field_errors.invalid(where, count, detail))
+        errors.append(field_errors.invalid(field_path, count, detail))
     return errors
 
 
-def parse_indexes(given: str, completions: int) -> list[tuple[int, int]]:
+def parse_indexes(literal: str, completions: int) -> list[tuple[int, int]]:
     """Parse `1,3-5` into intervals. Raises ValueError with upstream's message."""
     intervals: list[tuple[int, int]] = []
-    for part in given.split(",") if given else ():
+    for part in literal.split(",") if literal else ():
         ends = part.split("-")
         if len(ends) > 2:
             raise ValueError(
@@ -138,9 +138,9 @@ def parse_indexes(given: str, completions: int) -> list[tuple[int, int]]:
     return intervals
 
 
-def _index(given: str, completions: int) -> int:
-    if not given.isascii() or not given.isdigit():
-        raise ValueError(f"cannot convert string to integer for index: {field_errors.quoted(given)}")
-    if int(given) >= completions:
-        raise ValueError(f"too large index: {field_errors.quoted(given)}")
-    return int(given)
+def _index(literal: str, completions: int) -> int:
+    if not literal.isascii() or not literal.isdigit():
+        raise ValueError(f"cannot convert string to integer for index: {field_errors.quoted(literal)}")
+    if int(literal) >= completions:
+        raise ValueError(f"too large index: {field_errors.quoted(literal)}")
+    return int(literal)

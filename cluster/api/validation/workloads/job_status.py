@@ -54,11 +54,11 @@ class _StatusValidator:
         for key in ("succeeded", "failed"):
             pods = listed(mapping(self._new, "uncountedTerminatedPods"), key)
             for index, uid in enumerate(pods):
-                where = f"uncountedTerminatedPods.{key}[{index}]"
+                field_path = f"uncountedTerminatedPods.{key}[{index}]"
                 if not uid:
-                    self._refuse(where, uid, "must not be empty")
+                    self._refuse(field_path, uid, "must not be empty")
                 elif uid in seen:
-                    self._found.append(field_errors.duplicate(f"status.{where}", uid))
+                    self._found.append(field_errors.duplicate(f"status.{field_path}", uid))
                 seen.add(uid)
 
     def _check_end(self) -> None:
@@ -108,12 +108,12 @@ class _StatusValidator:
         most, indexed = self._spec.get("completions"), self._spec.get("completionMode") == "Indexed"
         per_index = self._spec.get("backoffLimitPerIndex") is not None
         parsed = {}
-        for key, given, applies in (("completedIndexes", completed, True), ("failedIndexes", failed, per_index)):
+        for key, literal, applies in (("completedIndexes", completed, True), ("failedIndexes", failed, per_index)):
             try:
-                parsed[key] = parse_indexes(given or "", most if most is not None else 2**31)
+                parsed[key] = parse_indexes(literal or "", most if most is not None else 2**31)
             except ValueError as error:
                 if applies and most is not None and self._fields_changed(key):
-                    self._refuse(key, given, f"error parsing {key}: {error}")
+                    self._refuse(key, literal, f"error parsing {key}: {error}")
         if self._fields_changed("completedIndexes") and completed and not indexed:
             detail = "cannot set non-empty completedIndexes when non-indexed completion mode"
             self._refuse("completedIndexes", completed, detail)
@@ -157,8 +157,8 @@ class _StatusValidator:
             count = self._new.get(key) or 0
             if count < (self._old.get(key) or 0) and (key == "failed" or not elastic):
                 self._refuse(key, count, f"cannot decrease the {key} counter")
-        ended, was = self._new.get("completionTime"), self._old.get("completionTime")
-        if ended and was and ended != was:
+        ended, previous = self._new.get("completionTime"), self._old.get("completionTime")
+        if ended and previous and ended != previous:
             self._refuse("completionTime", ended, IMMUTABLE)
         began, now = self._old.get("startTime"), self._new.get("startTime")
         resumed = self._is("Suspended", self._old) and any(

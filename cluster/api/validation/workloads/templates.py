@@ -31,12 +31,12 @@ def _expression_matches(expression: Object, labels: Object) -> bool:
 
 
 def validate_workload_selector(
-    spec: Object, what: str, unusable: str = "invalid label selector"
+    spec: Object, noun: str, unusable: str = "invalid label selector"
 ) -> tuple[bool, Errors]:
     """
     Require a valid, non-empty selector.
 
-    Returns whether the selector can be evaluated, and the errors. `what` is the kind's name in the message.
+    Returns whether the selector can be evaluated, and the errors. `noun` is the kind's name in the message.
     """
     selector = spec.get("selector")
     if selector is None:
@@ -45,7 +45,7 @@ def validate_workload_selector(
     usable = not errors
     if is_empty(selector):
         errors.append(
-            field_errors.invalid("spec.selector", in_order(selector), f"empty selector is invalid for {what}")
+            field_errors.invalid("spec.selector", in_order(selector), f"empty selector is invalid for {noun}")
         )
     if not usable:
         errors.append(field_errors.invalid("spec.selector", in_order(selector), unusable))

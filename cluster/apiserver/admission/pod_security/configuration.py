@@ -31,13 +31,13 @@ class PodSecuritySettings:
     runtime_classes: frozenset[str] = frozenset()
 
 
-def settings_of(given: PluginConfiguration | None) -> PodSecuritySettings:
+def settings_of(configuration: PluginConfiguration | None) -> PodSecuritySettings:
     """Parse the configuration. Raises ValueError listing all errors."""
-    if given is None:
+    if configuration is None:
         return PodSecuritySettings()
-    reader = given.open("PodSecurityConfiguration", API_VERSIONS)
-    reader.known(given.fields, "", ("kind", "apiVersion", "defaults", "exemptions"))
-    defaults = reader.fields(given.fields.get("defaults"), "defaults")
+    reader = configuration.open("PodSecurityConfiguration", API_VERSIONS)
+    reader.known(configuration.fields, "", ("kind", "apiVersion", "defaults", "exemptions"))
+    defaults = reader.fields(configuration.fields.get("defaults"), "defaults")
     reader.known(defaults, "defaults", [name for mode in MODES for name in (mode, f"{mode}-version")])
     policies = {}
     for mode in MODES:
@@ -48,7 +48,7 @@ def settings_of(given: PluginConfiguration | None) -> PodSecuritySettings:
         if not _VERSION.fullmatch(version):
             reader.errors.append(invalid(f"defaults.{mode}-version", version, 'must be "latest" or "v1.x"'))
         policies[mode] = level, version
-    exemptions = reader.fields(given.fields.get("exemptions"), "exemptions")
+    exemptions = reader.fields(configuration.fields.get("exemptions"), "exemptions")
     reader.known(exemptions, "exemptions", ("usernames", "runtimeClasses", "namespaces"))
     settings = PodSecuritySettings(
         policies,
@@ -61,14 +61,14 @@ def settings_of(given: PluginConfiguration | None) -> PodSecuritySettings:
 
 
 def _names(
-    reader: ConfigReader, given: object, path: str, check: Callable[[str], Sequence[str]] | None
+    reader: ConfigReader, value: object, path: str, check: Callable[[str], Sequence[str]] | None
 ) -> frozenset[str]:
-    names = reader.strings(given, path)
+    names = reader.strings(value, path)
     for at, name in enumerate(names):
         if check is None and not name:
             reader.errors.append(required(f"{path}[{at}]"))
-        elif check is not None and (wrong := check(name)):
-            reader.errors.append(invalid(f"{path}[{at}]", name, ", ".join(wrong)))
+        elif check is not None and (problems := check(name)):
+            reader.errors.append(invalid(f"{path}[{at}]", name, ", ".join(problems)))
         elif name in names[:at]:
             reader.errors.append(duplicate(f"{path}[{at}]", name))
     return frozenset(names)

@@ -64,13 +64,13 @@ class PodSecurity(Plugin):
 
     def _is_exempt(self, request: AdmissionRequest, spec: Object) -> bool:
         settings = self._settings
-        for what, exempt in (
+        for dimension, exempt in (
             ("namespace", request.namespace in settings.namespaces),
             ("user", request.user.name in settings.usernames),
             ("runtimeClass", (spec.get("runtimeClassName") or "") in settings.runtime_classes),
         ):
             if exempt:
-                request.annotations[LABEL_PREFIX + "exempt"] = what
+                request.annotations[LABEL_PREFIX + "exempt"] = dimension
                 return True
         return False
 

@@ -44,17 +44,17 @@ async def collect(
     reference = binding["spec"].get("paramRef")
     if resource is None or reference is None:
         return [None]
-    where = ""
-    given = reference.get("namespace") or ""
+    search_namespace = ""
+    param_namespace = reference.get("namespace") or ""
     if resource.namespaced:
-        where = given or namespace
-        if not where:
+        search_namespace = param_namespace or namespace
+        if not search_namespace:
             raise ConfigurationError(
                 "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources"
             )
-    elif given:
+    elif param_namespace:
         raise ConfigurationError("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
-    params = await _find(resource, reference, where, reader)
+    params = await _find(resource, reference, search_namespace, reader)
     if not params and reference.get("parameterNotFoundAction") == "Deny":
         raise ConfigurationError("no params found for policy binding with `Deny` parameterNotFoundAction")
     return params

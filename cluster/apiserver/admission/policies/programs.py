@@ -92,8 +92,8 @@ def _once(variable: Variable, evaluation: Evaluation, variables: dict[str, Any])
             raise failure
         program = variable.expression.program
         if program is None:
-            why = f'composited variable "{variable.name}" fails to compile: {variable.expression.compile_error}'
-            raise EvaluationError(why)
+            message = f'composited variable "{variable.name}" fails to compile: {variable.expression.compile_error}'
+            raise EvaluationError(message)
         try:
             return evaluation.spend(program, variables)
         except CostExceededError:

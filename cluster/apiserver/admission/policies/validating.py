@@ -66,7 +66,7 @@ async def admit(bound: BoundPolicies, authorizer: Authorizer | None, request: Ad
         )
         for failure in outcome.failures:
             denials += _apply_actions(request, policy, invocation.binding, failure)
-        denials += [_Denial(policy, invocation.binding, Failure(why)) for why in outcome.annotation_errors]
+        denials += [_Denial(policy, invocation.binding, Failure(error)) for error in outcome.annotation_errors]
         for key, value in outcome.annotations:
             annotations.setdefault((policy.name, key), {})[value] = None
     for (name, key), values in annotations.items():
@@ -102,10 +102,10 @@ def _apply_actions(request: AdmissionRequest, policy: Policy, binding: Binding, 
 
 def _denial_error(request: AdmissionRequest, denial: _Denial) -> Forbidden:
     with_binding = f" with binding '{denial.binding.name}'" if denial.binding is not None else ""
-    why = f"ValidatingAdmissionPolicy '{denial.policy.name}'{with_binding} denied request: {denial.failure.message}"
-    plain = refuse(request, why)
+    message = f"ValidatingAdmissionPolicy '{denial.policy.name}'{with_binding} denied request: {denial.failure.message}"
+    plain = refuse(request, message)
     reason = denial.failure.reason or "Invalid"
-    details = {**(plain.details or {}), "causes": [{"message": why}]}
+    details = {**(plain.details or {}), "causes": [{"message": message}]}
     return Forbidden(plain.message, details=details, reason=reason, code=_CODES.get(reason, 422))
 
 

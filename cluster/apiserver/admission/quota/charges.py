@@ -27,20 +27,27 @@ class Demand:
             return {}
         is_new_pod = self._resource == "pods" and request.operation == CREATE
         if is_new_pod and (missing := quota.missing_compute(hard, self._obj)):
-            details = "; ".join(f"{what} for: {','.join(who)}" for what, who in sorted(missing.items()))
+            details = "; ".join(
+                f"{resource_name} for: {','.join(containers)}" for resource_name, containers in sorted(missing.items())
+            )
             raise refuse(request, f"failed quota: {name}: must specify {details}")
         counted = request.old is not None and scopes_match(existing, self._resource, request.old)
         before = self._before if counted else {}
         # Decreased usage is left to the controller's next recalculation.
         charge = {
-            what: increase
-            for what, amount in quota.constrained(hard, self._after).items()
-            if (increase := amount - before.get(what, quota.ZERO)) > quota.ZERO
+            resource_name: increase
+            for resource_name, amount in quota.constrained(hard, self._after).items()
+            if (increase := amount - before.get(resource_name, quota.ZERO)) > quota.ZERO
         }
         used, limits = (_amounts(existing, part, charge) for part in ("used", "hard"))
-        if exceeded := sorted(what for what in charge if limits[what] < used[what] + charge[what]):
+        if exceeded := sorted(
+            resource_name
+            for resource_name in charge
+            if limits[resource_name] < used[resource_name] + charge[resource_name]
+        ):
             requested, spent, limited = (
-                ",".join(f"{what}={amounts[what]}" for what in exceeded) for amounts in (charge, used, limits)
+                ",".join(f"{resource_name}={amounts[resource_name]}" for resource_name in exceeded)
+                for amounts in (charge, used, limits)
             )
             raise refuse(request, f"exceeded quota: {name}, requested: {requested}, used: {spent}, limited: {limited}")
         return charge
@@ -49,7 +56,10 @@ class Demand:
 def with_charge(existing: Object, charge: Usage) -> Object:
     """Return the quota with the amounts added to `status.used`. It shares its other parts with `existing`."""
     status = existing["status"]
-    totals = {what: str(used + charge[what]) for what, used in _amounts(existing, "used", charge).items()}
+    totals = {
+        resource_name: str(used + charge[resource_name])
+        for resource_name, used in _amounts(existing, "used", charge).items()
+    }
     return {**existing, "status": {**status, "used": {**(status.get("used") or {}), **totals}}}
 
 
@@ -60,5 +70,5 @@ def room(existing: Object, charge: Usage) -> float:
 
 
 def _amounts(existing: Object, part: str, charge: Usage) -> Usage:
-    given = existing["status"].get(part) or {}
-    return {what: Quantity.parse(given.get(what, "0")) for what in charge}
+    quantities = existing["status"].get(part) or {}
+    return {resource_name: Quantity.parse(quantities.get(resource_name, "0")) for resource_name in charge}

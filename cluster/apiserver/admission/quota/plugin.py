@@ -65,14 +65,14 @@ class ResourceQuota(Plugin):
             raise refuse(request, f"insufficient quota to consume: {','.join(missing)}")
 
 
-def _limited_resources(given: PluginConfiguration | None) -> tuple[tuple[str, tuple[str, ...]], ...]:
+def _limited_resources(configuration: PluginConfiguration | None) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Return (qualified resource, `matchContains` substrings) for each entry in `limitedResources`."""
-    if given is None:
+    if configuration is None:
         return ()
-    reader = given.open("Configuration", API_VERSIONS)
-    reader.known(given.fields, "", ("kind", "apiVersion", "limitedResources"))
+    reader = configuration.open("Configuration", API_VERSIONS)
+    reader.known(configuration.fields, "", ("kind", "apiVersion", "limitedResources"))
     limited = []
-    for at, entry in reader.objects(given.fields.get("limitedResources"), "limitedResources"):
+    for at, entry in reader.objects(configuration.fields.get("limitedResources"), "limitedResources"):
         # Upstream also supports matchScopes. It is rejected here rather than silently ignored.
         reader.known(entry, at, ("apiGroup", "resource", "matchContains"))
         plural = reader.text(entry.get("resource"), f"{at}.resource")

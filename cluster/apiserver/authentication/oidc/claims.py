@@ -72,8 +72,8 @@ def _groups(mapped: ClaimMapping, claims: Claims) -> tuple[str, ...]:
         return _list(mapped.expression, claims, "groups")
     if not mapped.claim or claims.get(mapped.claim) is None:
         return ()
-    given = claims[mapped.claim]
-    listed = [given] if isinstance(given, str) else given
+    claim_value = claims[mapped.claim]
+    listed = [claim_value] if isinstance(claim_value, str) else claim_value
     if not isinstance(listed, list) or not all(isinstance(group, str) for group in listed):
         raise ClaimsRejected(f'oidc: parse groups claim "{mapped.claim}": neither a string nor a list of strings')
     return tuple(f"{mapped.prefix}{group}" for group in listed)
@@ -92,12 +92,12 @@ def _uid(settings: IssuerSettings, claims: Claims) -> str:
     return uid
 
 
-def _list(expression: str, claims: Claims, what: str) -> tuple[str, ...]:
+def _list(expression: str, claims: Claims, description: str) -> tuple[str, ...]:
     """Evaluate an expression to a string or a list of strings, dropping null and empty strings."""
     value = _evaluate(expression, {"claims": claims})
     listed: Sequence[Any] = [value] if isinstance(value, str) else [] if value is None else value
     if not isinstance(listed, list) or not all(isinstance(item, str) for item in listed):
-        raise ClaimsRejected(f"oidc: the expression for {what} must return a string or a list of strings")
+        raise ClaimsRejected(f"oidc: the expression for {description} must return a string or a list of strings")
     return tuple(item for item in listed if item)
 
 

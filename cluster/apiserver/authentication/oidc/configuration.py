@@ -104,10 +104,10 @@ def from_flags(flags: OidcFlags, authority_pem: str, disallowed: Sequence[str] =
         # The prefix prevents collisions with other issuers' user names; `-` disables it.
         prefix = f"{flags.issuer_url}#"
     rules = []
-    for given in flags.required_claims:
-        name, separator, value = given.partition("=")
+    for required_claim in flags.required_claims:
+        name, separator, value = required_claim.partition("=")
         if not separator:
-            raise ValueError(f"--oidc-required-claim {given!r} must have the form key=value")
+            raise ValueError(f"--oidc-required-claim {required_claim!r} must have the form key=value")
         rules.append(ClaimRule(name, value))
     return AuthenticationSettings(
         (
@@ -147,8 +147,8 @@ def load(path: str, disallowed: Sequence[str] = ()) -> AuthenticationSettings:
     return AuthenticationSettings(issuers, anonymous)
 
 
-def _anonymous(reader: ConfigReader, given: object) -> AnonymousSettings:
-    fields = reader.fields(given, "anonymous")
+def _anonymous(reader: ConfigReader, value: object) -> AnonymousSettings:
+    fields = reader.fields(value, "anonymous")
     reader.known(fields, "anonymous", ("enabled", "conditions"))
     paths = []
     for at, condition in reader.objects(fields.get("conditions"), "anonymous.conditions"):
@@ -156,14 +156,14 @@ def _anonymous(reader: ConfigReader, given: object) -> AnonymousSettings:
         paths.append(reader.text(condition.get("path"), f"{at}.path"))
     enabled = reader.flag(fields.get("enabled"), "anonymous.enabled")
     if paths and not enabled:
-        why = "enabled should be set to true when conditions are defined"
-        reader.errors.append(invalid("anonymous.conditions", paths, why))
+        detail = "enabled should be set to true when conditions are defined"
+        reader.errors.append(invalid("anonymous.conditions", paths, detail))
     return AnonymousSettings(enabled, tuple(paths))
 
 
-def _issuer(reader: ConfigReader, given: Fields, path: str, disallowed: Sequence[str]) -> IssuerSettings:
-    reader.known(given, path, ("issuer", "claimValidationRules", "claimMappings", "userValidationRules"))
-    issuer = reader.fields(given.get("issuer"), f"{path}.issuer")
+def _issuer(reader: ConfigReader, fields: Fields, path: str, disallowed: Sequence[str]) -> IssuerSettings:
+    reader.known(fields, path, ("issuer", "claimValidationRules", "claimMappings", "userValidationRules"))
+    issuer = reader.fields(fields.get("issuer"), f"{path}.issuer")
     reader.known(
         issuer,
         f"{path}.issuer",
@@ -177,15 +177,15 @@ def _issuer(reader: ConfigReader, given: Fields, path: str, disallowed: Sequence
     discovery = reader.text(issuer.get("discoveryURL"), f"{path}.issuer.discoveryURL")
     if discovery:
         if discovery.rstrip("/") == url.rstrip("/"):
-            why = "discoveryURL must be different from URL"
-            reader.errors.append(invalid(f"{path}.issuer.discoveryURL", discovery, why))
+            detail = "discoveryURL must be different from URL"
+            reader.errors.append(invalid(f"{path}.issuer.discoveryURL", discovery, detail))
         _check_url(reader, discovery, f"{path}.issuer.discoveryURL", ())
     authority = reader.text(issuer.get("certificateAuthority"), f"{path}.issuer.certificateAuthority")
     if authority and not _contains_certificates(authority):
-        why = "data does not contain any valid RSA or ECDSA certificates"
-        reader.errors.append(invalid(f"{path}.issuer.certificateAuthority", "<omitted>", why))
-    mappings = reader.fields(given.get("claimMappings"), f"{path}.claimMappings")
-    claim_rules = _claim_rules(reader, given.get("claimValidationRules"), f"{path}.claimValidationRules")
+        detail = "data does not contain any valid RSA or ECDSA certificates"
+        reader.errors.append(invalid(f"{path}.issuer.certificateAuthority", "<omitted>", detail))
+    mappings = reader.fields(fields.get("claimMappings"), f"{path}.claimMappings")
+    claim_rules = _claim_rules(reader, fields.get("claimValidationRules"), f"{path}.claimValidationRules")
     settings = IssuerSettings(
         url,
         _audiences(reader, issuer, f"{path}.issuer"),
@@ -194,7 +194,7 @@ def _issuer(reader: ConfigReader, given: Fields, path: str, disallowed: Sequence
         _uid(reader, mappings.get("uid"), f"{path}.claimMappings.uid"),
         _extra(reader, mappings.get("extra"), f"{path}.claimMappings.extra"),
         claim_rules,
-        _user_rules(reader, given.get("userValidationRules"), f"{path}.userValidationRules"),
+        _user_rules(reader, fields.get("userValidationRules"), f"{path}.userValidationRules"),
         discovery,
         authority,
     )
@@ -213,14 +213,14 @@ def _check_url(reader: ConfigReader, url: str, path: str, disallowed: Sequence[s
     except ValueError as error:
         reader.errors.append(invalid(path, url, str(error)))
         return
-    for wrong, why in (
+    for is_invalid, detail in (
         (parts.scheme != "https" or not host, "URL scheme must be https"),
         (parts.username is not None, "URL must not contain a username or password"),
         (bool(parts.query), "URL must not contain a query"),
         (bool(parts.fragment), "URL must not contain a fragment"),
     ):
-        if wrong:
-            reader.errors.append(invalid(path, url, why))
+        if is_invalid:
+            reader.errors.append(invalid(path, url, detail))
 
 
 def _check_unique(reader: ConfigReader, values: Sequence[str], field: str) -> None:
@@ -240,16 +240,16 @@ def _audiences(reader: ConfigReader, issuer: Fields, path: str) -> tuple[str, ..
         elif audience in audiences[:at]:
             reader.errors.append(duplicate(f"{path}.audiences[{at}]", audience))
     if len(audiences) > 1 and policy != "MatchAny":
-        why = "audienceMatchPolicy must be MatchAny for multiple audiences"
-        reader.errors.append(invalid(f"{path}.audienceMatchPolicy", policy, why))
+        detail = "audienceMatchPolicy must be MatchAny for multiple audiences"
+        reader.errors.append(invalid(f"{path}.audienceMatchPolicy", policy, detail))
     elif policy not in ("", "MatchAny"):
-        why = "audienceMatchPolicy must be empty or MatchAny for single audience"
-        reader.errors.append(invalid(f"{path}.audienceMatchPolicy", policy, why))
+        detail = "audienceMatchPolicy must be empty or MatchAny for single audience"
+        reader.errors.append(invalid(f"{path}.audienceMatchPolicy", policy, detail))
     return audiences
 
 
-def _mapped(reader: ConfigReader, given: object, path: str, *, needed: bool = False) -> ClaimMapping:
-    fields = reader.fields(given, path)
+def _mapped(reader: ConfigReader, value: object, path: str, *, needed: bool = False) -> ClaimMapping:
+    fields = reader.fields(value, path)
     reader.known(fields, path, ("claim", "prefix", "expression"))
     claim = reader.text(fields.get("claim"), f"{path}.claim")
     expression = reader.text(fields.get("expression"), f"{path}.expression")
@@ -262,15 +262,15 @@ def _mapped(reader: ConfigReader, given: object, path: str, *, needed: bool = Fa
         _check_expression(reader, expression, f"{path}.expression")
     elif claim:
         if prefix is None:
-            why = "prefix is required when claim is set. It can be set to an empty string to disable prefixing"
-            reader.errors.append(required(f"{path}.prefix", why))
+            detail = "prefix is required when claim is set. It can be set to an empty string to disable prefixing"
+            reader.errors.append(required(f"{path}.prefix", detail))
     elif needed:
         reader.errors.append(required(path, "claim or expression is required"))
     return ClaimMapping(claim, reader.text(prefix, f"{path}.prefix"), expression)
 
 
-def _uid(reader: ConfigReader, given: object, path: str) -> ClaimMapping:
-    fields = reader.fields(given, path)
+def _uid(reader: ConfigReader, value: object, path: str) -> ClaimMapping:
+    fields = reader.fields(value, path)
     reader.known(fields, path, ("claim", "expression"))
     claim = reader.text(fields.get("claim"), f"{path}.claim")
     expression = reader.text(fields.get("expression"), f"{path}.expression")
@@ -281,9 +281,9 @@ def _uid(reader: ConfigReader, given: object, path: str) -> ClaimMapping:
     return ClaimMapping(claim, "", expression)
 
 
-def _extra(reader: ConfigReader, given: object, path: str) -> tuple[tuple[str, str], ...]:
+def _extra(reader: ConfigReader, value: object, path: str) -> tuple[tuple[str, str], ...]:
     extra: dict[str, str] = {}
-    for at, fields in reader.objects(given, path):
+    for at, fields in reader.objects(value, path):
         reader.known(fields, at, ("key", "valueExpression"))
         key = reader.text(fields.get("key"), f"{at}.key")
         expression = reader.text(fields.get("valueExpression"), f"{at}.valueExpression")
@@ -293,8 +293,8 @@ def _extra(reader: ConfigReader, given: object, path: str) -> tuple[tuple[str, s
         if key != key.lower():
             reader.errors.append(invalid(f"{at}.key", key, "must be lowercase"))
         if f".{domain}".endswith((".kubernetes.io", ".k8s.io")):
-            why = "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use"
-            reader.errors.append(invalid(f"{at}.key", key, why))
+            detail = "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use"
+            reader.errors.append(invalid(f"{at}.key", key, detail))
         if key in extra:
             reader.errors.append(duplicate(f"{at}.key", key))
         elif not expression:
@@ -305,9 +305,9 @@ def _extra(reader: ConfigReader, given: object, path: str) -> tuple[tuple[str, s
     return tuple(extra.items())
 
 
-def _claim_rules(reader: ConfigReader, given: object, path: str) -> tuple[ClaimRule, ...]:
+def _claim_rules(reader: ConfigReader, value: object, path: str) -> tuple[ClaimRule, ...]:
     rules: list[ClaimRule] = []
-    for at, fields in reader.objects(given, path):
+    for at, fields in reader.objects(value, path):
         reader.known(fields, at, ("claim", "requiredValue", "expression", "message"))
         texts = {
             name: reader.text(fields.get(name), f"{at}.{name}")
@@ -325,8 +325,8 @@ def _claim_rules(reader: ConfigReader, given: object, path: str) -> tuple[ClaimR
                 reader.errors.append(duplicate(f"{at}.claim", rule.claim))
         else:
             if rule.value:
-                why = "may not be specified when expression is set"
-                reader.errors.append(invalid(f"{at}.requiredValue", rule.value, why))
+                detail = "may not be specified when expression is set"
+                reader.errors.append(invalid(f"{at}.requiredValue", rule.value, detail))
             if rule.expression in [claim_rule.expression for claim_rule in rules]:
                 reader.errors.append(duplicate(f"{at}.expression", rule.expression))
             _check_expression(reader, rule.expression, f"{at}.expression")
@@ -334,9 +334,9 @@ def _claim_rules(reader: ConfigReader, given: object, path: str) -> tuple[ClaimR
     return tuple(rules)
 
 
-def _user_rules(reader: ConfigReader, given: object, path: str) -> tuple[UserRule, ...]:
+def _user_rules(reader: ConfigReader, value: object, path: str) -> tuple[UserRule, ...]:
     rules: list[UserRule] = []
-    for at, fields in reader.objects(given, path):
+    for at, fields in reader.objects(value, path):
         reader.known(fields, at, ("expression", "message"))
         expression = reader.text(fields.get("expression"), f"{at}.expression")
         if not expression:
@@ -356,12 +356,12 @@ def _check_email(reader: ConfigReader, settings: IssuerSettings, path: str) -> N
         return
     others = [expression for _, expression in settings.extra] + [rule.expression for rule in settings.claim_rules]
     if not any(_VERIFIED.search(_STRINGS.sub("", text)) for text in (name, *others)):
-        why = (
+        detail = (
             "claims.email_verified must be used in claimMappings.username.expression or"
             " claimMappings.extra[*].valueExpression or claimValidationRules[*].expression when claims.email is used in"
             " claimMappings.username.expression"
         )
-        reader.errors.append(invalid(f"{path}.username.expression", name, why))
+        reader.errors.append(invalid(f"{path}.username.expression", name, detail))
 
 
 def _check_expression(reader: ConfigReader, expression: str, path: str, variable: str = "claims") -> None:
