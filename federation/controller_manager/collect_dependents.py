@@ -84,7 +84,10 @@ class DependentCollector:
 
     def _is_cached(self, owner: Object, namespace: str) -> bool:
         group = group_of(owner["apiVersion"])
-        candidates = (self._templates.get(Ref(group, owner["kind"], where, owner["name"])) for where in (namespace, ""))
+        candidates = (
+            self._templates.get(Ref(group, owner["kind"], owner_namespace, owner["name"]))
+            for owner_namespace in (namespace, "")
+        )
         return any(candidate is not None and candidate["metadata"]["uid"] == owner["uid"] for candidate in candidates)
 
     async def _may_exist(self, owner: Object, namespace: str) -> bool:

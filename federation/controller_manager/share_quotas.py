@@ -54,9 +54,9 @@ class QuotaShareController:
         if placement["spec"]["template"].get("uid") != metadata["uid"]:
             return
         others = (
-            (other, where)
-            for where in sources.placements.list(key.namespace)
-            if (other := sources.templates.get(ref_of_template(where))) is not None
+            (other, other_placement)
+            for other_placement in sources.placements.list(key.namespace)
+            if (other := sources.templates.get(ref_of_template(other_placement))) is not None
         )
         # The Pods of an unreachable member are replaced elsewhere, so they stop counting, like those of a lost node.
         reachable = (member.name for member in map(member_of, sources.clusters.list()) if member.reachable)

@@ -54,13 +54,13 @@ class ClusterAssignment:
 def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
     spec = placement["spec"]
     template = spec["template"]
-    given = _entry_for_cluster(spec.get("clusters"), cluster)
+    entry = _entry_for_cluster(spec.get("clusters"), cluster)
     return ClusterAssignment(
         home=key_of(placement),
         uid=template.get("uid") or "",
         generation=template.get("generation"),
         # Drop the explanation, so that a changed message does not trigger a sync.
-        assignment=replace(assignment_of(given), why="") if given is not None else None,
+        assignment=replace(assignment_of(entry), why="") if entry is not None else None,
         evicting=_entry_for_cluster(spec.get("evicting"), cluster) is not None,
         tombstones=tombstones_of(placement, cluster),
         overwrite=spec.get("conflictResolution") == "Overwrite",

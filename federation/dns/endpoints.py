@@ -245,9 +245,9 @@ def _records(
         per_name.append(_records_for(service.region_name(region), near, policy, ttl, otherwise=service.global_name))
         zones = {zone for member in placed if member.region == region for zone in member.zones}
         for zone in sorted(zones):
-            here = [member for member in near if zone in member.zones] if policy.strategy == LOCALITY else []
+            in_zone = [member for member in near if zone in member.zones] if policy.strategy == LOCALITY else []
             name = service.zone_name(zone, region)
-            per_name.append(_records_for(name, here, policy, ttl, otherwise=service.region_name(region)))
+            per_name.append(_records_for(name, in_zone, policy, ttl, otherwise=service.region_name(region)))
     return tuple(record for records in per_name for record in records)
 
 

@@ -65,7 +65,10 @@ class HostClaims:
             self._by_object[key] = claims
         for claimed, since in claims.items():
             self._by_name.setdefault(claimed, {})[key] = since
-        return any(None not in (was, now := self._owner(hostname)) and was != now for hostname, was in before.items())
+        return any(
+            None not in (previous, now := self._owner(hostname)) and previous != now
+            for hostname, previous in before.items()
+        )
 
     def refused(self, names: Iterable[str], namespace: str, *, by_administrator: bool = False) -> dict[str, str]:
         """

@@ -21,12 +21,12 @@ def _weighted(record: RecordSet, percents: Mapping[str, int]) -> RecordSet:
     others = sum(target.weight or 1 for target in targets if target.cluster not in limited)
     if not limited or not others or any(target.networks or target.places for target in targets):
         return record
-    given = min(MAX_LIMITED, sum(limited.values()))
+    limited_total = min(MAX_LIMITED, sum(limited.values()))
     clusters = [target.cluster for target in targets]
     shares = [
-        given * limited[target.cluster] / sum(limited.values()) / clusters.count(target.cluster)
+        limited_total * limited[target.cluster] / sum(limited.values()) / clusters.count(target.cluster)
         if target.cluster in limited
-        else (100 - given) * (target.weight or 1) / others
+        else (100 - limited_total) * (target.weight or 1) / others
         for target in targets
     ]
     weights = [max(1, round(MAX_WEIGHT * share / max(shares))) for share in shares]

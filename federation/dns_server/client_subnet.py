@@ -59,9 +59,9 @@ def _read(data: bytes) -> ClientSubnet | None:
     if len(data) < 4:
         raise BadQuery(Rcode.FORMERR)
     family, source, scope = struct.unpack_from("!HBB", data)
-    given = data[4:]
-    if family not in _SIZES or scope or source > _SIZES[family] * 8 or len(given) != (source + 7) // 8:
+    address_bytes = data[4:]
+    if family not in _SIZES or scope or source > _SIZES[family] * 8 or len(address_bytes) != (source + 7) // 8:
         raise BadQuery(Rcode.FORMERR)
-    if source % 8 and given[-1] & (0xFF >> source % 8):
+    if source % 8 and address_bytes[-1] & (0xFF >> source % 8):
         raise BadQuery(Rcode.FORMERR)
-    return ClientSubnet(family, source, given) if source else None
+    return ClientSubnet(family, source, address_bytes) if source else None

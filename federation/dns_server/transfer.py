@@ -98,16 +98,16 @@ def size_of(changes: list[Change]) -> int:
 
 def messages(request: TransferRequest, records: Iterable[Record]) -> Iterator[bytes]:
     """Lazily yield the messages that carry the records."""
-    some: list[Record] = []
+    batch: list[Record] = []
     size = 0
     for record in records:
         more = len(record.owner) + _RECORD + len(record.rdata)
-        if some and size + more > MAX_BODY:
-            yield _message(request, some)
-            some, size = [], 0
-        some.append(record)
+        if batch and size + more > MAX_BODY:
+            yield _message(request, batch)
+            batch, size = [], 0
+        batch.append(record)
         size += more
-    yield _message(request, some)
+    yield _message(request, batch)
 
 
 def _message(request: TransferRequest, records: list[Record]) -> bytes:

@@ -153,14 +153,14 @@ class FederationZone:
 
     def _record_change(self, before: Sequence[Record], after: Sequence[Record], version: int) -> None:
         """Record a change to the transferable records. Changes only to weights or networks are ignored."""
-        was, is_now = set(before), set(after)
-        if was == is_now:
+        old_values, is_now = set(before), set(after)
+        if old_values == is_now:
             return
         old = self.soa(APEX_TTL)
         serial = self.serial
         self._advance(version, at_least=1)
         deleted = tuple(record for record in before if record not in is_now)
-        added = tuple(record for record in after if record not in was)
+        added = tuple(record for record in after if record not in old_values)
         self.history.add(Change(serial, self.serial, (old, *deleted), (self.soa(APEX_TTL), *added)))
         for call in self._listeners:
             call()
@@ -268,8 +268,8 @@ def _enforce_single_cname(values: Values) -> Iterable[tuple[int, Sequence[Value]
 
 def _choosable(values: Sequence[Value]) -> Iterable[Value]:
     """Return the distinct values, excluding those with weight 0 unless all have it."""
-    some = [value for value in values if value.weight != 0] or values
-    return {value.rdata: value for value in some}.values()
+    weighted = [value for value in values if value.weight != 0] or values
+    return {value.rdata: value for value in weighted}.values()
 
 
 def _value(rtype: int, ttl: int, target: Target) -> Value | None:

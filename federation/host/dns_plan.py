@@ -119,29 +119,29 @@ async def _observe_embedded_zone(description: FederationConfig, uid: str, wanted
 
 def _may_answer(record: RecordSet, values: Sequence[str]) -> bool:
     """Return whether a response matches the record. With weights or networks, a subset of the targets matches."""
-    every = {target.value for target in record.targets}
+    all_values = {target.value for target in record.targets}
     chosen = any(target.weight is not None or target.networks for target in record.targets)
-    return bool(values) and (set(values) <= every if chosen else set(values) == every)
+    return bool(values) and (set(values) <= all_values if chosen else set(values) == all_values)
 
 
 def _name_servers(description: FederationConfig) -> list[tuple[str, int]]:
     """Return the addresses of the embedded name servers."""
     if description.on_hosts:
         return [(address, DNS_PORT) for address in description.name_servers]
-    where = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(description.bind_address, description.bind_address)  # noqa: S104
-    return [(where, description.dns_port)]
+    own_address = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(description.bind_address, description.bind_address)  # noqa: S104
+    return [(own_address, description.dns_port)]
 
 
 async def _query(description: FederationConfig, name: str, rtype: str) -> tuple[int, list[str]]:
     """Return the TTL and values from the first name server that responds. Raises ProviderError."""
     query = dns.message.make_query(name, rtype, flags=0)
     errors = []
-    for where, port in _name_servers(description):
+    for address, port in _name_servers(description):
         try:
-            answer = await propagate_cancellation(dns.asyncquery.tcp(query, where, QUERY_TIMEOUT, port))
+            answer = await propagate_cancellation(dns.asyncquery.tcp(query, address, QUERY_TIMEOUT, port))
             break
         except (OSError, EOFError, dns.exception.DNSException) as error:
-            errors.append(f"the name server at {where} port {port} does not respond: {error}")
+            errors.append(f"the name server at {address} port {port} does not respond: {error}")
     else:
         why = "; ".join(errors) or f"its name servers are unknown: run `federate init {description.name}`"
         raise ProviderError(why)

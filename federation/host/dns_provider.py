@@ -68,10 +68,10 @@ async def configure_provider(
                     next_step="Fix the error and run the same command again; nothing was started.",
                 ) from error
             warnings = [f"cannot update zone {wanted.dns_zone} from this host: {error}"]
-    for given, kept in ((files.key, home.dns_key), (files.credentials, home.dns_credentials)):
-        if given is not None:
+    for source, kept in ((files.key, home.dns_key), (files.credentials, home.dns_credentials)):
+        if source is not None:
             home.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-            write_atomically(kept, given.read_bytes())
+            write_atomically(kept, source.read_bytes())
     return warnings
 
 

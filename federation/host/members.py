@@ -92,9 +92,9 @@ def member_dns_settings(home: Home, servers: Sequence[str]) -> MemberDnsSettings
     if not description.on_hosts:
         own = [f"{description.bind_address}:{description.dns_port}"]
     own += filter(None, description.dns_secondaries.split(","))
-    given = list(servers) or (list(description.dns_servers) if description.dns_provider != EMBEDDED else own)
+    configured = list(servers) or (list(description.dns_servers) if description.dns_provider != EMBEDDED else own)
     try:
-        secondaries = [read_secondary(text) for text in given]
+        secondaries = [read_secondary(text) for text in configured]
         usable = [secondary for secondary in secondaries if not ip_address(secondary.address).is_unspecified]
         if not usable:
             return None

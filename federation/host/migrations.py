@@ -113,12 +113,14 @@ async def _kinds_and_names(federation: ApiClient, objects: Sequence[str]) -> lis
 
 
 @contextlib.contextmanager
-def _convert_errors(what: str) -> Iterator[None]:
+def _convert_errors(action: str) -> Iterator[None]:
     try:
         yield
     except Refused as error:
-        raise FederateError(what, why=str(error), next_step="Fix the error and run the same command again.") from error
+        raise FederateError(
+            action, why=str(error), next_step="Fix the error and run the same command again."
+        ) from error
     except (ApiError, TimeoutError) as error:
         raise UnreachableError(
-            what, why=str(error) or "the request timed out", next_step="Run the same command again to resume."
+            action, why=str(error) or "the request timed out", next_step="Run the same command again to resume."
         ) from error

@@ -77,8 +77,8 @@ def as_error(event: Event) -> FederateError:
     kind = _KINDS.get(event["exit_code"], FederateError)
     if "faults" in event:
         return kind(f"{event['source']} is invalid", why=format_errors(event), next_step="Correct it, then run again.")
-    where = f"{event['host']}: " if event.get("host") else ""
-    return kind(f"{where}{event['what']}", why=event["why"], next_step=event["next_step"])
+    prefix = f"{event['host']}: " if event.get("host") else ""
+    return kind(f"{prefix}{event['what']}", why=event["why"], next_step=event["next_step"])
 
 
 def format_errors(event: Event) -> str:

@@ -37,9 +37,9 @@ class Retained:
 
     def to_json(self) -> dict[str, str]:
         annotations = self.metadata.get("annotations") or {}
-        about = {"cluster": self.cluster, "kind": self.resource.kind, "namespace": self.namespace}
+        fields = {"cluster": self.cluster, "kind": self.resource.kind, "namespace": self.namespace}
         marks = {"reason": annotations.get(REASON) or "", "since": annotations.get(SINCE) or ""}
-        return {**about, "name": self.metadata["name"], **marks, "usedBy": self.used_by}
+        return {**fields, "name": self.metadata["name"], **marks, "usedBy": self.used_by}
 
 
 async def list_retained(fleet: Fleet, namespace: str = "") -> tuple[list[Retained], dict[str, str]]:
@@ -106,10 +106,10 @@ def choose(
             None,
         )
         if matching is None:
-            where = f" in namespace {namespace}" if resource.namespaced else ""
+            scope = f" in namespace {namespace}" if resource.namespaced else ""
             raise WrongInputError(
                 "nothing was deleted",
-                why=f"the cluster has no retained {text}{where}",
+                why=f"the cluster has no retained {text}{scope}",
                 next_step="Specify KIND/NAME as `federate retained list` prints it.",
             )
         chosen.append(matching)

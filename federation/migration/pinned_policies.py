@@ -106,11 +106,13 @@ def derive_policy(
 ) -> Object:
     """Build a policy for one object that copies its current policy except for the clusters."""
     namespace = template["metadata"]["namespace"]
-    given = copy_object(policy["spec"]) if policy is not None else {}
-    derived = pin(name, application, namespace, [selector_for(template)], clusters, int(given.get("priority") or 0) + 1)
-    placement = {k: v for k, v in (given.get("placement") or {}).items() if k != "clusterAffinities"}
+    source_spec = copy_object(policy["spec"]) if policy is not None else {}
+    derived = pin(
+        name, application, namespace, [selector_for(template)], clusters, int(source_spec.get("priority") or 0) + 1
+    )
+    placement = {k: v for k, v in (source_spec.get("placement") or {}).items() if k != "clusterAffinities"}
     placement["clusterAffinity"] = derived["spec"]["placement"]["clusterAffinity"]
-    return {**derived, "spec": {**given, **derived["spec"], "placement": placement}}
+    return {**derived, "spec": {**source_spec, **derived["spec"], "placement": placement}}
 
 
 def probe_of(namespace: str, application: str) -> Object:

@@ -130,16 +130,16 @@ class Promoter:
         policies, before = await self._policies(application, namespace, objects)
         for promoted in objects:
             await self._require_new(promoted, before)
-            if where := await self._difference(promoted):
-                raise Refused(f"{promoted.ref} of {self.cluster} cannot be adopted: {where} would change")
+            if differing_field := await self._difference(promoted):
+                raise Refused(f"{promoted.ref} of {self.cluster} cannot be adopted: {differing_field} would change")
         return Promotion(self.cluster, namespace, objects, await self._namespace(namespace), policies, before)
 
     async def _read(self, resource: Resource, name: str, namespace: str) -> Object:
         try:
             live = await self.member.get(resource, name, namespace=namespace)
         except NotFound:
-            where = f" in namespace {namespace}" if namespace else ""
-            raise Refused(f'{self.cluster} has no {resource.qualified} "{name}"{where}') from None
+            scope = f" in namespace {namespace}" if namespace else ""
+            raise Refused(f'{self.cluster} has no {resource.qualified} "{name}"{scope}') from None
         return {"apiVersion": resource.api_version, "kind": resource.kind, **live}
 
     async def _add_dependencies(self, promoted: Promoted, by_ref: dict[Ref, Promoted]) -> None:
@@ -186,12 +186,12 @@ class Promoter:
             f"{application}-parts": [template for template in templates if pod_template(template) is None],
         }
         pins, before = [], []
-        for name, some in parts.items():
+        for name, group in parts.items():
             known = next((p for p in existing if _is(p, namespace, name)), None)
             if known is not None:
                 self._require_own_policy(known)
                 before.append(known)
-            selectors = [*map(selector_for, some)]
+            selectors = [*map(selector_for, group)]
             # Keep the objects that an earlier attempt promoted.
             selectors += [
                 selector for selector in selectors_of(known) if selector not in selectors and not is_probe(selector)
@@ -292,8 +292,12 @@ class Promoter:
 
         def lacks(placed: Placed) -> str:
             record = placed.record
-            here = record is not None and [assignment.cluster for assignment in record.clusters] == [self.cluster]
-            return "" if here and record is not None and record.policy == key else "the new policy has not taken effect"
+            is_placed = record is not None and [assignment.cluster for assignment in record.clusters] == [self.cluster]
+            return (
+                ""
+                if is_placed and record is not None and record.policy == key
+                else "the new policy has not taken effect"
+            )
 
         with contextlib.suppress(AlreadyExists):  # left over from an earlier attempt
             await self.federation.create(resources.CONFIG_MAPS, probe)

@@ -84,7 +84,7 @@ def _validity(export: Export) -> Condition:
 def _conflict(conflicts: Sequence[tuple[str, str]], winner: str) -> Condition:
     if not conflicts:
         return Condition("Conflict", "False", "NoConflicts", "all exports of the Service agree")
-    fields = "; ".join(what for _, what in conflicts)
+    fields = "; ".join(description for _, description in conflicts)
     reasons = ",".join(dict.fromkeys(reason for reason, _ in conflicts))
     return Condition("Conflict", "True", reasons, f"{fields}; the oldest export, of cluster {winner}, prevails")
 

@@ -60,21 +60,21 @@ class Affinity:
 EVERYWHERE = Affinity()
 
 
-def affinity_of(given: Object | None) -> Affinity:
+def affinity_of(fields: Object | None) -> Affinity:
     """Parse a policy's clusterAffinity. Raises ValueError for an invalid selector."""
-    given = given or {}
-    selector = given.get("labelSelector")
+    fields = fields or {}
+    selector = fields.get("labelSelector")
     return Affinity(
-        names=frozenset(given.get("clusterNames") or ()),
-        exclude=frozenset(given.get("exclude") or ()),
+        names=frozenset(fields.get("clusterNames") or ()),
+        exclude=frozenset(fields.get("exclude") or ()),
         labels=EVERY_LABEL if selector is None else selector_of(selector),
-        fields=tuple(_fields(given.get("fieldSelector") or ())),
-        group=given.get("affinityName") or "",
+        fields=tuple(_fields(fields.get("fieldSelector") or ())),
+        group=fields.get("affinityName") or "",
     )
 
 
-def _fields(given: Iterable[Object]) -> Iterable[FieldRequirement]:
-    for expression in given:
+def _fields(expressions: Iterable[Object]) -> Iterable[FieldRequirement]:
+    for expression in expressions:
         if expression["key"] not in ("provider", "region", "zone") or expression["operator"] not in ("In", "NotIn"):
             raise ValueError(
                 f"{expression['key']} {expression['operator']} is not a field selector: "

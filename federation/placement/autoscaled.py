@@ -35,14 +35,16 @@ def initial_replicas(
     """
     total, more = workloads.replicas_of(template), dict[str, int]()
     known = {assignment.cluster: assignment for assignment in plan_input.held if assignment.initial}
-    given = tuple(assignments)
-    new = [assignment.cluster for assignment in given if assignment.cluster not in known]
+    assigned = tuple(assignments)
+    new = [assignment.cluster for assignment in assigned if assignment.cluster not in known]
     if policy.division.mode == DIVIDED:
         weights, _ = weights_of(selection, policy)
         left = max(0, total - sum(assignment.scaled or assignment.initial or 0 for assignment in known.values()))
         counts = divide_proportionally(left, {name: weights.get(name, 0) for name in new}, key=key)
         if not new and not any(assignment.scaled for assignment in known.values()):
-            more = divide_proportionally(left, dict.fromkeys((assignment.cluster for assignment in given), 1), key=key)
+            more = divide_proportionally(
+                left, dict.fromkeys((assignment.cluster for assignment in assigned), 1), key=key
+            )
     else:
         counts = dict.fromkeys(new, total)
         more = {
@@ -52,8 +54,8 @@ def initial_replicas(
         }
     least = min(1, total)
     return tuple(
-        replace(assignment, initial=(had.initial or 0) + more.get(assignment.cluster, 0), scaled=had.scaled)
-        if (had := known.get(assignment.cluster)) is not None
+        replace(assignment, initial=(previous.initial or 0) + more.get(assignment.cluster, 0), scaled=previous.scaled)
+        if (previous := known.get(assignment.cluster)) is not None
         else replace(assignment, initial=max(least, counts.get(assignment.cluster, 0)))
-        for assignment in given
+        for assignment in assigned
     )

@@ -337,22 +337,22 @@ def _group_label(placement: Object, side: str) -> str:
     return ((placement.get("workloadAffinity") or {}).get(side) or {}).get("groupByLabelKey") or ""
 
 
-def _spread(given: Object) -> Spread:
-    label = given.get("spreadByLabel") or ""
-    by = "" if label else given.get("spreadByField") or "cluster"
-    return Spread(by, label, given.get("minGroups") or 0, given.get("maxGroups") or None)
+def _spread(fields: Object) -> Spread:
+    label = fields.get("spreadByLabel") or ""
+    by = "" if label else fields.get("spreadByField") or "cluster"
+    return Spread(by, label, fields.get("minGroups") or 0, fields.get("maxGroups") or None)
 
 
-def _division(given: Object) -> Division:
+def _division(fields: Object) -> Division:
     weights = []
-    for entry in given.get("weights") or ():
+    for entry in fields.get("weights") or ():
         least, most = entry.get("minReplicas") or 0, entry.get("maxReplicas")
         if most is not None and most < least:
             raise ValueError(f"a weight's maxReplicas {most} is below its minReplicas {least}")
         weights.append(Weight(affinity_of(entry.get("clusters")), entry["weight"], least, most))
     return Division(
-        given.get("mode") or DIVIDED,
-        given.get("preference") or WEIGHTED,
+        fields.get("mode") or DIVIDED,
+        fields.get("preference") or WEIGHTED,
         tuple(weights),
-        bool(given.get("rebalance")),
+        bool(fields.get("rebalance")),
     )

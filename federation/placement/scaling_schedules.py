@@ -44,9 +44,9 @@ def due(schedule: Object, now: dt.datetime) -> Due:
         strike, _ = latest_scheduled_time(parsed, since, now, zone)
         if strike is not None and (latest.time is None or strike > latest.time):
             latest = Due(rule, strike, latest.next_time)
-        coming = parsed.next_after(now, zone)
-        if coming is not None and (latest.next_time is None or coming < latest.next_time):
-            latest = Due(latest.rule, latest.time, coming)
+        next_time = parsed.next_after(now, zone)
+        if next_time is not None and (latest.next_time is None or next_time < latest.next_time):
+            latest = Due(latest.rule, latest.time, next_time)
     return Due(latest.rule, latest.time, latest.next_time, tuple(errors))
 
 

@@ -127,12 +127,20 @@ def _claims(
     any_capacity = any(member.capacity.free_replicas(demand) for member in selection.members)
     claims, without = [], {}
     for member, weight in weighed:
-        has = held.get(member.name, 0)
-        runs = has + plan_input.running.get(member.name, 0)
+        held_replicas = held.get(member.name, 0)
+        runs = held_replicas + plan_input.running.get(member.name, 0)
         if weight is None:
             without[member.name] = "the policy gives it no weight"
-            if has and not division.rebalance:
-                claims.append(Share(member.name, 0, held=has, maximum=has, limit=plan_input.limits.get(member.name)))
+            if held_replicas and not division.rebalance:
+                claims.append(
+                    Share(
+                        member.name,
+                        0,
+                        held=held_replicas,
+                        maximum=held_replicas,
+                        limit=plan_input.limits.get(member.name),
+                    )
+                )
                 del without[member.name]
             continue
         limit, free_replicas = plan_input.limits.get(member.name), member.capacity.free_replicas(demand)
@@ -144,9 +152,9 @@ def _claims(
                 if limit is None
                 else min(limit, runs + free_replicas)
             )
-        claim = Share(member.name, weight.weight, max(weight.minimum, everywhere), weight.maximum, limit, has)
+        claim = Share(member.name, weight.weight, max(weight.minimum, everywhere), weight.maximum, limit, held_replicas)
         if member.name in selection.frozen:
-            claim = replace(claim, minimum=has, maximum=has, limit=None)
+            claim = replace(claim, minimum=held_replicas, maximum=held_replicas, limit=None)
         elif member.name in selection.no_more:
             most = runs if claim.maximum is None else min(runs, claim.maximum)
             claim = replace(claim, minimum=min(claim.minimum, most), maximum=most)

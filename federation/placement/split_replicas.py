@@ -49,15 +49,15 @@ def divide_by_weight(total: int, shares: Iterable[Share], *, key: str, rebalance
     cluster gains. `key` identifies the object and breaks ties for odd replicas.
     """
     parties = _sort_shares(shares, key)
-    given = _divide_among_parties(total, parties, rebalance=rebalance)
-    left = total - sum(given.values())
+    allotted = _divide_among_parties(total, parties, rebalance=rebalance)
+    left = total - sum(allotted.values())
     if not left:
-        return Split(given)
-    bounds = [(total if party.maximum is None else party.maximum) - given[party.cluster] for party in parties]
+        return Split(allotted)
+    bounds = [(total if party.maximum is None else party.maximum) - allotted[party.cluster] for party in parties]
     ceilings = [bound if party.limit is not None else 0 for party, bound in zip(parties, bounds, strict=True)]
     waiting = _level(left, parties, [0] * len(parties), ceilings)
     overflow = {party.cluster: more for party, more in zip(parties, waiting, strict=True) if more}
-    return Split(given, overflow, left - sum(overflow.values()))
+    return Split(allotted, overflow, left - sum(overflow.values()))
 
 
 def divide_by_capacity(total: int, shares: Iterable[Share], *, key: str, rebalance: bool = False) -> Split:
@@ -68,16 +68,16 @@ def divide_by_capacity(total: int, shares: Iterable[Share], *, key: str, rebalan
         _with_weight(claim, known if claim.limit is None else claim.limit) if claim.weight else claim
         for claim in claims
     ]
-    given = _divide_among_parties(total, _sort_shares(weighed, key), rebalance=rebalance)
-    return Split(given, unplaced=total - sum(given.values()))
+    allotted = _divide_among_parties(total, _sort_shares(weighed, key), rebalance=rebalance)
+    return Split(allotted, unplaced=total - sum(allotted.values()))
 
 
 def aggregate_in_few(total: int, shares: Iterable[Share], *, key: str, rebalance: bool = False) -> Split:
     """Use as few clusters as possible: current holders first (unless `rebalance`), then those with most capacity."""
     parties = _sort_shares(shares, key)
     parties.sort(key=lambda party: (not party.held or rebalance, -party.most(total), -party.held))
-    given = _minimums(total, parties, rebalance=rebalance)
-    left = total - sum(given.values())
+    allotted = _minimums(total, parties, rebalance=rebalance)
+    left = total - sum(allotted.values())
     for bound in ([] if rebalance else [True]) + [False]:
         for recipient in parties:
             most = (
@@ -87,10 +87,10 @@ def aggregate_in_few(total: int, shares: Iterable[Share], *, key: str, rebalance
                 if recipient.weight
                 else 0
             )
-            more = max(0, min(left, most - given[recipient.cluster]))
-            given[recipient.cluster] += more
+            more = max(0, min(left, most - allotted[recipient.cluster]))
+            allotted[recipient.cluster] += more
             left -= more
-    return Split(given, unplaced=left)
+    return Split(allotted, unplaced=left)
 
 
 def divide_proportionally(total: int, parts: Mapping[str, int], *, key: str) -> dict[str, int]:
@@ -113,11 +113,11 @@ def _sort_shares(shares: Iterable[Share], key: str) -> list[Share]:
 
 
 def _divide_among_parties(total: int, parties: Sequence[Share], *, rebalance: bool) -> dict[str, int]:
-    given = _minimums(total, parties, rebalance=rebalance)
-    left = total - sum(given.values())
-    ceilings = [party.most(total) - given[party.cluster] for party in parties]
+    allotted = _minimums(total, parties, rebalance=rebalance)
+    left = total - sum(allotted.values())
+    ceilings = [party.most(total) - allotted[party.cluster] for party in parties]
     running = [
-        0 if rebalance else max(0, min(party.held - given[party.cluster], free_replicas))
+        0 if rebalance else max(0, min(party.held - allotted[party.cluster], free_replicas))
         for party, free_replicas in zip(parties, ceilings, strict=True)
     ]
     if sum(running) > left:
@@ -133,24 +133,24 @@ def _divide_among_parties(total: int, parties: Sequence[Share], *, rebalance: bo
         more = _level(left - resting, parties, running, ceilings)
         more = [kept if not party.weight else extra for party, kept, extra in zip(parties, running, more, strict=True)]
     for recipient, extra in zip(parties, more, strict=True):
-        given[recipient.cluster] += extra
-    return given
+        allotted[recipient.cluster] += extra
+    return allotted
 
 
 def _minimums(total: int, parties: Sequence[Share], *, rebalance: bool) -> dict[str, int]:
     """Allocate the minimums. If they exceed the total, clusters that already have replicas come first."""
-    given = dict.fromkeys((party.cluster for party in parties), 0)
+    allotted = dict.fromkeys((party.cluster for party in parties), 0)
     if not any(party.minimum for party in parties):
-        return given
+        return allotted
     left = total
     for bound in ([] if rebalance else [True]) + [False]:
         for recipient in parties:
             least = min(recipient.minimum, recipient.most(total))
             wanted = min(recipient.held, least) if bound else least
-            more = max(0, min(left, wanted - given[recipient.cluster]))
-            given[recipient.cluster] += more
+            more = max(0, min(left, wanted - allotted[recipient.cluster]))
+            allotted[recipient.cluster] += more
             left -= more
-    return given
+    return allotted
 
 
 def _level(total: int, parties: Sequence[Share], floors: Sequence[int], ceilings: Sequence[int]) -> list[int]:
@@ -160,7 +160,7 @@ def _level(total: int, parties: Sequence[Share], floors: Sequence[int], ceilings
     The sum is `total` if the bounds allow, and never more. As in CSS flexbox layout, each round fixes the clusters that
     violate their floor or their ceiling, whichever violation is larger.
     """
-    given = [0] * len(parties)
+    allotted = [0] * len(parties)
     free = [index for index, party in enumerate(parties) if party.weight > 0]
     left = total
     while free and left > 0:
@@ -168,24 +168,24 @@ def _level(total: int, parties: Sequence[Share], floors: Sequence[int], ceilings
         low = [index for index in free if left * parties[index].weight < floors[index] * weights]
         high = [index for index in free if left * parties[index].weight > ceilings[index] * weights]
         if not low and not high:
-            _portion(left, weights, parties, free, given)
-            return given
+            _portion(left, weights, parties, free, allotted)
+            return allotted
         lacking = sum(floors[index] * weights - left * parties[index].weight for index in low)
         spare = sum(left * parties[index].weight - ceilings[index] * weights for index in high)
         settled = low if lacking >= spare and low else high
         bounds = floors if settled is low else ceilings
         for index in settled:
-            given[index] = bounds[index]
+            allotted[index] = bounds[index]
         left -= sum(bounds[index] for index in settled)
         gone = set(settled)
         free = [index for index in free if index not in gone]
-    return given
+    return allotted
 
 
-def _portion(total: int, weights: int, parties: Sequence[Share], free: Sequence[int], given: list[int]) -> None:
+def _portion(total: int, weights: int, parties: Sequence[Share], free: Sequence[int], allotted: list[int]) -> None:
     """Apportion by largest remainder. The order of the parties breaks ties."""
     for index in free:
-        given[index] = total * parties[index].weight // weights
-    odd = total - sum(given[index] for index in free)
+        allotted[index] = total * parties[index].weight // weights
+    odd = total - sum(allotted[index] for index in free)
     for index in sorted(free, key=lambda index: -(total * parties[index].weight % weights))[:odd]:
-        given[index] += 1
+        allotted[index] += 1

@@ -46,8 +46,8 @@ def choose(ranked: Sequence[Member], constraints: Sequence[Spread]) -> Chosen:
         for member in members:
             values = grouping(member)
             if not any(value in allowed for value in values):
-                where = f"its {title} {', '.join(values)} exceeds maxGroups" if values else f"it has no {title}"
-                passed_over[member.name] = f"{where} for the spread constraint"
+                detail = f"its {title} {', '.join(values)} exceeds maxGroups" if values else f"it has no {title}"
+                passed_over[member.name] = f"{detail} for the spread constraint"
         members = [member for member in members if member.name not in passed_over]
     if most is not None and len(members) > most:
         kept = _round_robin_order(members, grouping)[:most]

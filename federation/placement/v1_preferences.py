@@ -55,15 +55,15 @@ def _parse_json(text: Any) -> Any:
         raise ValueError(f"it is not JSON ({error})") from None
 
 
-def _division(given: Any) -> Division:
-    if not isinstance(given, dict) or not isinstance(given.get("clusters") or {}, dict):
+def _division(value: Any) -> Division:
+    if not isinstance(value, dict) or not isinstance(value.get("clusters") or {}, dict):
         raise ValueError('expected an object like {"rebalance": false, "clusters": {"*": {"weight": 1}}}')
-    unknown = given.keys() - {"rebalance", "clusters"}
+    unknown = value.keys() - {"rebalance", "clusters"}
     if unknown:
         raise ValueError(f"unknown field {', '.join(sorted(unknown))}; expected rebalance or clusters")
-    if not isinstance(given.get("rebalance", False), bool):
-        raise ValueError(f"rebalance is {given['rebalance']!r}, not true or false")
-    clusters = given.get("clusters") or {}
+    if not isinstance(value.get("rebalance", False), bool):
+        raise ValueError(f"rebalance is {value['rebalance']!r}, not true or false")
+    clusters = value.get("clusters") or {}
     named = frozenset(clusters) - {_OTHERS}
     weights = []
     for name, preference in sorted(clusters.items()):
@@ -71,16 +71,16 @@ def _division(given: Any) -> Division:
             replace(EVERYWHERE, exclude=named) if name == _OTHERS else replace(EVERYWHERE, names=frozenset([name]))
         )
         weights.append(_weight(name, affinity, preference))
-    return Division(DIVIDED, WEIGHTED, tuple(weights), given.get("rebalance", False))
+    return Division(DIVIDED, WEIGHTED, tuple(weights), value.get("rebalance", False))
 
 
-def _weight(name: str, affinity: Affinity, given: Any) -> Weight:
-    if not isinstance(given, dict):
-        raise ValueError(f"cluster {name} has {given!r} where minReplicas, maxReplicas and weight are expected")
-    unknown = given.keys() - {"minReplicas", "maxReplicas", "weight"}
+def _weight(name: str, affinity: Affinity, entry: Any) -> Weight:
+    if not isinstance(entry, dict):
+        raise ValueError(f"cluster {name} has {entry!r} where minReplicas, maxReplicas and weight are expected")
+    unknown = entry.keys() - {"minReplicas", "maxReplicas", "weight"}
     if unknown:
         raise ValueError(f"cluster {name}: unknown field {', '.join(sorted(unknown))}")
-    numbers = {key: value for key, value in given.items() if value is not None}
+    numbers = {key: value for key, value in entry.items() if value is not None}
     for key, value in numbers.items():
         if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 2**31:
             raise ValueError(f"cluster {name}: {key} is {value!r}, expected a non-negative integer")
@@ -90,11 +90,11 @@ def _weight(name: str, affinity: Affinity, given: Any) -> Weight:
     return Weight(affinity, numbers.get("weight", 0), least, most)
 
 
-def _selector(given: Any) -> Selector:
-    if not isinstance(given, list):
+def _selector(entry: Any) -> Selector:
+    if not isinstance(entry, list):
         raise ValueError('expected a list like [{"key": "region", "operator": "in", "values": ["eu"]}]')
     requirements: list[Requirement] = []
-    for term in given:
+    for term in entry:
         if (
             not isinstance(term, dict)
             or not isinstance(term.get("key"), str)

@@ -74,8 +74,13 @@ def demand_of(template: Object) -> Demand:
     inits = spec.get("initContainers") or ()
     sidecars = [container for container in inits if container.get("restartPolicy") == "Always"]
     amounts = {}
-    given = [container.get("resources") or {} for container in (*inits, *(spec.get("containers") or ()))]
-    named = {name for resources in given for field in ("requests", "limits") for name in resources.get(field) or ()}
+    container_resources = [container.get("resources") or {} for container in (*inits, *(spec.get("containers") or ()))]
+    named = {
+        name
+        for resources in container_resources
+        for field in ("requests", "limits")
+        for name in resources.get(field) or ()
+    }
     for name in ("cpu", "memory", *sorted(filter(is_counted, named))):
         together = _sum(name, [*(spec.get("containers") or ()), *sidecars])
         first = max((_request(name, container) for container in inits), default=0)

@@ -66,11 +66,11 @@ class PolicyAuthors(Plugin):
         ]
         for target in dict.fromkeys(targets):
             if lacking := await self._lacking(request, target):
-                where = f' in the namespace "{target.namespace}"' if target.namespace else " in all namespaces"
+                scope = f' in the namespace "{target.namespace}"' if target.namespace else " in all namespaces"
                 raise refuse(
                     request,
                     f"it acts on {kind_name(target.group, target.kind)}, and user "
-                    f'"{request.user.name}" cannot {lacking}{where}',
+                    f'"{request.user.name}" cannot {lacking}{scope}',
                 )
 
     async def _check_output(self, request: AdmissionRequest) -> None:

@@ -125,15 +125,15 @@ class MemberServices:
         if watched is not None:
             await self._stop(watched)
         before = watched.view if watched is not None else None
-        coming = MemberView(
+        new_view = MemberView(
             name,
             member.client,
             self._notify,
-            lambda: self._activate_view(name, coming),
+            lambda: self._activate_view(name, new_view),
             nodes=before is not None and before.nodes_wanted,
         )
-        task = tasks.create_task(self._watch(coming), name=f"Services in {name}")
-        self._watched[name] = _Watched(member, coming, task, before, phase)
+        task = tasks.create_task(self._watch(new_view), name=f"Services in {name}")
+        self._watched[name] = _Watched(member, new_view, task, before, phase)
 
     async def _watch(self, view: MemberView) -> None:
         """Run one member's view. Malformed data from a member must not affect other members."""

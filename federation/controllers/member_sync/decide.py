@@ -181,5 +181,5 @@ def _compare(rendered: Rendered, copy: Copy, settled: SyncedState | None) -> Act
     live = copy.full_object()
     if live is None:
         return Fetch()
-    where = first_difference(rendered.obj, live)
-    return Verify(where) if where else Nothing()
+    field = first_difference(rendered.obj, live)
+    return Verify(field) if field else Nothing()

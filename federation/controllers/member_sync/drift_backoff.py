@@ -30,8 +30,8 @@ def after_correction(before: DriftBackoff | None, field: str, now: float) -> Dri
 
 
 def message(drift: DriftBackoff, owners: str) -> str:
-    who = f"by {owners} " if owners else ""
+    by_whom = f"by {owners} " if owners else ""
     return (
-        f"{drift.field} is repeatedly changed {who}in the cluster and was reverted {drift.corrections} times; "
+        f"{drift.field} is repeatedly changed {by_whom}in the cluster and was reverted {drift.corrections} times; "
         "corrections are now backing off. Set the value with an override, or remove the field from the template"
     )

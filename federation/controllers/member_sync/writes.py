@@ -105,9 +105,9 @@ class Writer:
         wanted = with_tracking_annotations(
             rendered.obj, generation=generation, adopted=True, uid=live["metadata"]["uid"]
         )
-        if not action.overwrite and (where := await self._would_change(resource, wanted, live)):
+        if not action.overwrite and (field := await self._would_change(resource, wanted, live)):
             raise AdoptionConflict(
-                f"the cluster has an unmanaged object with this name whose {where} differs; "
+                f"the cluster has an unmanaged object with this name whose {field} differs; "
                 "make it match, delete it there, or set conflictResolution: Overwrite in the policy"
             )
         if self._api.applies:

@@ -185,8 +185,8 @@ def _stateful_set_transition(
     old: Record, assigned: tuple[Assignment, ...], inputs: TransitionInput
 ) -> tuple[tuple[Assignment, ...], frozenset[str]]:
     """Return a StatefulSet's current assignments, and the clusters whose copies must be deleted first."""
-    going = {tombstone.cluster for tombstone in pending_tombstones(old, inputs) if tombstone.propagation != ORPHAN}
-    now = without_running_ordinals(old, going, assigned, inputs.reports, inputs.unreachable)
+    leaving = {tombstone.cluster for tombstone in pending_tombstones(old, inputs) if tombstone.propagation != ORPHAN}
+    now = without_running_ordinals(old, leaving, assigned, inputs.reports, inputs.unreachable)
     holders = {assignment.cluster for assignment in old.clusters} | {eviction.cluster for eviction in old.evicting}
     return now, frozenset(holders - {assignment.cluster for assignment in assigned} - set(inputs.unreachable))
 
@@ -233,14 +233,14 @@ def _pending_tombstones(
 
 def old_copies_of(record: Record, members: Collection[str], reports: Mapping[str, Report]) -> tuple[OldCopy, ...]:
     """Return the remaining copies of Job parts that were removed from clusters."""
-    going = (tombstone for tombstone in _pending_tombstones(record, members, reports) if tombstone.uid == record.uid)
+    leaving = (tombstone for tombstone in _pending_tombstones(record, members, reports) if tombstone.uid == record.uid)
     return (
         *(
             OldCopy(eviction.cluster, eviction.completions)
             for eviction in record.evicting
             if eviction.cluster in members
         ),
-        *(OldCopy(tombstone.cluster, None, going=True) for tombstone in going),
+        *(OldCopy(tombstone.cluster, None, going=True) for tombstone in leaving),
     )
 
 
@@ -284,7 +284,7 @@ def _orphaned_clusters(old: Record, template: Object, plan: Plan, inputs: Transi
     if not inputs.policy_gone or old.delete_with_policy or old.labels_hash not in ("", labels_hash(template)):
         return ()
     not_meant = {eviction.cluster for eviction in plan.evictions if eviction.reason == select.NOT_SELECTED}
-    return not_meant & {had.cluster for had in old.clusters}
+    return not_meant & {previous.cluster for previous in old.clusters}
 
 
 def _departures(
@@ -306,12 +306,12 @@ def _departures(
     reasons = {eviction.cluster: eviction.reason for eviction in plan.evictions}
     names = {assignment.cluster for assignment in assigned}
     known = {eviction.cluster: eviction for eviction in old.evicting if eviction.cluster not in names}
-    for had in old.clusters:
-        if had.cluster not in names:
-            reason = reasons.get(had.cluster, select.NOT_SELECTED)
-            count = had.running if had.initial is None else autoscaled_replicas(had, inputs.reports)
-            known[had.cluster] = Evicting(
-                had.cluster, count, format_time(inputs.now), reason, had.completions, had.ordinal_start
+    for previous in old.clusters:
+        if previous.cluster not in names:
+            reason = reasons.get(previous.cluster, select.NOT_SELECTED)
+            count = previous.running if previous.initial is None else autoscaled_replicas(previous, inputs.reports)
+            known[previous.cluster] = Evicting(
+                previous.cluster, count, format_time(inputs.now), reason, previous.completions, previous.ordinal_start
             )
     if not known:
         return (), {}, None

@@ -27,7 +27,7 @@ def has_ordinal_ranges(assigned: Collection[Assignment]) -> bool:
 
 def without_running_ordinals(
     before: Record,
-    going: Collection[str],
+    leaving: Collection[str],
     assigned: tuple[Assignment, ...],
     reports: Mapping[str, Report],
     unreachable: Collection[str],
@@ -43,10 +43,10 @@ def without_running_ordinals(
         Assignment(eviction.cluster, eviction.replicas, ordinal_start=eviction.ordinal_start)
         for eviction in before.evicting
     ]
-    had, wanted = _ranges([*before.clusters, *evicting]), _ranges(assigned)
-    kept = {name: _common(ordinals, wanted.get(name, range(0))) for name, ordinals in had.items()}
-    ending = {name for name, ordinals in had.items() if max(len(ordinals), _pods(reports, name)) > len(kept[name])}
-    if not (ending | set(going)) - set(unreachable):
+    previous, wanted = _ranges([*before.clusters, *evicting]), _ranges(assigned)
+    kept = {name: _common(ordinals, wanted.get(name, range(0))) for name, ordinals in previous.items()}
+    ending = {name for name, ordinals in previous.items() if max(len(ordinals), _pods(reports, name)) > len(kept[name])}
+    if not (ending | set(leaving)) - set(unreachable):
         return assigned
     return tuple(
         replace(assignment, replicas=len(kept[assignment.cluster]), ordinal_start=kept[assignment.cluster].start)
@@ -63,11 +63,11 @@ def left_volumes(
     if not spec.get("volumeClaimTemplates"):
         return ()
     wanted, first = _ranges(planned), (spec.get("ordinals") or {}).get("start") or 0
-    every = range(first, first + replicas_of(template))
+    all_ordinals = range(first, first + replicas_of(template))
     by_cluster = {left.cluster: left for left in before.left_volumes if left.cluster in members}
-    for name, had in _ranges(before.clusters).items():
-        here = wanted.get(name, range(0))
-        moved = [ordinal for ordinal in had if ordinal in every and ordinal not in here]
+    for name, previous in _ranges(before.clusters).items():
+        current = wanted.get(name, range(0))
+        moved = [ordinal for ordinal in previous if ordinal in all_ordinals and ordinal not in current]
         if not moved or name not in members:
             continue
         known = by_cluster.get(name)
@@ -77,7 +77,7 @@ def left_volumes(
     return tuple(
         left
         for name, left in sorted(by_cluster.items())
-        if not (left.start in (here := wanted.get(name, range(0))) and left.start + left.replicas - 1 in here)
+        if not (left.start in (current := wanted.get(name, range(0))) and left.start + left.replicas - 1 in current)
     )
 
 

@@ -48,14 +48,14 @@ class Reservations:
 
         `beyond` has the replicas that each cluster still runs in excess of its previous assignment.
         """
-        had = {assignment.cluster: assignment.replicas or 0 for assignment in before}
+        previous = {assignment.cluster: assignment.replicas or 0 for assignment in before}
         for cluster, more in beyond.items():
-            had[cluster] = had.get(cluster, 0) + more
+            previous[cluster] = previous.get(cluster, 0) + more
         gets = {assignment.cluster: assignment.replicas or 0 for assignment in after}
-        for cluster in had.keys() | gets.keys():
+        for cluster in previous.keys() | gets.keys():
             reservations = self._by_cluster.setdefault(cluster, {})
             known = reservations.get(ref)
-            seen, target = known.seen if known is not None else had.get(cluster, 0), gets.get(cluster, 0)
+            seen, target = known.seen if known is not None else previous.get(cluster, 0), gets.get(cluster, 0)
             if target <= seen:
                 reservations.pop(ref, None)
             elif known is None or known.target != target or known.demand != demand:

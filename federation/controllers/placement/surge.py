@@ -35,11 +35,11 @@ def with_surge(
     """
     if (ref.group, ref.kind) in (JOB, STATEFUL_SET) or any(assignment.replicas is None for assignment in assigned):
         return assigned
-    had = {assignment.cluster: assignment for assignment in before}
+    previous = {assignment.cluster: assignment for assignment in before}
     ready, existing = {}, {}
     for current in assigned:
         report = reports.get(current.cluster, NO_REPORT)
-        ready[current.cluster] = ready_replicas(ref, had.get(current.cluster, current), report, rule)
+        ready[current.cluster] = ready_replicas(ref, previous.get(current.cluster, current), report, rule)
         existing[current.cluster] = max(
             ready[current.cluster], ready_replicas(ref, Assignment(current.cluster), report, rule)
         )
@@ -86,25 +86,25 @@ def with_replacement_replicas(
     names = {assignment.cluster for assignment in assigned}
     if not assigned or any(assignment.replicas is not None or assignment.initial is None for assignment in assigned):
         return assigned
-    going = [assignment for assignment in before if assignment.cluster not in names]
+    leaving = [assignment for assignment in before if assignment.cluster not in names]
     waiting = {name: count for name, count in evicting.items() if name not in names}
-    if not going and not waiting:
+    if not leaving and not waiting:
         return tuple(replace(assignment, least=None) for assignment in assigned)
     known = {assignment.cluster: assignment for assignment in before}
-    total = sum(max(autoscaled_replicas(assignment, reports), assignment.least or 0) for assignment in going)
+    total = sum(max(autoscaled_replicas(assignment, reports), assignment.least or 0) for assignment in leaving)
     if not any(assignment.least for assignment in before if assignment.cluster in names):
         total += sum(waiting.values())  # not accounted for yet
     more = divide_proportionally(total, dict.fromkeys(names, 1), key=str(ref))
     updated = []
     for current in assigned:
-        had, least = known.get(current.cluster), None
-        existing = had is not None or current.cluster in evicting
-        if had is not None:
-            least = had.least
+        previous, least = known.get(current.cluster), None
+        existing = previous is not None or current.cluster in evicting
+        if previous is not None:
+            least = previous.least
         if more[current.cluster]:
             # The initial count may not have reached the cluster yet.
-            begins = 0 if current.scaled else (had or current).initial or 0
-            least = least or (max(autoscaled_replicas(had or current, reports), begins) if existing else 0)
+            begins = 0 if current.scaled else (previous or current).initial or 0
+            least = least or (max(autoscaled_replicas(previous or current, reports), begins) if existing else 0)
             least = max(least + more[current.cluster], 0 if current.scaled else current.initial or 0)
         initial = current.initial if existing else max(current.initial or 0, least or 0)
         updated.append(replace(current, least=least, initial=initial))

@@ -166,12 +166,12 @@ class Triggers:
             return
         for placement in self._store.all():
             spec = placement["spec"]
-            given = next((entry for entry in spec.get("clusters") or () if entry["name"] == member.name), None)
+            assigned = next((entry for entry in spec.get("clusters") or () if entry["name"] == member.name), None)
             owes = any(tombstone["cluster"] == member.name for tombstone in spec.get("tombstones") or ())
             if member.phase == READY:
-                concerns = given is None or _is_moving(spec)
+                concerns = assigned is None or _is_moving(spec)
             else:
-                concerns = given is not None and (member.phase == LEAVING or _may_move(spec, given))
+                concerns = assigned is not None and (member.phase == LEAVING or _may_move(spec, assigned))
             if owes or concerns:
                 self._enqueue_slow(ref_of_template(placement))
 
@@ -189,9 +189,9 @@ class Triggers:
             self._enqueue_slow(ref_of_template(placement))
 
 
-def _may_move(spec: Object, given: Object) -> bool:
+def _may_move(spec: Object, assigned: Object) -> bool:
     """Return whether a copy can fail over. An object that is in every cluster has nowhere to go."""
-    return bool(spec.get("policy")) or "replicas" in given or "initialReplicas" in given
+    return bool(spec.get("policy")) or "replicas" in assigned or "initialReplicas" in assigned
 
 
 def _is_moving(spec: Object) -> bool:

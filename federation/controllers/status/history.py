@@ -111,8 +111,8 @@ class RevisionHistory:
     ) -> None:
         """Create or update the record of the current Pod template, with the highest number."""
         number = max(_number(current) if current else 0, _number(old[-1]) + 1 if old else 1)
-        given = owner["metadata"].get("annotations") or {}
-        annotations = {key: value for key, value in given.items() if key not in _NOT_RECORDED}
+        owner_annotations = owner["metadata"].get("annotations") or {}
+        annotations = {key: value for key, value in owner_annotations.items() if key not in _NOT_RECORDED}
         fields: Object = {"revision": number}
         if resource is REPLICA_SETS:
             annotations[REVISION], fields = str(number), {"spec": {"replicas": wanted["spec"]["replicas"]}}
@@ -125,7 +125,7 @@ class RevisionHistory:
         current = await self._update(ref, resource, current, annotations, fields)
         if resource is REPLICA_SETS:
             await self._set_status(ref, current, status_for(owner, current))
-            if given.get(REVISION) != str(number):
+            if owner_annotations.get(REVISION) != str(number):
                 # An update of the status subresource leaves the generation unchanged.
                 await self._patch(DEPLOYMENTS, owner, {"metadata": {"annotations": {REVISION: str(number)}}}, "status")
 

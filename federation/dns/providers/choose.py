@@ -45,15 +45,15 @@ def check_options(options: ProviderOptions) -> None:
         raise OptionsError("--dns-credentials-file belongs to the DNS provider route53")
     if options.kind == ROUTE53 and importlib.util.find_spec("boto3") is None:
         raise OptionsError(f"the DNS provider route53 needs the package boto3: {install_command('route53')}")
-    given = {"--dns-server": options.servers, "--dns-key-file": options.key_file}
+    flags = {"--dns-server": options.servers, "--dns-key-file": options.key_file}
     if options.kind == RFC2136:
-        if missing := [name for name, value in given.items() if not value]:
+        if missing := [name for name, value in flags.items() if not value]:
             raise OptionsError(f"the DNS provider rfc2136 needs {' and '.join(missing)}")
         for server in options.servers:
             split_server(server)
         _first_key(_key_file(options))
-    elif wrong := [name for name, value in given.items() if value]:
-        raise OptionsError(f"{' and '.join(wrong)} belong to the DNS provider rfc2136, not to {options.kind}")
+    elif misplaced := [name for name, value in flags.items() if value]:
+        raise OptionsError(f"{' and '.join(misplaced)} belong to the DNS provider rfc2136, not to {options.kind}")
 
 
 def provider_of(options: ProviderOptions, federation: str, epoch: int | None) -> Provider | None:

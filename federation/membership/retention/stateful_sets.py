@@ -32,9 +32,9 @@ def with_claims_retained(rendered: Object, template: Object) -> Object:
     policy = rendered["spec"].get(POLICY_FIELD) or {} if has_claims(rendered) else {}
     if DELETE not in policy.values():
         return rendered
-    spec, metadata, every = rendered["spec"], rendered["metadata"], ordinals_of(template)
+    spec, metadata, all_ordinals = rendered["spec"], rendered["metadata"], ordinals_of(template)
     safe = {"whenDeleted": RETAIN, "whenScaled": RETAIN if "replicas" in spec else policy.get("whenScaled", RETAIN)}
-    recorded = json.dumps({**policy, "ordinals": [every.start, every.stop]}, sort_keys=True)
+    recorded = json.dumps({**policy, "ordinals": [all_ordinals.start, all_ordinals.stop]}, sort_keys=True)
     annotations = {**(metadata.get("annotations") or {}), POLICY: recorded}
     return {**rendered, "metadata": {**metadata, "annotations": annotations}, "spec": {**spec, POLICY_FIELD: safe}}
 

@@ -72,12 +72,12 @@ def with_totals(template: Object, paths: KindPaths, entries: Iterable[Object]) -
     """Return the template with the sum of each count that the entries have."""
     if is_federation_wide(template):
         return template  # its shares follow demand, and each member has the full object counts
-    given = list(entries)
+    listed = list(entries)
     for field, path in counted_paths(template, paths).items():
-        counts = [entry[field] for entry in given if field in entry]
+        counts = [entry[field] for entry in listed if field in entry]
         if counts:
             template = with_value(template, path, _sum_limits(counts) if path == HARD else sum(counts))
-    if starts := [entry["ordinalStart"] for entry in given if "ordinalStart" in entry and entry.get("replicas")]:
+    if starts := [entry["ordinalStart"] for entry in listed if "ordinalStart" in entry and entry.get("replicas")]:
         spec = {name: value for name, value in template["spec"].items() if name != "ordinals"}
         template = {**template, "spec": spec | ({"ordinals": {"start": min(starts)}} if min(starts) else {})}
     return template

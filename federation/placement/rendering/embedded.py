@@ -30,13 +30,13 @@ def change(obj: Object, path: str, form: str, operations: Sequence[Object]) -> O
         raise ValueError(f"{path} is not a string")
     document = {"": _read(holder[key], path, form)}
     for number, operation in enumerate(operations, 1):
-        where = f"{form} operation {number} ({operation.get('op')} {operation.get('path')}) at {path}"
+        description = f"{form} operation {number} ({operation.get('op')} {operation.get('path')}) at {path}"
         if operation["path"] and not operation["path"].startswith("/"):
-            raise ValueError(f"{where}: a path must be empty or start with /")
+            raise ValueError(f"{description}: a path must be empty or start with /")
         try:
             document = json_patch.apply(document, [{**operation, "path": f"/{operation['path']}"}], strict=True)
         except ApiError:
-            raise ValueError(f"{where} does not apply to the document") from None
+            raise ValueError(f"{description} does not apply to the document") from None
     holder[key] = _serialize(document.get(""), form)
     return obj
 
@@ -44,10 +44,10 @@ def change(obj: Object, path: str, form: str, operations: Sequence[Object]) -> O
 def _found(obj: Object, path: str) -> tuple[dict[str, Any], str] | None:
     """Return the map that contains the string, and its key."""
     *above, last = [part.replace("~1", "/").replace("~0", "~") for part in path.split("/")[1:]] or [""]
-    here: Any = obj
+    current: Any = obj
     for part in above:
-        here = here.get(part) if isinstance(here, dict) else None
-    return (here, last) if isinstance(here, dict) and last in here else None
+        current = current.get(part) if isinstance(current, dict) else None
+    return (current, last) if isinstance(current, dict) and last in current else None
 
 
 def _read(text: str, path: str, form: str) -> Any:

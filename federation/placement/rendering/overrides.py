@@ -84,33 +84,35 @@ def _containers(obj: Object, name: str) -> Iterable[Object]:
                 yield container
 
 
-def _change_images(obj: Object, given: Object) -> None:
-    for container in _containers(obj, given.get("container") or ""):
+def _change_images(obj: Object, overrider: Object) -> None:
+    for container in _containers(obj, overrider.get("container") or ""):
         if container.get("image"):
             image = images.parse(container["image"])
             container["image"] = str(
-                images.override_image(image, given["component"], given["operator"], given.get("value") or "")
+                images.override_image(
+                    image, overrider["component"], overrider["operator"], overrider.get("value") or ""
+                )
             )
 
 
-def _change_arguments(obj: Object, field: str, given: Object) -> None:
-    for container in _containers(obj, given["container"]):
+def _change_arguments(obj: Object, field: str, overrider: Object) -> None:
+    for container in _containers(obj, overrider["container"]):
         arguments = container.get(field) or []
-        if given["operator"] == "add":
-            arguments = [*arguments, *given["value"]]
+        if overrider["operator"] == "add":
+            arguments = [*arguments, *overrider["value"]]
         else:
-            arguments = [word for word in arguments if word not in given["value"]]
+            arguments = [word for word in arguments if word not in overrider["value"]]
         if arguments:
             container[field] = arguments
         else:
             container.pop(field, None)
 
 
-def _change_environment(obj: Object, given: Object) -> None:
+def _change_environment(obj: Object, overrider: Object) -> None:
     """Set or remove a variable. An existing one keeps its position, because later ones may refer to it."""
-    name, operator = given["name"], given["operator"]
-    wanted = [] if operator == "remove" else [{"name": name, "value": given.get("value") or ""}]
-    for container in _containers(obj, given.get("container") or ""):
+    name, operator = overrider["name"], overrider["operator"]
+    wanted = [] if operator == "remove" else [{"name": name, "value": overrider.get("value") or ""}]
+    for container in _containers(obj, overrider.get("container") or ""):
         before = container.pop("env", None) or []
         after = [new for variable in before for new in (wanted if variable["name"] == name else [variable])]
         if operator == "add" and all(variable["name"] != name for variable in before):
@@ -127,13 +129,13 @@ def change_nodes(policies: Iterable[OverridePolicy]) -> bool:
     return any(not _NODE_FIELDS.isdisjoint(patch["path"].split("/")) for patch in patches)
 
 
-def _change_map(obj: Object, field: str, given: Object) -> None:
+def _change_map(obj: Object, field: str, overrider: Object) -> None:
     """Change labels or annotations. `add` always sets a key; `replace` and `remove` affect only existing keys."""
     current = obj["metadata"].get(field) or {}
-    for key, value in given["value"].items():
-        if given["operator"] == "add" or (given["operator"] == "replace" and key in current):
+    for key, value in overrider["value"].items():
+        if overrider["operator"] == "add" or (overrider["operator"] == "replace" and key in current):
             current[key] = value
-        elif given["operator"] == "remove":
+        elif overrider["operator"] == "remove":
             current.pop(key, None)
     if current:
         obj["metadata"][field] = current
@@ -144,13 +146,13 @@ def _change_map(obj: Object, field: str, given: Object) -> None:
 def _apply_patch(obj: Object, operations: list[Any]) -> Object:
     """Apply the operations one at a time, so that an error can name the one that failed."""
     for number, operation in enumerate(operations, 1):
-        where = f"plaintext operation {number} ({operation.get('op')} {operation.get('path')})"
+        description = f"plaintext operation {number} ({operation.get('op')} {operation.get('path')})"
         if not operation.get("path"):
-            raise ValueError(f"{where} would replace the entire object")
+            raise ValueError(f"{description} would replace the entire object")
         try:
             obj = json_patch.apply(obj, [operation], strict=True)
         except ApiError:
-            raise ValueError(f"{where} does not apply to the object") from None
+            raise ValueError(f"{description} does not apply to the object") from None
     return obj
 
 

@@ -45,10 +45,10 @@ def workload_of(template: Object, replicas: int, *, divided: bool = False, unass
     if kind not in ROLLING_KINDS:
         return Workload(kind)
     strategy = strategy_of(template)
-    given = {**_DEFAULTS[kind], **(strategy.get("rollingUpdate") or {})}
-    surge = scaled(given["maxSurge"], replicas, round_up=True)
-    unavailable = scaled(given["maxUnavailable"], replicas, round_up=kind == DAEMON_SET)
-    spares = bool(surge) and isinstance(given["maxUnavailable"], str) and unavailable < replicas
+    rolling_update = {**_DEFAULTS[kind], **(strategy.get("rollingUpdate") or {})}
+    surge = scaled(rolling_update["maxSurge"], replicas, round_up=True)
+    unavailable = scaled(rolling_update["maxUnavailable"], replicas, round_up=kind == DAEMON_SET)
+    spares = bool(surge) and isinstance(rolling_update["maxUnavailable"], str) and unavailable < replicas
     budget = Budget(unavailable if unavailable or surge else 1, surge)
     return Workload(kind, strategy.get("type") or ROLLING, replicas, budget, divided, unassigned, spares)
 

@@ -22,17 +22,17 @@ def ordered_ranges(
     """
     ranges = dict(assigned)
     for name, wanted in assigned.items():
-        had = before.get(name) or range(wanted.start, wanted.start)
-        if wanted and had.start == wanted.start and had.stop < wanted.stop:
+        previous = before.get(name) or range(wanted.start, wanted.start)
+        if wanted and previous.start == wanted.start and previous.stop < wanted.stop:
             lower = [
                 other
                 for other, ordinals in assigned.items()
                 if ordinals and ordinals.start < wanted.start and other in pods
             ]
             if any(pods[other].available < len(assigned[other]) for other in lower):
-                ranges[name] = had
-        elif had and had.stop > end and wanted == range(had.start, end):
-            higher = [other for other, ordinals in before.items() if ordinals.start > had.start and other in pods]
+                ranges[name] = previous
+        elif previous and previous.stop > end and wanted == range(previous.start, end):
+            higher = [other for other, ordinals in before.items() if ordinals.start > previous.start and other in pods]
             if any(pods[other].existing for other in higher if not assigned.get(other)):
-                ranges[name] = had
+                ranges[name] = previous
     return ranges

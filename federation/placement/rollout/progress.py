@@ -143,7 +143,7 @@ def _check_stage(
         message = f"stage {stage.name} needs approval: annotate the object with {APPROVE}={token}"
         return replace(rollout, phase=AWAITING_APPROVAL, message=message), False
     rollout = replace(rollout, approved=True, phase=PROGRESSING, message="")
-    copies, pending = ([copy for copy in some if not copy.skipped] for some in (copies, outdated))
+    copies, pending = ([copy for copy in group if not copy.skipped] for group in (copies, outdated))
     for current in copies:
         if current.failure and current not in pending and current.confirms(entries[current.cluster]):
             return _failed(rollout, situation, f"{current.cluster}: {current.failure}"), False

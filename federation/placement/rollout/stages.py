@@ -51,24 +51,24 @@ class Stages:
 NO_STAGES = Stages()
 
 
-def stages_of(given: Object | None) -> Stages:
+def stages_of(fields: Object | None) -> Stages:
     """Parse a policy's `spec.rollout`. Raises ValueError."""
-    if not given:
+    if not fields:
         return NO_STAGES
-    stages = tuple(_stage(stage) for stage in given.get("stages") or ())
+    stages = tuple(_stage(stage) for stage in fields.get("stages") or ())
     if len({stage.name for stage in stages}) < len(stages):
         raise ValueError("stage names must be unique")
-    deadline = given.get("progressDeadlineSeconds") or DEFAULT_DEADLINE
-    return Stages(stages, deadline, given.get("onFailure") == "Rollback")
+    deadline = fields.get("progressDeadlineSeconds") or DEFAULT_DEADLINE
+    return Stages(stages, deadline, fields.get("onFailure") == "Rollback")
 
 
-def _stage(given: Object) -> Stage:
-    traffic = given.get("traffic") or {}
+def _stage(fields: Object) -> Stage:
+    traffic = fields.get("traffic") or {}
     return Stage(
-        name=given["name"],
-        clusters=affinity_of(given.get("clusters")),
-        soak_seconds=given.get("soakSeconds") or 0,
-        approval=given.get("approval") == "Manual",
+        name=fields["name"],
+        clusters=affinity_of(fields.get("clusters")),
+        soak_seconds=fields.get("soakSeconds") or 0,
+        approval=fields.get("approval") == "Manual",
         drain_seconds=traffic.get("drainSeconds", DEFAULT_DRAIN) if traffic.get("drain") else None,
         traffic_percent=traffic.get("percent"),
     )

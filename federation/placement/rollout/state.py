@@ -92,25 +92,25 @@ class Rollout:
         return next((entry for entry in self.clusters if entry.cluster == cluster), None)
 
 
-def rollout_of(given: Object | None) -> Rollout | None:
+def rollout_of(fields: Object | None) -> Rollout | None:
     """Parse a Placement's `spec.rollout`."""
-    if not given:
+    if not fields:
         return None
     return Rollout(
-        clusters=tuple(_cluster_of(entry) for entry in given.get("clusters") or ()),
-        revisions={revision["name"]: revision.get("content") or "" for revision in given.get("revisions") or ()},
-        target=given.get("target") or "",
-        stable=given.get("stable") or "",
-        cause=given.get("cause") or "",
-        number=given.get("number") or 0,
-        phase=given.get("phase") or COMPLETE,
-        message=given.get("message") or "",
-        stages=tuple(given.get("stages") or ()),
-        stage=given.get("stage") or "",
-        approved=bool(given.get("approved")),
-        since=given.get("since") or "",
-        ready_since=given.get("readySince") or "",
-        inherited=given.get("inheritedGeneration"),
+        clusters=tuple(_cluster_of(entry) for entry in fields.get("clusters") or ()),
+        revisions={revision["name"]: revision.get("content") or "" for revision in fields.get("revisions") or ()},
+        target=fields.get("target") or "",
+        stable=fields.get("stable") or "",
+        cause=fields.get("cause") or "",
+        number=fields.get("number") or 0,
+        phase=fields.get("phase") or COMPLETE,
+        message=fields.get("message") or "",
+        stages=tuple(fields.get("stages") or ()),
+        stage=fields.get("stage") or "",
+        approved=bool(fields.get("approved")),
+        since=fields.get("since") or "",
+        ready_since=fields.get("readySince") or "",
+        inherited=fields.get("inheritedGeneration"),
     )
 
 
@@ -134,19 +134,19 @@ def stored_form(rollout: Rollout) -> Object:
     )
 
 
-def _cluster_of(given: Object) -> ClusterRollout:
-    runs, grant = _version_of(given), given.get("grant")
+def _cluster_of(fields: Object) -> ClusterRollout:
+    runs, grant = _version_of(fields), fields.get("grant")
     return ClusterRollout(
-        cluster=given["name"],
+        cluster=fields["name"],
         runs=runs,
-        good=_version_of(given["lastGood"]) if "lastGood" in given else runs,
-        step=given.get("step") or 1,
-        state=given.get("state") or UPDATED,
-        stage=given.get("stage") or "",
+        good=_version_of(fields["lastGood"]) if "lastGood" in fields else runs,
+        step=fields.get("step") or 1,
+        state=fields.get("state") or UPDATED,
+        stage=fields.get("stage") or "",
         grant=Budget(grant["maxUnavailable"], grant["maxSurge"]) if grant else None,
-        since=given.get("since") or "",
-        traffic=given.get("trafficPercent"),
-        settings=given.get("settings") or "",
+        since=fields.get("since") or "",
+        traffic=fields.get("trafficPercent"),
+        settings=fields.get("settings") or "",
     )
 
 
@@ -168,8 +168,8 @@ def _stored_cluster(entry: ClusterRollout) -> Object:
     return stored
 
 
-def _version_of(given: Object) -> Version:
-    return Version(given.get("revision") or "", given.get("patch") or "", given.get("partition") or 0)
+def _version_of(fields: Object) -> Version:
+    return Version(fields.get("revision") or "", fields.get("patch") or "", fields.get("partition") or 0)
 
 
 def _stored_version(version: Version) -> Object:

@@ -97,16 +97,16 @@ def aggregate(template: Object, reports: Iterable[Reported], rule: KindRule = NO
     `reports` must include every cluster in the plan, even those without a copy yet. `rule` is the kind's KindRule.
     """
     kind = group_kind(template)
-    every = sorted(reports, key=lambda report: report.cluster)
-    known = [report for report in every if not report.staying]
+    all_reports = sorted(reports, key=lambda report: report.cluster)
+    known = [report for report in all_reports if not report.staying]
     if kind in OWN_STATUS:
         return None
     if rule.summed and not rule.status:
-        return _sum_counts(template, every, _Counts((), rule.summed))
+        return _sum_counts(template, all_reports, _Counts((), rule.summed))
     if rule.status:
         return _aggregate_by_rule(template, known, rule)
     if kind in SUMMED:
-        status = _sum_counts(template, every, SUMMED[kind])
+        status = _sum_counts(template, all_reports, SUMMED[kind])
         return status | _revisions(known) if kind == STATEFUL_SET else status
     special = _SPECIAL.get(kind)
     if special is not None:

@@ -42,8 +42,8 @@ def events(placement: Object) -> list[Object]:
     """Return the entries as core v1 Events, without apiVersion and kind, like list items."""
     template, metadata = placement["spec"]["template"], placement["metadata"]
     namespace = template.get("namespace") or "default"  # the namespace for Events of cluster-scoped objects
-    about = {"apiVersion": template["apiVersion"], "kind": template["kind"], "name": template["name"]}
-    about |= {name: template[name] for name in ("namespace", "uid") if template.get(name)}
+    involved = {"apiVersion": template["apiVersion"], "kind": template["kind"], "name": template["name"]}
+    involved |= {name: template[name] for name in ("namespace", "uid") if template.get(name)}
     return [
         {
             "metadata": {
@@ -52,7 +52,7 @@ def events(placement: Object) -> list[Object]:
                 "uid": f"{metadata['uid']}-{number}",
                 "creationTimestamp": entry.at,
             },
-            "involvedObject": about,
+            "involvedObject": involved,
             "reason": entry.reason,
             "message": entry.message[:_MESSAGE],
             "source": {"component": COMPONENT},

@@ -26,22 +26,25 @@ def aggregate_job(template: Object, statuses: Mapping[str, Object | None]) -> Ob
     before: Object = template.get("status") or {}
     if is_finished(template):
         return before
-    spec, every = template.get("spec") or {}, list(statuses.values())
+    spec, all_statuses = template.get("spec") or {}, list(statuses.values())
     status: Object = {
-        field: sum(number(member_status, field) for member_status in every) for field in ("active", "terminating")
+        field: sum(number(member_status, field) for member_status in all_statuses)
+        for field in ("active", "terminating")
     }
-    status["ready"] = min(status["active"], sum(number(member_status, "ready") for member_status in every))
-    succeeded = sum(number(member_status, "succeeded") for member_status in every)
+    status["ready"] = min(status["active"], sum(number(member_status, "ready") for member_status in all_statuses))
+    succeeded = sum(number(member_status, "succeeded") for member_status in all_statuses)
     status["succeeded"] = max(succeeded, number(before, "succeeded"))
-    status["failed"] = max(sum(number(member_status, "failed") for member_status in every), number(before, "failed"))
-    failing = is_true(before, "FailureTarget") or any(
-        is_true(member_status, "FailureTarget", _FAILED) for member_status in every
+    status["failed"] = max(
+        sum(number(member_status, "failed") for member_status in all_statuses), number(before, "failed")
     )
-    ended = bool(every) and all(is_true(member_status, _COMPLETE, _FAILED) for member_status in every)
+    failing = is_true(before, "FailureTarget") or any(
+        is_true(member_status, "FailureTarget", _FAILED) for member_status in all_statuses
+    )
+    ended = bool(all_statuses) and all(is_true(member_status, _COMPLETE, _FAILED) for member_status in all_statuses)
     wanted = spec.get("completions")
     lacking = isinstance(wanted, int) and succeeded < wanted and not spec.get("successPolicy")
     started = before.get("startTime") if not spec.get("suspend") else None
-    started = started or _earliest(every, "startTime")
+    started = started or _earliest(all_statuses, "startTime")
     conditions = _non_terminal_conditions(statuses)
     if failing:
         conditions.append(_terminal_condition(before, statuses, "FailureTarget", _FAILED))
@@ -49,7 +52,7 @@ def aggregate_job(template: Object, statuses: Mapping[str, Object | None]) -> Ob
         status["active"] = status["terminating"] = status["ready"] = 0
         ends = [
             member_status["completionTime"]
-            for member_status in every
+            for member_status in all_statuses
             if member_status and member_status.get("completionTime")
         ]
         last = max([*ends, *([started] if started else [])], default=template["metadata"].get("creationTimestamp"))

@@ -62,7 +62,7 @@ def rights_of(policy: Object) -> AuthorRights:
     if text is None:
         return UNCHECKED
     try:
-        given = json.loads(text)
-        return AuthorRights(str(given["user"]), frozenset(given["kinds"]), given["administrator"] is True)
+        parsed = json.loads(text)
+        return AuthorRights(str(parsed["user"]), frozenset(parsed["kinds"]), parsed["administrator"] is True)
     except (ValueError, KeyError, TypeError, RecursionError):
         return _NO_RIGHTS

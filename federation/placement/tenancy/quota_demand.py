@@ -31,9 +31,9 @@ def member_quotas(
     total, shares = amounts_of(template["spec"].get("hard")), shares_of(template)
     placed = {item["name"] for item in placement["spec"].get("clusters") or ()} & set(reachable)
     demands = {cluster: _Demand() for cluster in placed}
-    for other, where in others:
-        reports = _reports(where)
-        for entry in where["spec"].get("clusters") or ():
+    for other, other_placement in others:
+        reports = _reports(other_placement)
+        for entry in other_placement["spec"].get("clusters") or ():
             if entry["name"] in demands:
                 _add(demands[entry["name"]], template, other, entry, reports.get(entry["name"]) or {})
     reports = _reports(placement)

@@ -58,10 +58,10 @@ def is_shared(resource: str) -> bool:
     return not resource.startswith("services.")
 
 
-def amounts_of(given: Mapping[str, object] | None) -> Amounts:
+def amounts_of(quantities: Mapping[str, object] | None) -> Amounts:
     """Parse the shared resources. Invalid quantities, which only a faulty member reports, are omitted."""
     amounts = {}
-    for name, text in (given or {}).items():
+    for name, text in (quantities or {}).items():
         try:
             if is_shared(name):
                 amounts[name] = Quantity.parse(str(text)).milli

@@ -71,13 +71,13 @@ class Configuration:
         Only workloads under the same `policy` are waited for, because those of another may have another order.
         """
         for user in users:
-            given = next(
+            user_assignment = next(
                 (assignment for assignment in user.record.clusters if assignment.cluster == copy.cluster), None
             )
             entry = user.rollout.of(copy.cluster)
-            if given is None or entry is None:
+            if user_assignment is None or entry is None:
                 continue
-            if not is_ready(user.ref, given, user.reports.get(copy.cluster, NO_REPORT)):
+            if not is_ready(user.ref, user_assignment, user.reports.get(copy.cluster, NO_REPORT)):
                 copy = replace(copy, healthy=False, problem=f"the Pods of {user.title} are not ready")
             if user.record.policy != policy:
                 continue

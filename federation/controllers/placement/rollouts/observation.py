@@ -36,39 +36,39 @@ class Observer:
     stages: Stages
     unconfirmed: Collection[str]
 
-    def version(self, given: Assignment, revision: str, content: Object) -> tuple[Version, int | None] | None:
+    def version(self, assignment: Assignment, revision: str, content: Object) -> tuple[Version, int | None] | None:
         """Return a cluster's version of a revision and its replicas after overrides, or None if these fail."""
         partition = partition_of(self.template) if group_kind(self.template) == STATEFUL_SET else 0
         if not self.overrides or group_kind(self.template) not in ROLLING_KINDS:
-            return Version(revision, partition=partition), given.running
-        rendered = render(with_content(self.template, content), given)
-        result = override(rendered, self.members[given.cluster], self.overrides)
+            return Version(revision, partition=partition), assignment.running
+        rendered = render(with_content(self.template, content), assignment)
+        result = override(rendered, self.members[assignment.cluster], self.overrides)
         if result.fault:
             return None
         replicas = (result.obj.get("spec") or {}).get("replicas")
         patch = patch_between(content, content_of(result.obj))
         return Version(revision, patch, partition), replicas if isinstance(replicas, int) else None
 
-    def copy(self, given: Assignment, entry: ClusterRollout, revision: str, content: Object) -> Copy:
-        kind, member = group_kind(self.template), self.members[given.cluster]
-        report = self.report(given.cluster)
-        known_version = self.version(given, revision, content)
+    def copy(self, assignment: Assignment, entry: ClusterRollout, revision: str, content: Object) -> Copy:
+        kind, member = group_kind(self.template), self.members[assignment.cluster]
+        report = self.report(assignment.cluster)
+        known_version = self.version(assignment, revision, content)
         target, replicas = known_version or (entry.runs if entry.runs.revision == revision else Version(revision), None)
-        pods = _pods(kind, given, report, replicas) if kind in ROLLING_KINDS else Pods()
+        pods = _pods(kind, assignment, report, replicas) if kind in ROLLING_KINDS else Pods()
         copy = Copy(
-            cluster=given.cluster,
+            cluster=assignment.cluster,
             target=target,
             stage=self.stages.stage_of(member),
             pods=pods,
-            offset=max(0, (given.ordinal_start or 0) - first_ordinal(self.template)),
+            offset=max(0, (assignment.ordinal_start or 0) - first_ordinal(self.template)),
             step=confirmed_step(report, self.record.generation),
             healthy=not pods.missing
             if kind in ROLLING_KINDS
-            else is_ready(self.info.ref, given, report, self.info.rule),
+            else is_ready(self.info.ref, assignment, report, self.info.rule),
             lost=not member.reachable,
             suspect=not member.ready,
-            doubted=given.cluster in self.unconfirmed,
-            suspended=self.record.suspended or given.cluster in self.record.suspended_in,
+            doubted=assignment.cluster in self.unconfirmed,
+            suspended=self.record.suspended or assignment.cluster in self.record.suspended_in,
             absent=report.state in (CONFLICT, FAILED) and report.status is None,
             problem=report.message if report.state in (CONFLICT, FAILED) else "",
             failure="the Deployment exceeded its progress deadline" if _reason(report) == DEADLINE_EXCEEDED else "",
@@ -98,10 +98,10 @@ def confirmed_step(report: Report, generation: int | None) -> int | None:
     return report.step
 
 
-def _pods(kind: tuple[str, str], given: Assignment, report: Report, replicas: int | None) -> Pods:
+def _pods(kind: tuple[str, str], assignment: Assignment, report: Report, replicas: int | None) -> Pods:
     status = report.status or {}
     mid_update = _reason(report) not in ("", DONE) or status.get("currentRevision") != status.get("updateRevision")
-    if replicas is None and mid_update and (decided := given.scaled or given.initial):
+    if replicas is None and mid_update and (decided := assignment.scaled or assignment.initial):
         replicas = decided  # during an update, the number of Pods differs from the autoscaler's decision
     return pods_of(kind, report.status, replicas)
 

@@ -135,9 +135,9 @@ class Update:
             settings |= {"replicas": len(held), "ordinals": {"start": held.start} if held.start else None}
         return replace(entry, settings=text_of(settings) if settings else "")
 
-    def _as_ordered(self, given: Assignment) -> Assignment:
-        held = self._ranges.get(given.cluster)
-        return given if held is None else replace(given, replicas=len(held), ordinal_start=held.start)
+    def _as_ordered(self, assignment: Assignment) -> Assignment:
+        held = self._ranges.get(assignment.cluster)
+        return assignment if held is None else replace(assignment, replicas=len(held), ordinal_start=held.start)
 
     def _ordinals(self, rollout: Rollout) -> Mapping[str, range]:
         """Return the ordinals of the clusters that may not scale to their assignment yet."""
