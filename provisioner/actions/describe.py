@@ -155,9 +155,9 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
     record = dataclasses.replace(record, ingress=_ingress(network, known, options))
     spec = describe_record(home, record)
     if known:
-        have = describe_record(home, known)
-        reject_immutable_changes(home, have, spec)
-        if earlier_issuers := issuers_to_remember(have, spec):
+        current = describe_record(home, known)
+        reject_immutable_changes(home, current, spec)
+        if earlier_issuers := issuers_to_remember(current, spec):
             record = dataclasses.replace(record, earlier_issuers=earlier_issuers)
             spec = with_earlier_issuers(spec, earlier_issuers)
     require_numbers(home, spec, options.masters, options.etcd_members)
@@ -324,9 +324,9 @@ def _cloud_record(home: ClusterHome, known: ClusterRecord | None, options: Clust
             next_step="Specify them with --zones.",
         )
     provider = Provider(options.provider or (known.provider if known else ""))
-    where = dataclasses.replace(options.cloud, region=options.region)
+    cloud_options = dataclasses.replace(options.cloud, region=options.region)
     numbers = {"nodes": options.nodes, "masters": options.masters, "etcd_members": options.etcd_members}
-    return cloud_record(home, known, provider, where, **numbers)
+    return cloud_record(home, known, provider, cloud_options, **numbers)
 
 
 def _local_record(home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions) -> ClusterRecord:
@@ -346,11 +346,11 @@ def _local_record(home: ClusterHome, known: ClusterRecord | None, options: Clust
         options.pod_cidr or (known.pod_cidr if known else ""),
     )
     if known:
-        had = _networks(known.service_cidr, known.pod_cidr)
-        if networks != had and networks.families == had.families:
+        current = _networks(known.service_cidr, known.pod_cidr)
+        if networks != current and networks.families == current.families:
             raise InventoryError(
                 f"cluster {home.name} cannot change its networks",
-                why=f"it uses {had.service_cidr} for Services and {had.pod_cidr} for Pods",
+                why=f"it uses {current.service_cidr} for Services and {current.pod_cidr} for Pods",
                 next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
             )
     subnet = known.subnet if known else free_subnet(home, networks)
@@ -457,8 +457,8 @@ def _topology_labels(record: ClusterRecord) -> dict[str, str]:
 
 def _networks(service_cidr: str, pod_cidr: str) -> NetworkSettings:
     """Build the network settings. Raises InvalidInventoryError for an invalid CIDR."""
-    given = {"service_cidr": service_cidr, "pod_cidr": pod_cidr}
-    if errors := section_faults("network", given):
+    values = {"service_cidr": service_cidr, "pod_cidr": pod_cidr}
+    if errors := section_faults("network", values):
         raise InvalidInventoryError("command line", errors)
     default = NetworkSettings()
     return NetworkSettings(service_cidr=service_cidr or default.service_cidr, pod_cidr=pod_cidr or default.pod_cidr)

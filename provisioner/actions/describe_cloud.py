@@ -125,33 +125,37 @@ def _new_settings(provider: Provider, options: CloudOptions) -> CloudSettings:
 
 def _require_networks(texts: Iterable[str]) -> None:
     """Raise InventoryError unless all values are IPv4 CIDRs."""
-    for given in texts:
+    for text in texts:
         try:
-            ipaddress.IPv4Network(given)
+            ipaddress.IPv4Network(text)
         except ValueError as error:
             raise InventoryError(
-                f"{given} is not a valid IPv4 network",
+                f"{text} is not a valid IPv4 network",
                 why=str(error),
                 next_step="Use CIDR notation, e.g. 198.51.100.0/24.",
             ) from error
 
 
-def _with_admins(home: ClusterHome, provider: Provider, have: CloudSettings, options: CloudOptions) -> CloudSettings:
+def _with_admins(home: ClusterHome, provider: Provider, current: CloudSettings, options: CloudOptions) -> CloudSettings:
     """Apply changed admin CIDRs, which may be updated on an existing cluster. Raises InventoryError."""
-    if not have.is_public or not options.admin_cidrs or {*options.admin_cidrs} == {*admin_networks(have.admin_cidrs)}:
-        return have
-    if provider is Provider.HETZNER and have.load_balancer and ANYWHERE not in options.admin_cidrs:
+    if (
+        not current.is_public
+        or not options.admin_cidrs
+        or {*options.admin_cidrs} == {*admin_networks(current.admin_cidrs)}
+    ):
+        return current
+    if provider is Provider.HETZNER and current.load_balancer and ANYWHERE not in options.admin_cidrs:
         raise InventoryError(
             f"{home.kind} {home.name} has a load balancer that is open to the Internet",
             why="Hetzner load balancers cannot be firewalled, and certificates contain its name",
             next_step=f"Keep --admin-cidr {ANYWHERE}, or choose another name.",
         )
-    return dataclasses.replace(have, admin_cidrs=options.admin_cidrs, is_prepared=False)
+    return dataclasses.replace(current, admin_cidrs=options.admin_cidrs, is_prepared=False)
 
 
 def _reject_aws_only_options(provider: Provider, options: CloudOptions) -> None:
     """Reject AWS-only options for other providers."""
-    given = {
+    flags = {
         "--aws-profile": options.profile,
         "--subnets": options.subnets,
         "--private": options.private,
@@ -159,7 +163,7 @@ def _reject_aws_only_options(provider: Provider, options: CloudOptions) -> None:
         "--spot-workers": options.spot_workers,
         "--control-role": options.control_role not in ("", NONE),
     }
-    if provider is not Provider.AWS and (unsupported := [option for option, message in given.items() if message]):
+    if provider is not Provider.AWS and (unsupported := [option for option, message in flags.items() if message]):
         raise InventoryError(
             f"{' and '.join(unsupported)} cannot be used with {provider}",
             why="only AWS supports this",
@@ -181,23 +185,23 @@ def _has_machines(home: ClusterHome) -> bool:
     )
 
 
-def _with_other_machines(provider: Provider, have: CloudSettings, options: CloudOptions) -> CloudSettings:
+def _with_other_machines(provider: Provider, current: CloudSettings, options: CloudOptions) -> CloudSettings:
     """Apply other instance types or another image to a cluster that has no machine yet. Raises InventoryError."""
-    types = (have.instance_type, *have.substitutes)
-    if options.instance_types in ((), types) and _is_same_image(have, options):
-        return have
-    image = options.image or have.image_name or have.image
+    types = (current.instance_type, *current.substitutes)
+    if options.instance_types in ((), types) and _is_same_image(current, options):
+        return current
+    image = options.image or current.image_name or current.image
     chosen = _CHOOSING[provider](
         CloudOptions(
-            region=have.region,
-            profile=have.profile,
-            zones=have.zones,
+            region=current.region,
+            profile=current.profile,
+            zones=current.zones,
             instance_types=options.instance_types or types,
             image=image,
         )
     )
     return dataclasses.replace(
-        have,
+        current,
         instance_type=chosen.instance_types[0],
         substitutes=chosen.instance_types[1:],
         type_of_host={},
@@ -209,23 +213,25 @@ def _with_other_machines(provider: Provider, have: CloudSettings, options: Cloud
     )
 
 
-def _image_exists(provider: Provider, have: CloudSettings) -> bool:
+def _image_exists(provider: Provider, current: CloudSettings) -> bool:
     if provider is Provider.HETZNER:
-        return hetzner_choices.image_exists(have.image)
-    return find_image(Session(have.region, have.profile), have.image) is not None
+        return hetzner_choices.image_exists(current.image)
+    return find_image(Session(current.region, current.profile), current.image) is not None
 
 
-def _with_successor_image(provider: Provider, have: CloudSettings, image: str) -> CloudSettings:
+def _with_successor_image(provider: Provider, current: CloudSettings, image: str) -> CloudSettings:
     """Use another image for future machines, because the cloud has withdrawn the recorded one."""
-    options = CloudOptions(region=have.region, profile=have.profile, architecture=have.architecture, image=image)
-    chosen = _CHOOSING[provider](dataclasses.replace(options, instance_types=(have.instance_type,)))
-    if chosen.user != have.user:
+    options = CloudOptions(
+        region=current.region, profile=current.profile, architecture=current.architecture, image=image
+    )
+    chosen = _CHOOSING[provider](dataclasses.replace(options, instance_types=(current.instance_type,)))
+    if chosen.user != current.user:
         raise InventoryError(
-            f"the image {image} cannot replace {have.image_name or have.image}",
-            why=f"its SSH user is {chosen.user}, but that of the existing hosts is {have.user}",
+            f"the image {image} cannot replace {current.image_name or current.image}",
+            why=f"its SSH user is {chosen.user}, but that of the existing hosts is {current.user}",
             next_step="Specify an image of the same distribution, or add a node pool with this image.",
         )
-    return dataclasses.replace(have, image=chosen.image, image_name=image_name(image), is_prepared=False)
+    return dataclasses.replace(current, image=chosen.image, image_name=image_name(image), is_prepared=False)
 
 
 def _role(provider: Provider, options: CloudOptions) -> str:
@@ -234,24 +240,27 @@ def _role(provider: Provider, options: CloudOptions) -> str:
     return options.control_role or MADE
 
 
-def _is_same_image(have: CloudSettings, options: CloudOptions) -> bool:
-    return not options.image or image_name(options.image) in (have.image, have.image_name)
+def _is_same_image(current: CloudSettings, options: CloudOptions) -> bool:
+    return not options.image or image_name(options.image) in (current.image, current.image_name)
 
 
-def _reject_immutable_changes(home: ClusterHome, have: CloudSettings, options: CloudOptions) -> None:
+def _reject_immutable_changes(home: ClusterHome, current: CloudSettings, options: CloudOptions) -> None:
     requested = {
-        "--region": (options.region, have.region),
-        "--zones": (options.zones, have.zones),
-        "--instance-type": (options.instance_types, (have.instance_type, *have.substitutes)),
-        "--spot-workers": ("yes" if options.spot_workers else "", "yes" if have.spot_workers else "no"),
-        "--image": ("" if _is_same_image(have, options) else options.image, have.image_name or have.image),
-        "--network": (options.network, have.network),
-        "--dns-name": (options.dns_name, have.dns_name),
-        "--private": (options.private, have.way_out),
-        "--subnets": (tuple(sorted(options.subnets)), tuple(sorted(have.given.subnets.values())) if have.given else ()),
-        "--admin-cidr": (tuple(sorted(options.admin_cidrs)), tuple(sorted(admin_networks(have.admin_cidrs)))),
-        "--ssh-via": (options.ssh_via, "public" if have.is_public else "private"),
-        "--control-role": (options.control_role if have.control_role else "", have.control_role),
+        "--region": (options.region, current.region),
+        "--zones": (options.zones, current.zones),
+        "--instance-type": (options.instance_types, (current.instance_type, *current.substitutes)),
+        "--spot-workers": ("yes" if options.spot_workers else "", "yes" if current.spot_workers else "no"),
+        "--image": ("" if _is_same_image(current, options) else options.image, current.image_name or current.image),
+        "--network": (options.network, current.network),
+        "--dns-name": (options.dns_name, current.dns_name),
+        "--private": (options.private, current.way_out),
+        "--subnets": (
+            tuple(sorted(options.subnets)),
+            tuple(sorted(current.given.subnets.values())) if current.given else (),
+        ),
+        "--admin-cidr": (tuple(sorted(options.admin_cidrs)), tuple(sorted(admin_networks(current.admin_cidrs)))),
+        "--ssh-via": (options.ssh_via, "public" if current.is_public else "private"),
+        "--control-role": (options.control_role if current.control_role else "", current.control_role),
     }
     for option, (wanted, now) in requested.items():
         if wanted and wanted != now:

@@ -39,7 +39,7 @@ async def planned_follow_up(run: Run, record: ClusterRecord) -> tuple[Change, ..
         with contextlib.suppress(ApiError, TimeoutError):  # the other phases report that the API is down
             async with asyncio.timeout(API_TIMEOUT), _disk_steps(run, record) as (steps, _):
                 disks = [step.what for step in steps]
-    changes = (Change(CLOUD_DISKS, what) for what in disks)
+    changes = (Change(CLOUD_DISKS, description) for description in disks)
     return (*_key_changes(run), *changes, *pending_pool_changes(run.home.name, record))
 
 

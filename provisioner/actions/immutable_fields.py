@@ -6,17 +6,17 @@ from provisioner.errors import InventoryError
 from provisioner.state import FEDERATION, ClusterHome
 
 
-def reject_immutable_changes(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
+def reject_immutable_changes(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
     """Raise InventoryError if `wanted` changes an immutable field."""
-    _reject_changed_ip_families(home, have, wanted)
-    _reject_changed_members(home, have, wanted)
-    if have.quorum_formed and not have.federation:
-        _reject_changed_network(home, have, wanted)
-        _reject_changed_data_directories(home, have, wanted)
+    _reject_changed_ip_families(home, current, wanted)
+    _reject_changed_members(home, current, wanted)
+    if current.quorum_formed and not current.federation:
+        _reject_changed_network(home, current, wanted)
+        _reject_changed_data_directories(home, current, wanted)
 
 
-def _reject_changed_network(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
-    old, new = have.network, wanted.network
+def _reject_changed_network(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
+    old, new = current.network, wanted.network
     is_changed = {
         "service_cidr": old.service_networks != new.service_networks,
         "pod_cidr": old.pod_networks != new.pod_networks,
@@ -34,8 +34,8 @@ def _reject_changed_network(home: ClusterHome, have: ClusterSpec, wanted: Cluste
         )
 
 
-def _reject_changed_data_directories(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
-    before = {host.name: bind_mounts(host) for host in have.hosts}
+def _reject_changed_data_directories(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
+    before = {host.name: bind_mounts(host) for host in current.hosts}
     for host in wanted.hosts:
         if before.get(host.name, bind_mounts(host)) != bind_mounts(host):
             raise InventoryError(
@@ -46,44 +46,44 @@ def _reject_changed_data_directories(home: ClusterHome, have: ClusterSpec, wante
             )
 
 
-def _reject_changed_ip_families(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
-    if have.network.families != wanted.network.families:
+def _reject_changed_ip_families(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
+    if current.network.families != wanted.network.families:
         raise InventoryError(
-            f"{home.kind} {home.name} cannot change from {have.network.families} to {wanted.network.families}",
+            f"{home.kind} {home.name} cannot change from {current.network.families} to {wanted.network.families}",
             why="Nodes keep their Pod CIDRs, and Services their IP families, from when they were created",
             next_step=f"Create another cluster and migrate to it, or run `{home.command('destroy')}` first.",
         )
 
 
-def _reject_changed_members(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
+def _reject_changed_members(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
     """
     Reject changed members. Dedicated commands change them one at a time; a different list here would split the quorum.
     """
     for role in (Role.FEDERATION, Role.ETCD, Role.CONTROL_PLANE):
-        old, new = (sorted(h.name for h in spec.with_role(role)) for spec in (have, wanted))
+        old, new = (sorted(h.name for h in spec.with_role(role)) for spec in (current, wanted))
         if old != new:
             raise InventoryError(
-                f"{home.kind} {have.name} exists with other hosts for {role}",
+                f"{home.kind} {current.name} exists with other hosts for {role}",
                 why=f"it has {', '.join(old)}, but you requested {', '.join(new)}",
                 next_step=_other_members(home, role),
             )
-    gone = sorted({h.name for h in have.hosts} - {h.name for h in wanted.hosts})
+    gone = sorted({h.name for h in current.hosts} - {h.name for h in wanted.hosts})
     if gone:
         raise InventoryError(
-            f"cluster {have.name} would lose {len(gone)} hosts",
+            f"cluster {current.name} would lose {len(gone)} hosts",
             why=f"{', '.join(gone)} are no longer listed",
-            next_step=f"Use `provision nodes remove {have.name} {' '.join(gone)}`, which drains them first.",
+            next_step=f"Use `provision nodes remove {current.name} {' '.join(gone)}`, which drains them first.",
         )
 
 
 def require_numbers(home: ClusterHome, spec: ClusterSpec, masters: int | None, etcd_members: int | None) -> None:
     """Raise InventoryError if --masters or --etcd contradicts explicit host roles."""
     for option, wanted, role in (("--masters", masters, Role.CONTROL_PLANE), ("--etcd", etcd_members, Role.ETCD)):
-        have = [host.name for host in spec.with_role(role)]
-        if wanted is not None and wanted != len(have):
+        current = [host.name for host in spec.with_role(role)]
+        if wanted is not None and wanted != len(current):
             raise InventoryError(
                 f"{option} {wanted} conflicts with {home.kind} {home.name}",
-                why=f"the hosts have explicit `roles`, and {role} is assigned to {', '.join(have)}",
+                why=f"the hosts have explicit `roles`, and {role} is assigned to {', '.join(current)}",
                 next_step=f"Remove {option}.",
             )
 

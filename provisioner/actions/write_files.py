@@ -14,16 +14,16 @@ from provisioner.run import Run
 
 async def write_files(run: Run, hosts: Sequence[HostSpec]) -> None:
     """Install the files. The hosts' facts must already be gathered. Raises ProvisionError."""
-    for release, some in group_by_release(run, hosts):
-        await configure_hosts(with_etcd_as_it_runs(run), release, some)
+    for release, batch in group_by_release(run, hosts):
+        await configure_hosts(with_etcd_as_it_runs(run), release, batch)
 
 
 def are_written(run: Run, hosts: Sequence[HostSpec]) -> bool:
     """Return whether the facts show that all hosts have the desired files."""
     recorded = read_recorded(run.home)
-    for release, some in group_by_release(run, hosts):
-        inputs = wanted_inputs(with_etcd_as_it_runs(run), release, some)
-        if any(recorded.get(host.name) != (inputs[host.name], run.facts_of(host).files_hash) for host in some):
+    for release, batch in group_by_release(run, hosts):
+        inputs = wanted_inputs(with_etcd_as_it_runs(run), release, batch)
+        if any(recorded.get(host.name) != (inputs[host.name], run.facts_of(host).files_hash) for host in batch):
             return False
     return True
 
@@ -41,4 +41,4 @@ def group_by_release(run: Run, hosts: Sequence[HostSpec]) -> list[tuple[str, lis
     def release(host: HostSpec) -> str:
         return run.facts_of(host).release
 
-    return [(digest, list(some)) for digest, some in groupby(sorted(hosts, key=release), key=release)]
+    return [(digest, list(batch)) for digest, batch in groupby(sorted(hosts, key=release), key=release)]

@@ -23,8 +23,8 @@ def report_cis(work: CommandContext) -> None:
         print_json({"event": "cis", "benchmark": "1.12", "items": listed})
     else:
         for item, status, detail, hosts in results:
-            where = f" (on {', '.join(hosts)})" if hosts else ""
-            click.echo(f"{status.upper():<4}  {item.number:<6}  {item.title}: {detail}{where}")
+            on_hosts = f" (on {', '.join(hosts)})" if hosts else ""
+            click.echo(f"{status.upper():<4}  {item.number:<6}  {item.title}: {detail}{on_hosts}")
         click.echo(
             f"CIS Kubernetes Benchmark 1.12, {len(results)} items: {counts[Status.PASS]} pass, "
             f"{counts[Status.NOT_APPLICABLE]} do not apply, {counts[Status.FAIL]} fail"

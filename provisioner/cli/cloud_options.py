@@ -10,18 +10,18 @@ cloud_options = combined(CLOUD_OPTIONS)
 """Adds the cloud options to a command. `read_cloud_options` parses their values."""
 
 
-def read_cloud_options(given: Mapping[str, Any]) -> CloudOptions:
+def read_cloud_options(options: Mapping[str, Any]) -> CloudOptions:
     return CloudOptions(
-        zones=tuple(filter(None, (zone.strip() for zone in given["zones"].split(",")))),
-        instance_types=tuple(filter(None, (kind.strip() for kind in given["instance_type"].split(",")))),
-        spot_workers=given["spot_workers"],
-        image=given["image"],
-        profile=given["aws_profile"],
-        network=given["network"],
-        private=given["private"] or "",
-        dns_name=given["dns_name"].lower().removesuffix("."),
-        subnets=tuple(filter(None, (subnet.strip() for subnet in given["subnets"].split(",")))),
-        admin_cidrs=tuple(given["admin_cidrs"]),
-        ssh_via=given["ssh_via"] or "",
-        control_role=given["control_role"],
+        zones=tuple(filter(None, (zone.strip() for zone in options["zones"].split(",")))),
+        instance_types=tuple(filter(None, (kind.strip() for kind in options["instance_type"].split(",")))),
+        spot_workers=options["spot_workers"],
+        image=options["image"],
+        profile=options["aws_profile"],
+        network=options["network"],
+        private=options["private"] or "",
+        dns_name=options["dns_name"].lower().removesuffix("."),
+        subnets=tuple(filter(None, (subnet.strip() for subnet in options["subnets"].split(",")))),
+        admin_cidrs=tuple(options["admin_cidrs"]),
+        ssh_via=options["ssh_via"] or "",
+        control_role=options["control_role"],
     )

@@ -79,7 +79,7 @@ def init(
     accept_new_host_keys: bool,
     ask_become_pass: bool,
     skipped: tuple[str, ...],
-    **given: Any,
+    **flags: Any,
 ) -> None:
     """
     Install or reconcile a federation's control plane. Safe to run repeatedly.
@@ -88,26 +88,26 @@ def init(
     """
     addresses = tuple(word.strip() for word in hosts.split(",") if word.strip())
     served, keys = _zone(
-        {key: message for key, message in given.items() if key.startswith("dns_") and key != "dns_name"}
+        {key: message for key, message in flags.items() if key.startswith("dns_") and key != "dns_name"}
     )
-    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
-        home, file = resolve_home(name, inventory, progress, how)
+        home, file = resolve_home(name, inventory, progress, connection)
         options = ClusterOptions(
             nodes=nodes,
             provider=provider or "",
             inventory=file,
             hosts=addresses,
             region=region,
-            cloud=read_cloud_options(given),
+            cloud=read_cloud_options(flags),
             dns_zone=dns_zone,
             served=served,
             zone_keys=keys,
         )
         if dry_run:
-            lifecycle.show_plan(home, options, progress, how, as_json=as_json)
+            lifecycle.show_plan(home, options, progress, connection, as_json=as_json)
             return
-        spec, changes = lifecycle.reconcile(home, options, progress, how)
+        spec, changes = lifecycle.reconcile(home, options, progress, connection)
         if as_json:
             print_json(
                 {
@@ -127,21 +127,21 @@ def init(
             click.echo(f"Nothing to do: federation {name} is up to date.")
 
 
-def _zone(given: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path]]:
+def _zone(flags: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path]]:
     """Return the zone settings and the key files. The settings are None if no DNS option was given."""
-    if not any(given.values()):
+    if not any(flags.values()):
         return None, {}
     served = ZoneSettings(
-        provider=given["dns_provider"] or ZoneSettings().provider,
-        servers=given["dns_servers"],
-        zone_id=given["dns_zone_id"],
-        private=bool(given["dns_private_zone"]),
-        secondaries=given["dns_secondaries"],
+        provider=flags["dns_provider"] or ZoneSettings().provider,
+        servers=flags["dns_servers"],
+        zone_id=flags["dns_zone_id"],
+        private=bool(flags["dns_private_zone"]),
+        secondaries=flags["dns_secondaries"],
     )
     files = {
-        zone_keys.UPDATE_KEY: given["dns_key_file"],
-        zone_keys.TRANSFER_KEY: given["dns_transfer_key_file"],
-        zone_keys.CREDENTIALS: given["dns_credentials_file"],
+        zone_keys.UPDATE_KEY: flags["dns_key_file"],
+        zone_keys.TRANSFER_KEY: flags["dns_transfer_key_file"],
+        zone_keys.CREDENTIALS: flags["dns_credentials_file"],
     }
     return served, {name: path for name, path in files.items() if path is not None}
 
@@ -182,8 +182,8 @@ def restore(context: click.Context, name: str, snapshot: Path, as_json: bool, as
     with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
         has_etcd = bool(work.cluster.spec.with_role(Role.ETCD))
     if has_etcd:
-        given = {"snapshot": str(snapshot.absolute()), "as_json": as_json, "ask_become_pass": ask_become_pass}
-        context.invoke(etcd.commands["restore"], name=name, **given)
+        options = {"snapshot": str(snapshot.absolute()), "as_json": as_json, "ask_become_pass": ask_become_pass}
+        context.invoke(etcd.commands["restore"], name=name, **options)
         return
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
@@ -216,12 +216,12 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @YES
 def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable: bool, purge: bool, sure: bool) -> None:
     """Uninstall a federation from its hosts. Also deletes the resources that were created for it."""
-    how = ConnectionOptions.from_prompt(ask_become_pass)
+    connection = ConnectionOptions.from_prompt(ask_become_pass)
     with reported(as_json) as progress:
         lifecycle.destroy(
             home_of(name),
             progress,
-            how,
+            connection,
             as_json=as_json,
             forget_unreachable=forget_unreachable,
             purge=purge,

@@ -97,16 +97,16 @@ def add(
     skipped: tuple[str, ...],
 ) -> None:
     """Add workers or masters. Adding masters reconfigures every host; adding workers changes no other host."""
-    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     command_line = _command_line(
         "add", name, *(("--control-plane",) if control_plane else ()), count=count, inventory=inventory
     )
     wanted = _approval(digest, dry_run=dry_run, as_json=as_json)
-    with working_on(name, as_json, how) as work:
+    with working_on(name, as_json, connection) as work:
         if pending := pending_change_of(work.home, command_line):
             names = _resume_adding_masters(work, pending, wanted)
-        elif coming := joining(work.home, work.cluster.spec, command_line):
-            names = _add_workers(work, work.cluster, coming, command_line, wanted)
+        elif new_hosts := joining(work.home, work.cluster.spec, command_line):
+            names = _add_workers(work, work.cluster, new_hosts, command_line, wanted)
         else:
             grows = with_new_hosts(
                 work.home, work.cluster, count, work.inventory(inventory), control_plane=control_plane
@@ -142,16 +142,18 @@ def remove(
 
     Masters are removed two at a time, and leave etcd first.
     """
-    how = ConnectionOptions(False, sudo_password(ask_become_pass))
+    connection = ConnectionOptions(False, sudo_password(ask_become_pass))
     command_line = _command_line("remove", name, *hosts)
-    with working_on(name, as_json, how) as work:
+    with working_on(name, as_json, connection) as work:
         home, (spec, record) = work.home, work.cluster
         if pending := pending_change_of(home, command_line):
             change, names = resumed_change(home, spec, "nodes remove", pending, dead=dead), list(pending.going)
         else:
-            going = hosts_named(spec, hosts)
-            left, names = without(record, spec, going), [host.name for host in going]
-            change, begins = first_change(home, spec, "nodes remove", left, (), going, dead=dead, command=command_line)
+            leaving = hosts_named(spec, hosts)
+            left, names = without(record, spec, leaving), [host.name for host in leaving]
+            change, begins = first_change(
+                home, spec, "nodes remove", left, (), leaving, dead=dead, command=command_line
+            )
         run = work.run()
         if pending or change.concerns_masters:
             wanted = _approval(digest, dry_run=dry_run, as_json=as_json)
@@ -167,12 +169,12 @@ def remove(
                 return
         else:
             if dead:
-                work.finish(run, require_dead(run, going))
+                work.finish(run, require_dead(run, leaving))
             data = claims_to_delete(home.path / "admin.conf", names, wanted=delete_volumes)
-            plan = plan_removal(spec, going, dead=dead, data=work.finish(run, data))
+            plan = plan_removal(spec, leaving, dead=dead, data=work.finish(run, data))
             if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
                 return
-            work.finish(run, remove_nodes(run, going, left, plan, drain_timeout=drain_timeout))
+            work.finish(run, remove_nodes(run, leaving, left, plan, drain_timeout=drain_timeout))
         work.print_result(f"Removed {', '.join(names)} from cluster {name}.", cluster=name, removed=names)
 
 
@@ -203,19 +205,19 @@ def replace(
     skipped: tuple[str, ...],
 ) -> None:
     """Replace running or dead hosts with new ones. Works for any master."""
-    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     command_line = _command_line("replace", name, *hosts, inventory=inventory)
-    with working_on(name, as_json, how) as work:
+    with working_on(name, as_json, connection) as work:
         home, spec = work.home, work.cluster.spec
         pending = pending_change_of(home, command_line)
         resumed = pending is not None
         if pending:
             change = resumed_change(home, spec, "nodes replace", pending, dead=dead)
         else:
-            going = hosts_named(spec, hosts)
-            (_, after), new = with_replaced_hosts(home, work.cluster, going, work.inventory(inventory))
+            leaving = hosts_named(spec, hosts)
+            (_, after), new = with_replaced_hosts(home, work.cluster, leaving, work.inventory(inventory))
             change, pending = first_change(
-                home, spec, "nodes replace", after, new, going, dead=dead, command=command_line
+                home, spec, "nodes replace", after, new, leaving, dead=dead, command=command_line
             )
         wanted = _approval(digest, dry_run=dry_run, as_json=as_json)
         if not _execute_change(
@@ -313,12 +315,12 @@ def _resume_adding_masters(work: CommandContext, pending: PendingChange, wanted:
 def _add_workers(
     work: CommandContext,
     cluster: DescribedCluster,
-    coming: Sequence[HostSpec],
+    new_hosts: Sequence[HostSpec],
     command_line: Sequence[str],
     wanted: Approval,
 ) -> list[str]:
-    names = [host.name for host in coming]
-    if not wanted(plan_addition(cluster.spec, coming)):
+    names = [host.name for host in new_hosts]
+    if not wanted(plan_addition(cluster.spec, new_hosts)):
         return []
     begin_joining(work.home, command_line, names)
     while True:

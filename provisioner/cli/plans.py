@@ -15,14 +15,14 @@ CommandT = TypeVar("CommandT", bound=Callable[..., Any])
 
 def DRY_RUN_PLAN(command: CommandT) -> CommandT:  # noqa: N802 - named like the other option decorators
     """Add the --dry-run and --plan options."""
-    given = click.option(
+    plan_option = click.option(
         "--plan",
         "digest",
         default="",
         metavar="DIGEST",
         help="Run only if the plan still has this digest, as printed by --dry-run.",
     )
-    return DRY_RUN(given(command))
+    return DRY_RUN(plan_option(command))
 
 
 def should_execute_plan(plan: ActionPlan, digest: str, *, dry_run: bool, as_json: bool) -> bool:

@@ -17,7 +17,7 @@ MIN_PASSPHRASE = 12
 _SSH_PASSWORD = "hanse.ssh_password"  # noqa: S105 - a key in click's context
 
 
-def secret_in_file(variable: str, what: str, alternative: str) -> str:
+def secret_in_file(variable: str, description: str, alternative: str) -> str:
     """Return the first line of the file in an environment variable, or "" if that is unset. Raises InventoryError."""
     path = os.environ.get(variable)
     if not path:
@@ -27,10 +27,10 @@ def secret_in_file(variable: str, what: str, alternative: str) -> str:
             status = os.fstat(file.fileno())
             if stat.S_ISREG(status.st_mode) and status.st_mode & 0o077:
                 raise InventoryError(
-                    f"the {what} file {path} is accessible to other users",
+                    f"the {description} file {path} is accessible to other users",
                     why=f"its mode is {status.st_mode & 0o777:o}",
-                    next_step=f"Run `{shell_command('chmod', 600, path)}`; change the {what.split()[-1]} if another "
-                    "user may have read it.",
+                    next_step=f"Run `{shell_command('chmod', 600, path)}`; change the {description.split()[-1]} if "
+                    "another user may have read it.",
                 )
             secret = text_file.decode(file.read()).partition("\n")[0]
     except (OSError, text_file.TextError) as error:
@@ -41,9 +41,9 @@ def secret_in_file(variable: str, what: str, alternative: str) -> str:
         ) from error
     if not secret:
         raise InventoryError(
-            f"there is no {what} in {path}",
+            f"there is no {description} in {path}",
             why="its first line is empty",
-            next_step=f"Write the {what.split()[-1]} on the first line.",
+            next_step=f"Write the {description.split()[-1]} on the first line.",
         )
     return secret
 

@@ -162,15 +162,15 @@ def adopt(
     Replaces the keys that no host has: the etcd CA, the front proxy CA and the snapshot key. Other copies of the state
     stop working. If interrupted, run the same command to resume.
     """
-    how = ConnectionOptions.from_prompt(ask_become_pass, accept_new_host_keys=accept_new_host_keys)
+    connection = ConnectionOptions.from_prompt(ask_become_pass, accept_new_host_keys=accept_new_host_keys)
     with reported(as_json) as progress:
-        home, file = resolve_home(name, inventory, progress, how)
+        home, file = resolve_home(name, inventory, progress, connection)
         described = describe_adoption(home, ClusterOptions(inventory=file, masters=masters, etcd_members=etcd_members))
         if not sure and not as_json and sys.stdin.isatty() and sys.stdout.isatty():
             progress.end()
             question = f"Other copies of the state of {home.name} will stop working, and etcd will restart. Continue?"
             click.confirm(question, abort=True, err=True)
-        run = new_run(home, described, progress, how)
+        run = new_run(home, described, progress, connection)
         run = dataclasses.replace(run, operator_files=read_operator_files(run.spec))
         with home.lock():
             run_to_end(connected(run, adopt_cluster(run, described.record, overwrite=overwrite)))

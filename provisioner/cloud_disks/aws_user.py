@@ -39,7 +39,7 @@ def driver_policy(partition: str, region: str, cluster_id: str) -> dict[str, Any
     requested = {f"aws:RequestTag/{key}": value for key, value in tags.items()}
     owned = {f"aws:ResourceTag/{key}": value for key, value in tags.items()}
     statements = [
-        {"Effect": "Allow", "Action": [f"ec2:Describe{what}" for what in _DESCRIBED], "Resource": "*"},
+        {"Effect": "Allow", "Action": [f"ec2:Describe{noun}" for noun in _DESCRIBED], "Resource": "*"},
         allow("CreateVolume CopyVolumes", "volume", requested),
         allow("CreateSnapshot", "snapshot", requested),
         allow("CreateTags", "volume snapshot", {"ec2:CreateAction": ["CreateVolume", "CopyVolumes", "CreateSnapshot"]}),

@@ -138,8 +138,8 @@ class CloudDisks:
     async def _is_current(self, secret: Object | None) -> bool:
         data = {key: base64.b64decode(value) for key, value in ((secret or {}).get("data") or {}).items()}
         if self._provider is Provider.HETZNER:
-            given = os.environ.get(DRIVER_TOKEN, "").strip().encode()
-            return TOKEN in data and given in (b"", data[TOKEN])
+            token = os.environ.get(DRIVER_TOKEN, "").strip().encode()
+            return TOKEN in data and token in (b"", data[TOKEN])
         known = await asyncio.to_thread(self._user().key_ids)
         return ACCESS_KEY in data and data.get(KEY_ID) in [key.encode() for key in known]
 

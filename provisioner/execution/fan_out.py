@@ -38,21 +38,24 @@ class SeveralHostsError(ProvisionError):
 
 
 async def for_each(
-    hosts: Sequence[HostSpec], do: Callable[[HostSpec], Awaitable[ResultT]], *, concurrency: int = MAX_CONCURRENT_HOSTS
+    hosts: Sequence[HostSpec],
+    action: Callable[[HostSpec], Awaitable[ResultT]],
+    *,
+    concurrency: int = MAX_CONCURRENT_HOSTS,
 ) -> Mapping[str, ResultT]:
     """
-    Run `do` on every host and return the results by host name.
+    Run `action` on every host and return the results by host name.
 
     Raises:
         ProvisionError: The single failure, or SeveralHostsError. Other exceptions propagate unchanged.
     """
     slots = asyncio.Semaphore(concurrency)
-    step = getattr(do, "__qualname__", "")
+    step = getattr(action, "__qualname__", "")
 
     async def one(host: HostSpec) -> ResultT:
         async with slots:
             reach(f"before {step} {host.name}")
-            result = await do(host)
+            result = await action(host)
             reach(f"after {step} {host.name}")
             return result
 
@@ -84,30 +87,30 @@ def failures_in(error: ProvisionError) -> list[ProvisionError]:
     return list(error.failures) if isinstance(error, SeveralHostsError) else [error]
 
 
-async def retry_on_connection_loss(do: Callable[[], Awaitable[None]], done: Callable[[], Awaitable[bool]]) -> None:
+async def retry_on_connection_loss(action: Callable[[], Awaitable[None]], done: Callable[[], Awaitable[bool]]) -> None:
     """
-    Run `do`, and retry it if a connection was lost and `done` reports that it did not complete.
+    Run `action`, and retry it if a connection was lost and `done` reports that it did not complete.
 
     Raises ProvisionError, including when the connection is lost repeatedly.
     """
     for _ in range(MAX_CONNECTION_LOSSES):
         try:
-            await do()
+            await action()
         except ProvisionError as error:
             if not all(isinstance(failure, ConnectionLostError) for failure in failures_in(error)):
                 raise
             if not await done():
                 continue
         return
-    await do()
+    await action()
 
 
 class Batcher:
     """Batch work that costs the same for many hosts as for one. Hosts submitted during a batch form the next batch."""
 
-    def __init__(self, do: Callable[[Sequence[HostSpec]], Awaitable[object]], *, delay: float = 0.0) -> None:
+    def __init__(self, action: Callable[[Sequence[HostSpec]], Awaitable[object]], *, delay: float = 0.0) -> None:
         """`delay` is the number of seconds that the first host of a batch waits for others."""
-        self._do = do
+        self._do = action
         self._delay = delay
         self._waiting: list[HostSpec] = []
         self._next: asyncio.Task[None] | None = None

@@ -7,7 +7,7 @@ from typing import TypeVar
 PartT = TypeVar("PartT")
 
 
-async def in_order(after: Mapping[PartT, Collection[PartT]], do: Callable[[PartT], Awaitable[None]]) -> None:
+async def in_order(after: Mapping[PartT, Collection[PartT]], action: Callable[[PartT], Awaitable[None]]) -> None:
     """
     Run all parts. The first failure cancels the running ones and starts no others.
 
@@ -15,14 +15,14 @@ async def in_order(after: Mapping[PartT, Collection[PartT]], do: Callable[[PartT
         after: Each part and its dependencies.
         do: Runs one part.
 
-    Raises the error from `do`, or an ExceptionGroup if several parts failed.
+    Raises the error from `action`, or an ExceptionGroup if several parts failed.
     """
     done = {part: asyncio.Event() for part in after}
 
     async def one(part: PartT) -> None:
         for earlier in after[part]:
             await done[earlier].wait()
-        await do(part)
+        await action(part)
         done[part].set()
 
     try:

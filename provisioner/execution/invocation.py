@@ -15,18 +15,18 @@ def typed_command() -> str:
     context = click.get_current_context(silent=True)
     if context is None:
         return ""
-    given = [
+    values = [
         (parameter, context.params.get(parameter.name or ""))
         for parameter in context.command.params
         if parameter.name not in _PER_RUN_PARAMETERS
         and context.get_parameter_source(parameter.name or "") is ParameterSource.COMMANDLINE
     ]
     arguments = [
-        str(item) for parameter, value in given if isinstance(parameter, click.Argument) for item in _as_tuple(value)
+        str(item) for parameter, value in values if isinstance(parameter, click.Argument) for item in _as_tuple(value)
     ]
     options = [
         word
-        for parameter, value in given
+        for parameter, value in values
         if isinstance(parameter, click.Option)
         for word in _format_option(parameter, value)
     ]

@@ -80,14 +80,14 @@ def freshness(on_hosts: Mapping[str, HostSnapshots], interval: int, now: dt.date
     """
     if not interval:
         return Freshness("Automatic etcd snapshots are disabled: `etcd.snapshot_interval` is 0.", ())
-    everywhere = [(snapshot, host) for host, has in on_hosts.items() for snapshot in has.sizes]
+    everywhere = [(snapshot, host) for host, host_snapshots in on_hosts.items() for snapshot in host_snapshots.sizes]
     newest, host = max(everywhere, key=lambda pair: pair[0].taken, default=(None, ""))
     warnings = [
         f"{name} could not take its last snapshot; see `journalctl -u {UNIT}` on that host"
-        for name, has in on_hosts.items()
-        if has.failed
+        for name, host_snapshots in on_hosts.items()
+        if host_snapshots.failed
     ]
-    begun = max((has.since for has in on_hosts.values() if has.since), default=now)
+    begun = max((host_snapshots.since for host_snapshots in on_hosts.values() if host_snapshots.since), default=now)
     age_minutes = int((now - (newest.taken if newest else begun)).total_seconds() // 60)
     if age_minutes > MISSED * interval:
         warnings.append(

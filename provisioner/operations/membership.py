@@ -47,7 +47,9 @@ class QuorumRefusalError(ProvisionError):
     """The step could cause loss of quorum and was not applied."""
 
 
-def plan_membership(now: Sequence[Member], coming: Sequence[str], going: Collection[str]) -> tuple[MembershipStep, ...]:
+def plan_membership(
+    now: Sequence[Member], joining: Sequence[str], leaving: Collection[str]
+) -> tuple[MembershipStep, ...]:
     """
     Return the steps in order. Steps that an earlier run applied are included and have no effect.
 
@@ -60,13 +62,13 @@ def plan_membership(now: Sequence[Member], coming: Sequence[str], going: Collect
         InventoryError: The resulting member count is even, zero or too high.
         QuorumRefusalError: A step is unsafe.
     """
-    _check_final_count([member.name for member in now if member.voter], coming, going)
-    learners = [member.name for member in now if not member.voter and member.name not in coming]
-    voters = [member for member in now if member.voter and member.name in going]
+    _check_final_count([member.name for member in now if member.voter], joining, leaving)
+    learners = [member.name for member in now if not member.voter and member.name not in joining]
+    voters = [member for member in now if member.voter and member.name in leaving]
     dead = [voter.name for voter in voters if not voter.healthy]
     alive = [voter.name for voter in voters if voter.healthy]
     steps = [MembershipStep(StepKind.REMOVE, name) for name in (*learners, *dead)]
-    for name in coming:
+    for name in joining:
         steps += [MembershipStep(StepKind.ADD, name), MembershipStep(StepKind.PROMOTE, name)]
         if alive:
             steps.append(MembershipStep(StepKind.REMOVE, alive.pop(0)))
@@ -113,11 +115,13 @@ def require_safe(members: Sequence[Member], step: MembershipStep) -> None:
         raise _refusal(step, f"etcd accepts no new member while member {', '.join(unhealthy)} is down")
     if step.kind is StepKind.ADD and (learners := [member.name for member in members if not member.voter]):
         raise _refusal(step, f"{', '.join(learners)} is still a learner, and etcd allows only one learner at a time")
-    then = [member for member in after(members, step) if member.voter]
-    if not _have_quorum(then):
-        healthy = sum(member.healthy for member in then)
+    voters_after = [member for member in after(members, step) if member.voter]
+    if not _have_quorum(voters_after):
+        healthy = sum(member.healthy for member in voters_after)
         raise _refusal(
-            step, f"{healthy} of {len(then)} members would respond afterwards, but quorum needs {len(then) // 2 + 1}"
+            step,
+            f"{healthy} of {len(voters_after)} members would respond afterwards, "
+            f"but quorum needs {len(voters_after) // 2 + 1}",
         )
 
 
@@ -134,20 +138,20 @@ def _refusal(step: MembershipStep, why: str) -> QuorumRefusalError:
     )
 
 
-def _check_final_count(now: Sequence[str], coming: Sequence[str], going: Collection[str]) -> None:
-    end = {*now, *coming} - set(going)
+def _check_final_count(now: Sequence[str], joining: Sequence[str], leaving: Collection[str]) -> None:
+    end = {*now, *joining} - set(leaving)
     if not end:
         raise InventoryError(
             "no etcd member would be left",
             why="etcd stores the entire cluster state",
             next_step="`provision destroy` removes the entire cluster.",
         )
-    if len(end) % 2 == 0 and (coming or set(now) & set(going)):
-        advice = "two masters, or none" if coming else "two masters, or replace one with `provision nodes replace`"
+    if len(end) % 2 == 0 and (joining or set(now) & set(leaving)):
+        advice = "two masters, or none" if joining else "two masters, or replace one with `provision nodes replace`"
         raise InventoryError(
             f"etcd would have {len(end)} members",
             why=even_member_count_message(len(end)),
-            next_step=f"{'Add' if coming else 'Remove'} {advice}.",
+            next_step=f"{'Add' if joining else 'Remove'} {advice}.",
         )
     if len(end) > MAX_ETCD_MEMBERS:
         raise InventoryError(

@@ -57,8 +57,8 @@ def taint_steps(client: ApiClient, plan: Iterable[Action]) -> dict[str, Step]:
     for action in plan:
         end = action.id.rpartition("/")[2]
         if end in (FREE, RESERVE):
-            do = partial(_set_taint, client, action.host, wanted=end == RESERVE)
-            steps[action.id] = Step(do, partial(_has_taint, client, action.host, wanted=end == RESERVE))
+            perform = partial(_set_taint, client, action.host, wanted=end == RESERVE)
+            steps[action.id] = Step(perform, partial(_has_taint, client, action.host, wanted=end == RESERVE))
     return steps
 
 
@@ -67,8 +67,8 @@ async def _has_taint(client: ApiClient, node: str, *, wanted: bool) -> bool:
         obj = await client.get(resources.NODES, node)
     except NotFound:
         return True
-    _, has = _other_taints(obj)
-    return has == wanted
+    _, is_tainted = _other_taints(obj)
+    return is_tainted == wanted
 
 
 async def _set_taint(client: ApiClient, node: str, *, wanted: bool) -> None:
@@ -76,12 +76,12 @@ async def _set_taint(client: ApiClient, node: str, *, wanted: bool) -> None:
     while True:
         try:
             obj = await client.get(resources.NODES, node)
-            others, has = _other_taints(obj)
-            if has != wanted:
-                then = [*others, {"key": key, "effect": effect}] if wanted else others
+            others, is_tainted = _other_taints(obj)
+            if is_tainted != wanted:
+                taints = [*others, {"key": key, "effect": effect}] if wanted else others
                 # Taints are patched as one list, so the resourceVersion protects concurrent changes.
                 version = {"resourceVersion": obj["metadata"]["resourceVersion"]}
-                await client.patch(resources.NODES, node, {"metadata": version, "spec": {"taints": then or None}})
+                await client.patch(resources.NODES, node, {"metadata": version, "spec": {"taints": taints or None}})
         except Conflict:
             continue
         except NotFound:

@@ -38,18 +38,18 @@ class DataHolder:
 
 
 def data_on(
-    going: Collection[str], nodes: Iterable[Object], volumes: Iterable[Object], claims: Iterable[Object]
+    leaving: Collection[str], nodes: Iterable[Object], volumes: Iterable[Object], claims: Iterable[Object]
 ) -> dict[str, list[DataHolder]]:
     """Return the objects that lose their data with each removed host, by host name. Pure."""
-    labels = {name: {HOSTNAME: name} for name in going}  # a Node may be deleted already
+    labels = {name: {HOSTNAME: name} for name in leaving}  # a Node may be deleted already
     labels |= {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
     known = {claim["metadata"]["uid"]: claim for claim in claims}
     by_host: dict[str, list[DataHolder]] = {}
     for volume in volumes:
         if _is_cloud_disk(volume) or (kept := _data_holder(volume, known)) is None:
             continue
-        reaching = [name for name, those in labels.items() if volume_reaches_node(volume, those)]
-        if reaching and set(reaching) <= set(going):
+        reaching = [name for name, node_labels in labels.items() if volume_reaches_node(volume, node_labels)]
+        if reaching and set(reaching) <= set(leaving):
             by_host.setdefault(min(reaching), []).append(kept)
     return by_host
 
@@ -73,14 +73,14 @@ def _is_terminating(obj: Object) -> bool:
     return bool(obj["metadata"].get("deletionTimestamp"))
 
 
-async def find_data(client: ApiClient, going: Collection[str]) -> dict[str, list[DataHolder]]:
+async def find_data(client: ApiClient, leaving: Collection[str]) -> dict[str, list[DataHolder]]:
     """Apply `data_on` to the current cluster. Raises ApiError."""
     volumes = (await client.list(VOLUMES)).get("items") or ()
     bound = [volume for volume in volumes if volume["spec"].get("nodeAffinity") and volume["spec"].get("claimRef")]
     if not bound:
         return {}
     nodes, claims = await client.list(resources.NODES), await client.list(CLAIMS)
-    return data_on(going, nodes.get("items") or (), bound, claims.get("items") or ())
+    return data_on(leaving, nodes.get("items") or (), bound, claims.get("items") or ())
 
 
 async def delete_data(client: ApiClient, kept: Sequence[DataHolder]) -> None:
@@ -91,7 +91,7 @@ async def delete_data(client: ApiClient, kept: Sequence[DataHolder]) -> None:
             await client.delete(holder.resource, holder.key.name, namespace=holder.key.namespace, options=options)
 
 
-async def claims_to_delete(kubeconfig: Path, going: Collection[str], *, wanted: bool) -> Mapping[str, Sequence[str]]:
+async def claims_to_delete(kubeconfig: Path, leaving: Collection[str], *, wanted: bool) -> Mapping[str, Sequence[str]]:
     """
     Return the names of the claims whose data is lost with these hosts, by host.
 
@@ -101,22 +101,24 @@ async def claims_to_delete(kubeconfig: Path, going: Collection[str], *, wanted: 
 
     Raises a ProvisionError that lists them if deletion is not allowed.
     """
-    if not going or not await asyncio.to_thread(kubeconfig.exists):
+    if not leaving or not await asyncio.to_thread(kubeconfig.exists):
         return {}
     async with ApiClient.from_kubeconfig(str(kubeconfig), user_agent="provision") as client:
         try:
-            by_host = await find_data(client, going)
+            by_host = await find_data(client, leaving)
         except ApiError as error:
             if wanted:
                 return {}
             raise ProvisionError(
-                f"cannot determine which claims have data on {', '.join(sorted(going))}",
+                f"cannot determine which claims have data on {', '.join(sorted(leaving))}",
                 why=str(error),
                 next_step="Restore the API, or use --delete-volumes to allow losing any data on these hosts.",
             ) from error
     names = {host: [str(holder) for holder in kept] for host, kept in by_host.items()}
     if names and not wanted:
-        reported = "; ".join(f"{host} has {', '.join(sorted(those))}" for host, those in sorted(names.items()))
+        reported = "; ".join(
+            f"{host} has {', '.join(sorted(claim_names))}" for host, claim_names in sorted(names.items())
+        )
         raise ProvisionError(
             "data would be lost with the hosts",
             why=f"the data of these claims exists only on these hosts: {reported}",

@@ -32,7 +32,7 @@ def _built_in(spec: ClusterSpec) -> dict[str, Path]:
 
 
 def pending_prunes(
-    previous: ClusterSpec, spec: ClusterSpec, kept: Path, given: Mapping[str, bytes] | None
+    previous: ClusterSpec, spec: ClusterSpec, kept: Path, files: Mapping[str, bytes] | None
 ) -> list[str]:
     """
     Describe what the masters will do with each object that is no longer in any manifest.
@@ -41,8 +41,8 @@ def pending_prunes(
         given: The operator's files as just read, or None if the files in `kept` stay.
     """
     before = {path.read_bytes() for path in addon_files(previous, kept).values()}
-    after = {path.read_bytes() for path in (addon_files(spec, kept) if given is None else _built_in(spec)).values()}
-    after |= {text for name, text in (given or {}).items() if name.startswith(f"{ADDONS}/")}
+    after = {path.read_bytes() for path in (addon_files(spec, kept) if files is None else _built_in(spec)).values()}
+    after |= {text for name, text in (files or {}).items() if name.startswith(f"{ADDONS}/")}
     if before <= after:
         return []
     defined, lines = _objects(after), []

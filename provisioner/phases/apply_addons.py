@@ -173,12 +173,12 @@ async def _differences(client: ApiClient, spec: ClusterSpec) -> list[tuple[str, 
     for resource, wanted in addons(spec):
         metadata = wanted["metadata"]
         try:
-            have = await client.get(resource, metadata["name"], namespace=metadata.get("namespace", ""))
+            actual = await client.get(resource, metadata["name"], namespace=metadata.get("namespace", ""))
         except NotFound:
             if wanted.get("data") != _NO_ADDRESSES:
                 differences.append(("create", resource, wanted))
             continue
-        if not contains(have, wanted):
+        if not contains(actual, wanted):
             differences.append(("update", resource, wanted))
     for resource, unwanted in _disabled_objects(spec):
         with contextlib.suppress(NotFound):
@@ -187,13 +187,15 @@ async def _differences(client: ApiClient, spec: ClusterSpec) -> list[tuple[str, 
     return differences
 
 
-def contains(have: Any, wanted: Any) -> bool:
-    """Return whether `have` contains everything in `wanted`, ignoring fields that the server added."""
+def contains(actual: Any, wanted: Any) -> bool:
+    """Return whether `actual` contains everything in `wanted`, ignoring fields that the server added."""
     if isinstance(wanted, Mapping):
-        return isinstance(have, Mapping) and all(key in have and contains(have[key], wanted[key]) for key in wanted)
+        return isinstance(actual, Mapping) and all(
+            key in actual and contains(actual[key], wanted[key]) for key in wanted
+        )
     if isinstance(wanted, list):
-        return isinstance(have, list) and len(have) == len(wanted) and all(map(contains, have, wanted))
-    return json_equal(have, wanted)
+        return isinstance(actual, list) and len(actual) == len(wanted) and all(map(contains, actual, wanted))
+    return json_equal(actual, wanted)
 
 
 def _name(wanted: Mapping[str, Any]) -> str:

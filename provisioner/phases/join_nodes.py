@@ -187,12 +187,14 @@ async def missing_labels(client: ApiClient, spec: ClusterSpec) -> list[str]:
 async def _missing(client: ApiClient, spec: ClusterSpec) -> dict[str, dict[str, str]]:
     """Return Node name -> its missing labels."""
     nodes = await _read_nodes(client, spec)
-    have = {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
+    labels_by_node = {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
     by_host = {}
     for host in spec.with_role(Role.NODE):
         wanted = {vouching.LABEL: vouching.address_label(*host.addresses)}
         if host.has(Role.CONTROL_PLANE):
             wanted[CONTROL_PLANE_LABEL] = ""
-        if incomplete := {key: value for key, value in wanted.items() if have.get(host.name, {}).get(key) != value}:
+        if incomplete := {
+            key: value for key, value in wanted.items() if labels_by_node.get(host.name, {}).get(key) != value
+        }:
             by_host[host.name] = incomplete
     return by_host

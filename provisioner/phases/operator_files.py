@@ -110,23 +110,23 @@ def _unusable(path: Path, why: str, fix: str) -> InventoryError:
     return InventoryError(f"cannot use {path}", why=why, next_step=f"{fix}, then run again.")
 
 
-def pending_operator_files(given: Mapping[str, bytes] | None, folder: Path) -> list[str]:
+def pending_operator_files(files: Mapping[str, bytes] | None, folder: Path) -> list[str]:
     """Describe each file that `keep_operator_files` would write or remove. None means no changes."""
-    if given is None:
+    if files is None:
         return []
     kept = kept_operator_files(folder)
-    changed = [f"store {name}" for name, text in given.items() if name not in kept or kept[name].read_bytes() != text]
-    return changed + [f"remove {name}" for name in kept if name not in given]
+    changed = [f"store {name}" for name, text in files.items() if name not in kept or kept[name].read_bytes() != text]
+    return changed + [f"remove {name}" for name in kept if name not in files]
 
 
-def keep_operator_files(given: Mapping[str, bytes] | None, folder: Path) -> None:
-    if given is None:
+def keep_operator_files(files: Mapping[str, bytes] | None, folder: Path) -> None:
+    if files is None:
         return
     kept = kept_operator_files(folder)
     for name, path in kept.items():
-        if name not in given:
+        if name not in files:
             path.unlink()
-    for name, text in given.items():
+    for name, text in files.items():
         if name not in kept or kept[name].read_bytes() != text:
             write_atomically(folder / name, text, mode=0o600)
 

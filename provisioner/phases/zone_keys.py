@@ -28,22 +28,22 @@ def read_zone_keys(files: Mapping[str, Path]) -> dict[str, bytes]:
     return keys
 
 
-def pending_zone_keys(given: Mapping[str, bytes] | None, pki: Path) -> list[str]:
+def pending_zone_keys(keys: Mapping[str, bytes] | None, pki: Path) -> list[str]:
     """Describe each file that `keep_zone_keys` would write or remove. None means no changes."""
-    if given is None:
+    if keys is None:
         return []
-    changed = [f"store {name}" for name, content in given.items() if _read_stored_key(pki / name) != content]
-    return changed + [f"remove {name}" for name in ZONE_KEYS if name not in given and (pki / name).exists()]
+    changed = [f"store {name}" for name, content in keys.items() if _read_stored_key(pki / name) != content]
+    return changed + [f"remove {name}" for name in ZONE_KEYS if name not in keys and (pki / name).exists()]
 
 
-def keep_zone_keys(given: Mapping[str, bytes] | None, pki: Path) -> None:
-    if given is None:
+def keep_zone_keys(keys: Mapping[str, bytes] | None, pki: Path) -> None:
+    if keys is None:
         return
     for name in ZONE_KEYS:
-        if name not in given:
+        if name not in keys:
             (pki / name).unlink(missing_ok=True)
-        elif _read_stored_key(pki / name) != given[name]:
-            write_atomically(pki / name, given[name], mode=0o600)
+        elif _read_stored_key(pki / name) != keys[name]:
+            write_atomically(pki / name, keys[name], mode=0o600)
 
 
 def kept_zone_keys(pki: Path) -> dict[str, Path]:

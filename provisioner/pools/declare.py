@@ -52,7 +52,7 @@ def with_requested_pool(record: ClusterRecord, pool: NodePool, *, newest_image: 
 
 def _resolved(record: ClusterRecord, requested: MachineSettings) -> MachineSettings:
     provider = Provider(record.provider)
-    only_aws = [name for name, given in (("spot", requested.spot), ("disk size", requested.disk_gib)) if given]
+    only_aws = [name for name, is_set in (("spot", requested.spot), ("disk size", requested.disk_gib)) if is_set]
     if only_aws and provider is not Provider.AWS:
         raise InventoryError(
             f"provider {provider} has no {' or '.join(only_aws)} setting",

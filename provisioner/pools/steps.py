@@ -73,17 +73,21 @@ def next_step(pools: NodePools, pool: NodePool, situation: Situation) -> PoolSte
     A replacement joins before its predecessor leaves, so a pool has at most one extra node and never too few.
     """
     members, kept = pools.members_of(pool.name), _kept(pools, pool, situation)
-    going = [member for member in members if member not in kept]
-    if useless := [member for member in going if member.state is MemberState.JOINING or member.name in situation.lost]:
+    leaving = [member for member in members if member not in kept]
+    if useless := [
+        member for member in leaving if member.state is MemberState.JOINING or member.name in situation.lost
+    ]:
         return Leave(useless[0])
     if unfinished := tuple(member for member in kept if member.state is not MemberState.READY):
         return Join(unfinished)
     if len(kept) < pool.nodes and len(members) <= pool.nodes:
         return Join(_new_members(pools, pool, max(pool.nodes - len(members), 1), situation))
-    if not going:
+    if not leaving:
         return None
     crowd = Counter(map(situation.zone_of, members))
-    return Leave(max(going, key=lambda member: (member.state is MemberState.LEAVING, crowd[situation.zone_of(member)])))
+    return Leave(
+        max(leaving, key=lambda member: (member.state is MemberState.LEAVING, crowd[situation.zone_of(member)]))
+    )
 
 
 def _kept(pools: NodePools, pool: NodePool, situation: Situation) -> list[PoolMember]:
@@ -111,10 +115,10 @@ def _kept(pools: NodePools, pool: NodePool, situation: Situation) -> list[PoolMe
 def _new_members(pools: NodePools, pool: NodePool, count: int, situation: Situation) -> tuple[PoolMember, ...]:
     """Spread new members over the zones. Among equal zones, prefer that of a member that will be replaced."""
     kept = Counter(map(situation.zone_of, _kept(pools, pool, situation)))
-    going = Counter(map(situation.zone_of, pools.members_of(pool.name))) - kept
+    leaving_by_zone = Counter(map(situation.zone_of, pools.members_of(pool.name))) - kept
     new = []
     for _ in range(count):
-        zone = min(pool.machine.zones or ("",), key=lambda zone: (kept[zone], -going[zone]))
+        zone = min(pool.machine.zones or ("",), key=lambda zone: (kept[zone], -leaving_by_zone[zone]))
         kept[zone] += 1
         new.append(new_member(pools, pool, zone, situation))
         pools = with_members(pools, new[-1:])

@@ -10,7 +10,7 @@ from provisioner.preflight.model import Check, Finding, Fleet, Severity, Subject
 _NO_UUID = ("", "Not Settable", "00000000-0000-0000-0000-000000000000", "03000200-0400-0500-0006-000700080009")
 
 
-def _unique(what: str, value: Callable[[Subject], Iterable[str]]) -> Callable[[Fleet], Iterator[str]]:
+def _unique(noun: str, value: Callable[[Subject], Iterable[str]]) -> Callable[[Fleet], Iterator[str]]:
     def check(fleet: Fleet) -> Iterator[str]:
         owners: dict[str, list[str]] = defaultdict(list)
         for subject in fleet.subjects:
@@ -18,7 +18,7 @@ def _unique(what: str, value: Callable[[Subject], Iterable[str]]) -> Callable[[F
                 owners[key].append(subject.host.name)
         for key, names in sorted(owners.items()):
             if len(names) > 1:
-                yield f"{', '.join(names)} have the same {what}, {key}"
+                yield f"{', '.join(names)} have the same {noun}, {key}"
 
     return check
 

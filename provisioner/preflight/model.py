@@ -110,8 +110,8 @@ class Result:
     fix: str
 
     def __str__(self) -> str:
-        where = f"{self.host}: " if self.host else ""
-        return f"{where}{self.why} [{self.check}]. {self.fix}"
+        prefix = f"{self.host}: " if self.host else ""
+        return f"{prefix}{self.why} [{self.check}]. {self.fix}"
 
 
 def unless(condition: bool, why: str) -> Iterable[str]:

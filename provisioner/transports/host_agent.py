@@ -37,11 +37,11 @@ def respond(message: "dict[str, Any]") -> None:
 
 def run(request: "dict[str, Any]") -> None:
     number = request["id"]
-    given = base64.b64decode(request["stdin"])
+    stdin = base64.b64decode(request["stdin"])
     try:
         process = subprocess.Popen(
             request["argv"],
-            stdin=subprocess.PIPE if given else subprocess.DEVNULL,
+            stdin=subprocess.PIPE if stdin else subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             start_new_session=True,
@@ -50,7 +50,7 @@ def run(request: "dict[str, Any]") -> None:
         respond({"id": number, "exit": 127, "out": "", "err": str(error)})
         return
     _running[number] = process
-    out, err = process.communicate(given or None)
+    out, err = process.communicate(stdin or None)
     _running.pop(number, None)
     respond(
         {

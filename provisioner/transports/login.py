@@ -152,8 +152,8 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
     """Open the connection to the bastion or the host. Errors name the one that failed."""
     is_bastion = spec.ssh.hop is not None and connection.gateway is None
     subject = f"its bastion {connection.host}" if is_bastion else "the host"
-    where = f"{connection.host}:{connection.port}"
-    route = f"{where}, through its bastion {spec.ssh.bastion}" if connection.gateway is not None else where
+    endpoint = f"{connection.host}:{connection.port}"
+    route = f"{endpoint}, through its bastion {spec.ssh.bastion}" if connection.gateway is not None else endpoint
     try:
         connection.open()
     except HostKeyError as error:
@@ -186,13 +186,13 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
         if "timeout" in str(error).lower():  # an overloaded host, not a rejected key
             raise NoLoginError(
                 f"{subject} does not respond",
-                why=f"{where} did not complete the login within {CONNECT_TIMEOUT} s",
+                why=f"{endpoint} did not complete the login within {CONNECT_TIMEOUT} s",
                 next_step="Check the host's load, then run again.",
                 host=spec.name,
             ) from error
         raise AuthenticationFailedError(
             f"{subject} rejected the login",
-            why=f"{connection.user}@{where}: {error}",
+            why=f"{connection.user}@{endpoint}: {error}",
             next_step=f"Check `ssh.{'bastion' if is_bastion else 'user'}` and `ssh.key` in the inventory."
             + (
                 ""
@@ -214,7 +214,7 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
             ) from error
         failure = HostUnreachableError(
             "the bastion does not forward connections to the host",
-            why=f"{spec.ssh.bastion} refuses a connection to {where}: {error.text}",
+            why=f"{spec.ssh.bastion} refuses a connection to {endpoint}: {error.text}",
             next_step="Check there that sshd has `AllowTcpForwarding yes`.",
             host=spec.name,
         )
@@ -385,13 +385,13 @@ def local_address(spec: HostSpec, access: SshAccess) -> str:
     )
 
 
-def _command_error(connection: Any, command: str, given: str = "") -> str:
+def _command_error(connection: Any, command: str, stdin: str = "") -> str:
     """Run a command. Return an empty string if it succeeds, otherwise its first line of error output."""
     channel = connection.transport.open_session(timeout=SUDO_TIMEOUT)
     channel.settimeout(SUDO_TIMEOUT)
     channel.exec_command(command)
     with contextlib.suppress(OSError):  # the command exited without reading; its exit code is checked below
-        channel.sendall(given.encode())
+        channel.sendall(stdin.encode())
     channel.shutdown_write()
     stderr = channel.makefile_stderr("rb").read().decode(errors="replace").strip()
     if not channel.status_event.wait(SUDO_TIMEOUT):

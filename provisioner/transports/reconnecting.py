@@ -47,8 +47,8 @@ class ReconnectingTransport:
         """Reconnecting has timed out before."""
 
     async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = False) -> CommandResult:
-        what = " ".join(" ".join(argv[:3]).split())[:80]
-        return await self._do(lambda now: now.run(argv, stdin=stdin), what, 1 if once else _MAX_ATTEMPTS)
+        description = " ".join(" ".join(argv[:3]).split())[:80]
+        return await self._do(lambda now: now.run(argv, stdin=stdin), description, 1 if once else _MAX_ATTEMPTS)
 
     async def stream_in(self, argv: Sequence[str], content: Iterator[bytes]) -> CommandResult:
         return await self._do(lambda now: now.stream_in(argv, content), "a stream to the host", 1)
@@ -71,27 +71,27 @@ class ReconnectingTransport:
         self._closed = True
         await self._connection.close()
 
-    async def _do(self, call: Callable[[SshTransport], Awaitable[_ResultT]], what: str, times: int) -> _ResultT:
+    async def _do(self, call: Callable[[SshTransport], Awaitable[_ResultT]], description: str, times: int) -> _ResultT:
         while True:
-            now = await self._get_connection(what)
+            now = await self._get_connection(description)
             try:
                 return await call(now)
             except ConnectionLostError as error:
                 times -= 1
                 if not times or self._closed:
-                    error.why = f"{error.why.rstrip('.')}, during `{what}`"
+                    error.why = f"{error.why.rstrip('.')}, during `{description}`"
                     raise
 
-    async def _get_connection(self, what: str) -> SshTransport:
+    async def _get_connection(self, description: str) -> SshTransport:
         """Return the connection, reconnecting if necessary. Raises HostUnreachableError or LockedError."""
         async with self._reconnecting:
             if self._connection.lost and not self._closed:
                 self._report("the connection was lost; reconnecting")
-                self._connection = await self._reconnect(what)
+                self._connection = await self._reconnect(description)
                 self._report("reconnected")
             return self._connection
 
-    async def _reconnect(self, what: str) -> SshTransport:
+    async def _reconnect(self, description: str) -> SshTransport:
         clock = asyncio.get_running_loop().time
         # After one timeout, each further command makes only a single attempt.
         deadline = clock() + (0.0 if self._timed_out else self._timeout)
@@ -106,7 +106,7 @@ class ReconnectingTransport:
                     self._timed_out = True
                     raise HostUnreachableError(
                         f"the connection was lost, and reconnecting failed for {self._timeout:g} s",
-                        why=f"`{what}` was pending; {error.why}",
+                        why=f"`{description}` was pending; {error.why}",
                         host=self.host,
                         next_step="Run the same command again when the host is reachable. It resumes where it stopped.",
                     ) from error

@@ -119,8 +119,8 @@ def _stage(spec: ClusterSpec, now: Stage, stage: Stage, before: tuple[str, ...],
     for host in members:
         after = (actions[-1].id,)
         actions.append(Action(f"{stage}/etcd {host.name}", "restart the etcd member", host.name, after))
-    what = "record the progress" if blind else f"wait until all components reach stage {stage}"
-    actions.append(Action(f"{stage}/gate", what, "", (actions[-1].id,)))
+    description = "record the progress" if blind else f"wait until all components reach stage {stage}"
+    actions.append(Action(f"{stage}/gate", description, "", (actions[-1].id,)))
     return actions
 
 

@@ -31,17 +31,17 @@ def _listed(names: Sequence[str]) -> str:
     return ", ".join(names[:3]) + (f" and {len(names) - 3} more" if len(names) > 3 else "")
 
 
-def _files_outcome(paths: Sequence[str], wrong: Sequence[str]) -> Outcome:
+def _files_outcome(paths: Sequence[str], problems: Sequence[str]) -> Outcome:
     if not paths:
         return Outcome(Status.NOT_APPLICABLE, "the host has no such file")
-    return outcome(not wrong, _listed(wrong or paths))
+    return outcome(not problems, _listed(problems or paths))
 
 
 def mode(allowed: int, *patterns: str) -> Check:
     def check(host: Host, service: Service) -> Outcome:
         modes = {path: host.files[path].mode for path in _paths(host, service, patterns)}
-        wrong = [f"{path} has mode {actual:o}" for path, actual in modes.items() if actual & ~allowed]
-        return _files_outcome(list(modes), wrong)
+        problems = [f"{path} has mode {actual:o}" for path, actual in modes.items() if actual & ~allowed]
+        return _files_outcome(list(modes), problems)
 
     return check
 
@@ -49,8 +49,8 @@ def mode(allowed: int, *patterns: str) -> Check:
 def owner(*patterns: str, wanted: str = "root:root") -> Check:
     def check(host: Host, service: Service) -> Outcome:
         owners = {path: host.files[path].owner for path in _paths(host, service, patterns)}
-        wrong = [f"{path} belongs to {actual}" for path, actual in owners.items() if actual != wanted]
-        return _files_outcome(list(owners), wrong)
+        problems = [f"{path} belongs to {actual}" for path, actual in owners.items() if actual != wanted]
+        return _files_outcome(list(owners), problems)
 
     return check
 

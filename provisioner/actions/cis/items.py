@@ -38,12 +38,12 @@ class Result(NamedTuple):
 
 
 def _private_file(
-    section: str, first: int, service: str, what: str, *patterns: str, allowed: int = 0o600
+    section: str, first: int, service: str, description: str, *patterns: str, allowed: int = 0o600
 ) -> list[Item]:
     """Return two consecutive items, for a file's mode and its owner."""
     return [
-        Item(f"{section}.{first}", service, f"Mode of {what} is at most {allowed:o}", mode(allowed, *patterns)),
-        Item(f"{section}.{first + 1}", service, f"Owner of {what} is root", owner(*patterns)),
+        Item(f"{section}.{first}", service, f"Mode of {description} is at most {allowed:o}", mode(allowed, *patterns)),
+        Item(f"{section}.{first + 1}", service, f"Owner of {description} is root", owner(*patterns)),
     ]
 
 

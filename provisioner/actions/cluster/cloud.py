@@ -31,7 +31,7 @@ async def planned_network(run: Run, record: ClusterRecord) -> tuple[Change, ...]
     if not isinstance(run.provider, CloudMachines) or record.cloud is None:
         return ()
     pending, _ = await asyncio.to_thread(_inspect, run.provider, run.spec, record.cloud)
-    return tuple(Change(NETWORK, what) for what in pending)
+    return tuple(Change(NETWORK, description) for description in pending)
 
 
 def _inspect(

@@ -10,9 +10,9 @@ from provisioner.state import ClusterHome, ClusterRecord
 def kill_machine(home: ClusterHome, record: ClusterRecord, spec: ClusterSpec, name: str) -> bool:
     """Power off the machine immediately. Returns False if it was not running. Raises InventoryError."""
     machines, host = _local_machine(home, record, spec, name)
-    was = machines.observe([host])[host.name]
+    state = machines.observe([host])[host.name]
     machines.kill(host.name)
-    return was is MachineState.RUNNING
+    return state is MachineState.RUNNING
 
 
 def start_machine(home: ClusterHome, record: ClusterRecord, spec: ClusterSpec, name: str) -> bool:
@@ -20,16 +20,16 @@ def start_machine(home: ClusterHome, record: ClusterRecord, spec: ClusterSpec, n
     Boot the machine with its disks. Returns False if it was already running. Raises InventoryError, HostUnfitError.
     """
     machines, host = _local_machine(home, record, spec, name)
-    was = machines.observe([host])[host.name]
-    if was is MachineState.ABSENT:
+    state = machines.observe([host])[host.name]
+    if state is MachineState.ABSENT:
         raise InventoryError(
             f"machine {name} has not been created",
             why=f"`provision cluster {home.name}` stopped before creating it",
             next_step=f"Run `provision cluster {home.name}`.",
         )
-    if was is MachineState.STOPPED:
+    if state is MachineState.STOPPED:
         machines.start(host.name)
-    return was is MachineState.STOPPED
+    return state is MachineState.STOPPED
 
 
 def _local_machine(

@@ -90,15 +90,17 @@ class _Checks:
             return
         on = sorted({pod["spec"]["nodeName"] for pod in pods})
         self.note("two Pods run", nodes < 2 or len(on) == 2, f"on {' and '.join(on)}")
-        here, existing = (pod["metadata"]["name"] for pod in pods)
-        await self._fetch("Pod to Pod", here, f"http://{pods[1]['status']['podIP']}{_PAGE}", existing)
-        await self._fetch("Service", here, f"http://{service['spec']['clusterIP']}{_PAGE}", "hello from")
+        client_pod, existing = (pod["metadata"]["name"] for pod in pods)
+        await self._fetch("Pod to Pod", client_pod, f"http://{pods[1]['status']['podIP']}{_PAGE}", existing)
+        await self._fetch("Service", client_pod, f"http://{service['spec']['clusterIP']}{_PAGE}", "hello from")
         name = f"web.{self._namespace}.svc.{self._run.spec.network.domain}"
-        await self._fetch("DNS", here, f"http://{name}{_PAGE}", "hello from")
+        await self._fetch("DNS", client_pod, f"http://{name}{_PAGE}", "hello from")
         account = "/var/run/secrets/kubernetes.io/serviceaccount"
         header = f'--header "Authorization: Bearer $(cat {account}/token)"'
         url = "https://kubernetes.default.svc/version"
-        await self._shell("API from a Pod", here, f"{_CURL} --cacert {account}/ca.crt {url} {header}", "gitVersion")
+        await self._shell(
+            "API from a Pod", client_pod, f"{_CURL} --cacert {account}/ca.crt {url} {header}", "gitVersion"
+        )
 
     async def clean_up(self) -> None:
         """Delete the namespace and wait until it is gone."""

@@ -60,24 +60,24 @@ async def collect_snapshots(run: Run, *, keep: int, bucket: S3Folder | None = No
                 why="no etcd host is reachable",
                 next_step=f"`provision etcd snapshots {run.spec.name}` lists the local snapshots.",
             )
-        fetched, wrong = [], {}
+        fetched, failures = [], {}
         for snapshot in missing_snapshots(snapshots_in(run.home.snapshots), _flatten_snapshots(on_hosts), keep):
             try:
                 fetched.append(await fetch_from_host(run, on_hosts, snapshot.name))
                 run.progress.line(f"collected and verified {snapshot.name}")
             except ProvisionError as error:
-                wrong[snapshot.name] = f"{error.what}: {error.why}"
-                run.progress.line(f"cannot collect {snapshot.name}: {wrong[snapshot.name]}", error.host)
+                failures[snapshot.name] = f"{error.what}: {error.why}"
+                run.progress.line(f"cannot collect {snapshot.name}: {failures[snapshot.name]}", error.host)
         prune_local_snapshots(run, keep)
         stored = await asyncio.to_thread(_store, run, bucket, keep) if bucket is not None else ()
-    return Collected(tuple(fetched), stored, wrong)
+    return Collected(tuple(fetched), stored, failures)
 
 
-def missing_snapshots(here: Sequence[Snapshot], elsewhere: Iterable[Snapshot], keep: int) -> list[Snapshot]:
+def missing_snapshots(local: Sequence[Snapshot], elsewhere: Iterable[Snapshot], keep: int) -> list[Snapshot]:
     """Return the snapshots that exist only elsewhere and that retention would keep, oldest first. Pure."""
-    names = {snapshot.name for snapshot in here}
+    names = {snapshot.name for snapshot in local}
     others = {snapshot.name: snapshot for snapshot in elsewhere if snapshot.name not in names}
-    everything = in_order([*here, *others.values()])
+    everything = in_order([*local, *others.values()])
     gone = {snapshot.name for snapshot in surplus(everything, keep)}
     return [snapshot for snapshot in everything if snapshot.name in others and snapshot.name not in gone]
 
@@ -89,13 +89,13 @@ async def newest_or_named(run: Run, wanted: str) -> Snapshot | None:
     Returns None if neither this machine nor a reachable host has one. Raises ProvisionError if the download is
     incomplete.
     """
-    here = snapshots_in(run.home.snapshots)
+    local = snapshots_in(run.home.snapshots)
     on_hosts = await snapshots_on_hosts(run)
     # For equal names, the local copy sorts last.
     candidates = [
-        snapshot for snapshot in in_order([*_flatten_snapshots(on_hosts), *here]) if wanted in ("", snapshot.name)
+        snapshot for snapshot in in_order([*_flatten_snapshots(on_hosts), *local]) if wanted in ("", snapshot.name)
     ]
-    if not candidates or candidates[-1] in here:
+    if not candidates or candidates[-1] in local:
         return candidates[-1] if candidates else None
     run.progress.line(f"fetch {candidates[-1].name}")
     return await fetch_from_host(run, on_hosts, candidates[-1].name)
@@ -105,8 +105,8 @@ async def fetch_from_host(run: Run, on_hosts: Mapping[str, HostSnapshots], name:
     """Download and verify a snapshot, and store it in the cluster's directory. Raises ProvisionError."""
     host, snapshot, size = next(
         (host, candidate, size)
-        for host, has in on_hosts.items()
-        for candidate, size in has.sizes.items()
+        for host, host_snapshots in on_hosts.items()
+        for candidate, size in host_snapshots.sizes.items()
         if candidate.name == name
     )
     key = private_key(run.home.pki)
@@ -137,7 +137,7 @@ def _unusable(host: str, name: str, why: str) -> ProvisionError:
 
 
 def _flatten_snapshots(on_hosts: Mapping[str, HostSnapshots]) -> Iterator[Snapshot]:
-    return (snapshot for has in on_hosts.values() for snapshot in has.sizes)
+    return (snapshot for host_snapshots in on_hosts.values() for snapshot in host_snapshots.sizes)
 
 
 def _store(run: Run, bucket: S3Folder, keep: int) -> tuple[str, ...]:

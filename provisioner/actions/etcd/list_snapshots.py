@@ -38,7 +38,7 @@ class Listed:
 async def list_snapshots(run: Run, bucket: S3Folder | None = None) -> list[Listed]:
     """List snapshots, oldest first, and report unreachable hosts. Raises ProvisionError if S3 is unreachable."""
     by_place: dict[str, Iterable[Snapshot]] = {HERE: snapshots_in(run.home.snapshots)}
-    by_place |= {host: has.sizes for host, has in (await snapshots_on_hosts(run)).items()}
+    by_place |= {host: host_snapshots.sizes for host, host_snapshots in (await snapshots_on_hosts(run)).items()}
     if bucket is not None:
         by_place[str(bucket)] = await asyncio.to_thread(bucket.snapshots, run.spec.name)
     return merged(by_place)

@@ -153,6 +153,6 @@ class _RepairSteps:
 
 
 def _step(
-    do: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
+    action: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
 ) -> Step:
-    return Step(lambda: do(host), lambda: done(host))
+    return Step(lambda: action(host), lambda: done(host))

@@ -56,8 +56,8 @@ def plan_replacement(spec: ClusterSpec, members: tuple[Member, ...], name: str) 
         actions.append(Action(f"{name}/stop", "stop the etcd member", name))
         actions.append(Action(f"etcd/remove {name}", f"remove {name}", "", (), (change,)))
     if existing is None or existing.voter:
-        coming = MembershipStep(StepKind.ADD, name)
-        require_safe(members, coming)
+        addition = MembershipStep(StepKind.ADD, name)
+        require_safe(members, addition)
         data = Difference("data", _DATA, "")
         actions.append(Action(f"{name}/wipe", "delete the member's data", name, (), (data,)))
         change = Difference("etcd member", "", f"{name} (learner)")
@@ -135,7 +135,7 @@ class _ReplaceSteps:
             f"{name}/etcd": (self._start, self._is_running),
             f"etcd/promote {name}": (self._promote, self._is_voting_member),
         }
-        return {action: Step(do, done) for action, (do, done) in table.items()}
+        return {action: Step(perform, done) for action, (perform, done) in table.items()}
 
     async def _quorum(self, *, health: bool = False) -> tuple[Quorum, Transport]:
         return await etcd_members.find_quorum(*_query_targets(self._run, self._host.name), health=health)

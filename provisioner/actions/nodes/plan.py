@@ -37,16 +37,18 @@ def plan_addition(spec: ClusterSpec, new: Sequence[HostSpec]) -> ActionPlan:
     for host in new:
         roles = Difference("roles", "", ", ".join(sorted(host.roles)))
         machine = (roles, Difference("address", "", host.address))
-        for step, what, before in (*PREPARING, *JOINING):
+        for step, description, before in (*PREPARING, *JOINING):
             after = tuple(f"{host.name}/{name}" for name in before)
-            actions.append(Action(f"{host.name}/{step}", what, host.name, after, machine if step == "machine" else ()))
+            actions.append(
+                Action(f"{host.name}/{step}", description, host.name, after, machine if step == "machine" else ())
+            )
     without = with_changes(spec, [host.name for host in new], {})
     actions += taint_actions(without, spec, last=[f"{host.name}/ready" for host in new])
     return ActionPlan("nodes add", spec.name, tuple(actions))
 
 
 def plan_removal(
-    spec: ClusterSpec, going: Sequence[HostSpec], *, dead: bool, data: Mapping[str, Sequence[str]] = {}
+    spec: ClusterSpec, leaving: Sequence[HostSpec], *, dead: bool, data: Mapping[str, Sequence[str]] = {}
 ) -> ActionPlan:
     """
     Plan removing hosts.
@@ -57,10 +59,10 @@ def plan_removal(
         dead: Whether they are down. They are then not contacted, and their Pods are force-deleted.
         data: Host name -> the claims whose data is lost with it.
     """
-    after = with_changes(spec, [host.name for host in going], {})
+    after = with_changes(spec, [host.name for host in leaving], {})
     actions = list(taint_actions(spec, after))
     freed = tuple(action.id for action in actions)
-    for host in going:
+    for host in leaving:
         steps = [("cordon", "cordon the Node", Difference("unschedulable", "false", "true"))]
         if data.get(host.name):
             steps.append(("volumes", DELETE_VOLUMES, lost_claims(data[host.name])))
@@ -77,8 +79,8 @@ def plan_removal(
         # Delete the Node last, because a running kubelet would register it again.
         steps.append(("node", "delete its Node", Difference("node", host.name, "")))
         before = freed
-        for step, what, change in steps:
-            actions.append(Action(f"{host.name}/{step}", what, host.name, before, (change,)))
+        for step, description, change in steps:
+            actions.append(Action(f"{host.name}/{step}", description, host.name, before, (change,)))
             before = (f"{host.name}/{step}",)
     return ActionPlan("nodes remove", spec.name, tuple(actions))
 

@@ -100,17 +100,19 @@ class _PlanBuilder:
             self._add(action.id, action.what, action.host, joined, *action.changes)
         return self._actions
 
-    def _add(self, id_: str, what: str, host: str = "", after: Sequence[str] = (), *changes: Difference) -> str:
+    def _add(self, id_: str, description: str, host: str = "", after: Sequence[str] = (), *changes: Difference) -> str:
         known = {action.id for action in self._actions}
-        self._actions.append(Action(id_, what, host, tuple(dict.fromkeys(a for a in after if a in known)), changes))
+        self._actions.append(
+            Action(id_, description, host, tuple(dict.fromkeys(a for a in after if a in known)), changes)
+        )
         return id_
 
     def _prepare(self, host: HostSpec) -> None:
         machine = Difference("roles", "", ", ".join(sorted(host.roles))), Difference("address", "", host.address)
-        for step, what, before in PREPARING:
+        for step, description, before in PREPARING:
             if step != "runtime" or host.has(Role.NODE):
                 after = [f"{host.name}/{name}" for name in before]
-                self._add(f"{host.name}/{step}", what, host.name, after, *(machine if step == "machine" else ()))
+                self._add(f"{host.name}/{step}", description, host.name, after, *(machine if step == "machine" else ()))
 
     def _empty(self, host: HostSpec) -> None:
         dead = host.name in self._change.dead
@@ -147,8 +149,8 @@ class _PlanBuilder:
             self._revoke(host, (f"{host.name}/cordon",))
 
     def _revoke(self, host: HostSpec, after: Sequence[str]) -> None:
-        what = "revoke the host's etcd certificates"
-        self._add(f"{host.name}/revoke", what, "", after, Difference("revoked", "", host.name))
+        description = "revoke the host's etcd certificates"
+        self._add(f"{host.name}/revoke", description, "", after, Difference("revoked", "", host.name))
 
     def _member(self, step: MembershipStep) -> None:
         name = step.member
@@ -158,8 +160,8 @@ class _PlanBuilder:
             self._etcd = (self._add(f"{name}/etcd", "start the etcd member", name, (last,)),)
         elif step.kind is StepKind.PROMOTE:
             change = Difference("etcd member", f"{name} (learner)", name)
-            what = f"promote {name} to a voting member once it has caught up"
-            self._etcd = (self._add(f"etcd/promote {name}", what, "", self._etcd, change),)
+            description = f"promote {name} to a voting member once it has caught up"
+            self._etcd = (self._add(f"etcd/promote {name}", description, "", self._etcd, change),)
             host = next((host for host in self._change.coming if host.name == name), None)
             if host is not None and host.has(Role.CONTROL_PLANE):
                 self._serve(host, self._etcd)
@@ -176,8 +178,8 @@ class _PlanBuilder:
         self._etcd = (self._add(f"etcd/remove {name}", f"remove {name}", "", (lead,), change),)
 
     def _serve(self, host: HostSpec, after: Sequence[str]) -> None:
-        what = "start apiserver, controller manager and scheduler"
-        self._serving.append(self._add(f"{host.name}/control-plane", what, host.name, after))
+        description = "start apiserver, controller manager and scheduler"
+        self._serving.append(self._add(f"{host.name}/control-plane", description, host.name, after))
 
     def _stop(self, host: HostSpec) -> None:
         """Stop a master after its replacements are serving."""

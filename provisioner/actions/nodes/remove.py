@@ -25,7 +25,7 @@ from provisioner.state import ClusterRecord
 
 
 async def remove_nodes(
-    run: Run, going: Sequence[HostSpec], record: ClusterRecord, plan: ActionPlan, *, drain_timeout: float
+    run: Run, leaving: Sequence[HostSpec], record: ClusterRecord, plan: ActionPlan, *, drain_timeout: float
 ) -> None:
     """
     Remove the hosts. The caller holds the cluster lock.
@@ -43,14 +43,14 @@ async def remove_nodes(
     ledger = Ledger(run.home.ledger, plan.verb)
     async with admin_client(run) as client:
         steps = taint_steps(client, plan)
-        names = {host.name for host in going}
-        for host in going:
+        names = {host.name for host in leaving}
+        for host in leaving:
             keeps_data = all(action.id != f"{host.name}/volumes" for action in plan)
             steps |= Leaving(run, host, names, client, drain_timeout, keeps_data=keeps_data).steps()
-        with run.progress.phase("Remove nodes"), ledger.running(f"remove {', '.join(host.name for host in going)}"):
+        with run.progress.phase("Remove nodes"), ledger.running(f"remove {', '.join(host.name for host in leaving)}"):
             await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
     run.home.write_record(record)
-    for host in going:
+    for host in leaving:
         forget_configured(run.home, host.name)
         await asyncio.to_thread(run.home.forget_host, host.name)
 
@@ -62,7 +62,7 @@ class Leaving:
         self,
         run: Run,
         host: HostSpec,
-        going: Collection[str],
+        leaving: Collection[str],
         client: ApiClient,
         drain_timeout: float,
         *,
@@ -75,7 +75,7 @@ class Leaving:
         """
         self._run = run
         self._host = host
-        self._going = going
+        self._going = leaving
         self._client = client
         self._drain_timeout = drain_timeout
         self._keeps_data = keeps_data
@@ -90,7 +90,7 @@ class Leaving:
             "clean": (self._clean, self._is_clean),
             "node": (self._delete_node, self._has_no_node),
         }
-        steps = {name: Step(do, done) for name, (do, done) in table.items()}
+        steps = {name: Step(perform, done) for name, (perform, done) in table.items()}
         steps["drain"] = with_hooks(self._run, self._host, steps["drain"], **AROUND_DRAIN, unless=self._has_no_node)
         return {f"{self._host.name}/{name}": step for name, step in steps.items()}
 

@@ -81,9 +81,9 @@ def with_replaced_hosts(
             next_step="List one new host for each that is replaced.",
         )
     others = (host.name for host in new if host.name not in successors.values())
-    roles = {successors.get(name) or next(others): had for name, had in leaving.items()}
+    roles = {successors.get(name) or next(others): host_roles for name, host_roles in leaving.items()}
     without = without_hosts(wider, leaving.keys(), shrink=False)
-    return _final(home, without, {name: had for name, had in kept.items() if name not in leaving}, roles)
+    return _final(home, without, {name: host_roles for name, host_roles in kept.items() if name not in leaving}, roles)
 
 
 def _enlarged_record(record: ClusterRecord, count: int | None, inventory: Path | InventoryFile | None) -> ClusterRecord:

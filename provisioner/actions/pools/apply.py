@@ -79,8 +79,8 @@ class PoolUpdater:
     async def plan(self, before: NodePool | None, pool: NodePool) -> ActionPlan:
         """Return the plan without changing anything. Raises ProvisionError if it would delete data without consent."""
         steps = list(remaining_steps(self._record.pools, pool, await self._observe(pool)))
-        going = [step.member.name for step in steps if isinstance(step, Leave)]
-        return plan_pool(self._home.name, before, pool, steps, await self._claims_to_delete(pool.name, going))
+        leaving = [step.member.name for step in steps if isinstance(step, Leave)]
+        return plan_pool(self._home.name, before, pool, steps, await self._claims_to_delete(pool.name, leaving))
 
     async def update(self, before: ClusterRecord, pool: NodePool) -> None:
         """Store the desired pool, apply its labels and taints to the members, and take the remaining steps."""
@@ -188,17 +188,17 @@ class PoolUpdater:
             self._store_pools(with_members(self._record.pools, [member], MemberState.LEAVING))
         after = without_hosts(self._record, [member.name], shrink=False)
         async with self._running() as run:
-            going = hosts_named(run.spec, [member.name])
-            plan = plan_removal(run.spec, going, dead=is_lost, data=data)
-            await remove_nodes(run, going, after, plan, drain_timeout=self._drain_timeout)
+            leaving = hosts_named(run.spec, [member.name])
+            plan = plan_removal(run.spec, leaving, dead=is_lost, data=data)
+            await remove_nodes(run, leaving, after, plan, drain_timeout=self._drain_timeout)
         self._record = after
         self.removed.append(member.name)
 
-    async def _claims_to_delete(self, pool: str, going: Sequence[str]) -> dict[str, list[str]]:
-        if not going:
+    async def _claims_to_delete(self, pool: str, leaving: Sequence[str]) -> dict[str, list[str]]:
+        if not leaving:
             return {}
         async with self._running() as run, admin_client(run) as client:
-            data = {host: sorted(map(str, kept)) for host, kept in (await find_data(client, going)).items()}
+            data = {host: sorted(map(str, kept)) for host, kept in (await find_data(client, leaving)).items()}
         if data and not self._delete_volumes:
             listed = "; ".join(f"{host} has {', '.join(claims)}" for host, claims in sorted(data.items()))
             raise ProvisionError(

@@ -44,12 +44,17 @@ def _actions(steps: Sequence[PoolStep], data: dict[str, list[str]]) -> Iterator[
     for step in steps:
         if isinstance(step, Join):
             for member in step.members:
-                what = "uncordon the node" if member.state is MemberState.LEAVING else "create the machine and join it"
+                description = (
+                    "uncordon the node" if member.state is MemberState.LEAVING else "create the machine and join it"
+                )
                 zone = (Difference("zone", "", member.zone),) if member.zone else ()
-                yield Action(f"{member.name}/join", what, member.name, changes=zone)
+                yield Action(f"{member.name}/join", description, member.name, changes=zone)
         else:
-            name, what = step.member.name, "drain the node, respecting disruption budgets, and delete its machine"
-            yield Action(f"{name}/leave", what, name, changes=(lost_claims(data[name]),) if name in data else ())
+            name, description = (
+                step.member.name,
+                "drain the node, respecting disruption budgets, and delete its machine",
+            )
+            yield Action(f"{name}/leave", description, name, changes=(lost_claims(data[name]),) if name in data else ())
 
 
 def _shown(pool: NodePool) -> dict[str, str]:

@@ -58,8 +58,8 @@ def plan_key_rotation(cluster: str, keys: Sequence[str], target: str, *, behind:
     return ActionPlan(VERB, cluster, chain(actions))
 
 
-def _rollout_actions(step: str, now: Sequence[str], then: Sequence[str], reported: Sequence[str]) -> list[Action]:
-    changes = (Difference("keys", ", ".join(now), ", ".join(then)),) if now != then else ()
+def _rollout_actions(step: str, now: Sequence[str], following: Sequence[str], reported: Sequence[str]) -> list[Action]:
+    changes = (Difference("keys", ", ".join(now), ", ".join(following)),) if now != following else ()
     return [
         Action(f"{step}/key", f"store the keys {', '.join(reported)}; the first one encrypts", changes=changes),
         Action(f"{step}/files", "write the encryption configuration on every master"),

@@ -145,10 +145,10 @@ def needs_upgrade(run: Run, bundle: Bundle) -> bool:
 def check_versions(run: Run, bundle: Bundle) -> None:
     """Raise InventoryError if the hosts cannot move to the new release. Requires facts."""
     facts = [run.facts_of(host) for host in run.spec.hosts]
-    for have in sorted(
+    for current in sorted(
         {host_facts.releases.get(host_facts.release, UNKNOWN_VERSIONS).kubernetes for host_facts in facts} - {""}
     ):
-        check_skew(have, bundle.versions.kubernetes)
+        check_skew(current, bundle.versions.kubernetes)
     next_step = (
         f"Restore a snapshot together with that release: `{run.home.command('etcd restore')} SNAPSHOT --release "
         f"{bundle.digest}`; `{run.home.command('etcd snapshots')}` lists the snapshots."

@@ -70,8 +70,8 @@ def plan_upgrade(
     done = {host.name for batch in ahead for host in batch}
     waiting = [host.name for host in spec.hosts if host.name not in done]
     if pause_after and (waiting or etcd.moves_apart):
-        what = f"pause until the same command is run again; remaining: {', '.join(waiting) or 'etcd'}"
-        actions.append(Action("pause", what, after=before))
+        description = f"pause until the same command is run again; remaining: {', '.join(waiting) or 'etcd'}"
+        actions.append(Action("pause", description, after=before))
         members = ()
     for host in members if etcd.moves_apart else ():
         change = (Difference("etcd", etcd.now, etcd.then),)
@@ -142,9 +142,9 @@ def gate_text(host: HostSpec) -> str:
     return ", ".join(parts)
 
 
-def check_skew(have: str, wanted: str) -> None:
-    """Raise InventoryError if the Kubernetes version `wanted` is older than `have` or skips a minor version."""
-    _check_step("Kubernetes", have, wanted, "Restore a snapshot that was taken before its upgrade.")
+def check_skew(current: str, wanted: str) -> None:
+    """Raise InventoryError if the Kubernetes version `wanted` is older than `current` or skips a minor version."""
+    _check_step("Kubernetes", current, wanted, "Restore a snapshot that was taken before its upgrade.")
 
 
 def check_etcd(members: Collection[str], wanted: str, way_out: str) -> None:
@@ -168,17 +168,17 @@ def check_containerd(current: str, wanted: str) -> None:
         )
 
 
-def _check_step(what: str, have: str, wanted: str, way_out: str) -> None:
-    now, then = minor_of(have), minor_of(wanted)
-    if then < now:
+def _check_step(component: str, current: str, wanted: str, way_out: str) -> None:
+    now, target = minor_of(current), minor_of(wanted)
+    if target < now:
         raise InventoryError(
-            f"the cluster cannot be downgraded to {what} {wanted}",
-            why=f"its data has the format of {have}",
+            f"the cluster cannot be downgraded to {component} {wanted}",
+            why=f"its data has the format of {current}",
             next_step=way_out,
         )
-    if then > (now[0], now[1] + SKIPPED_MINORS):
+    if target > (now[0], now[1] + SKIPPED_MINORS):
         raise InventoryError(
-            f"the cluster cannot be upgraded from {what} {have} to {wanted} in one step",
+            f"the cluster cannot be upgraded from {component} {current} to {wanted} in one step",
             why="that would skip a minor version",
             next_step=f"Upgrade to a release of {now[0]}.{now[1] + 1} first.",
         )

@@ -64,7 +64,7 @@ class UpgradeSteps:
                 "gate": (self._gate_with_hook, self._has_passed),
                 "etcd": (self.move_etcd, self._has_moved),
             }
-            steps |= {f"{host.name}/{name}": _step(do, done, host) for name, (do, done) in table.items()}
+            steps |= {f"{host.name}/{name}": _step(perform, done, host) for name, (perform, done) in table.items()}
         return steps
 
     async def _take_snapshot(self) -> None:
@@ -147,6 +147,6 @@ async def _restart_etcd(run: Run, host: HostSpec) -> None:
 
 
 def _step(
-    do: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
+    perform: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
 ) -> Step:
-    return Step(lambda: do(host), lambda: done(host))
+    return Step(lambda: perform(host), lambda: done(host))

@@ -28,23 +28,23 @@ def admin_access_diffs(
     """
     Yield the rule changes per group and port. The networks `inside` always reach the API. Raises CloudError.
     """
-    groups = {which: existing[f"group/{which}"].id for which, _ in _ADMIN_PORTS if f"rules/{which}" in existing}
+    groups = {name: existing[f"group/{name}"].id for name, _ in _ADMIN_PORTS if f"rules/{name}" in existing}
     if not groups:
         return
     with translate_errors("read security group rules"):
         reported = every(session.ec2, "describe_security_groups", "SecurityGroups", GroupIds=[*groups.values()])
     rules = {group["GroupId"]: group["IpPermissions"] for group in reported}
-    for which, port in _ADMIN_PORTS:
-        if (group := groups.get(which)) is None:
+    for group_name, port in _ADMIN_PORTS:
+        if (group := groups.get(group_name)) is None:
             continue
         wanted = {*admins, *(inside if port == API_PORT else ())}
-        have = {
+        current = {
             network["CidrIp"]
             for rule in rules[group]
             if (rule["IpProtocol"], rule.get("FromPort"), rule.get("ToPort")) == ("tcp", port, port)
             for network in rule["IpRanges"]
         }
-        yield AccessDiff(group, port, wanted - have, have - wanted)
+        yield AccessDiff(group, port, wanted - current, current - wanted)
 
 
 def apply_access_diff(session: Session, diff: AccessDiff) -> None:

@@ -26,9 +26,9 @@ def choose(options: CloudOptions) -> Choices:
     """Fill in the options that were not given, and check the others. Raises InventoryError, CloudError."""
     _require_vpc_size(options.network)
     session, name = Session(options.region, options.profile), image_name(options.image)
-    given = read_given(session, options.subnets) if options.subnets else None
-    if given and options.ssh_via != "private":
-        require_public(session, given)
+    existing_network = read_given(session, options.subnets) if options.subnets else None
+    if existing_network and options.ssh_via != "private":
+        require_public(session, existing_network)
     image = require_image(session, name) if is_image_id(name) else None
     sources = {"the requested architecture": options.architecture} | _architectures(session, options.instance_types)
     if image and (built_for := image.get("Architecture")):
@@ -38,8 +38,8 @@ def choose(options: CloudOptions) -> Choices:
     image = image or newest_image(session, name, architecture)
     return Choices(
         region=session.region,
-        zones=_zones(session, types, tuple(sorted(given.subnets)) if given else options.zones),
-        given=given,
+        zones=_zones(session, types, tuple(sorted(existing_network.subnets)) if existing_network else options.zones),
+        given=existing_network,
         instance_types=types,
         architecture=architecture,
         image=image["ImageId"],

@@ -46,12 +46,12 @@ def addresses_of(interface: Mapping[str, Any]) -> list[str]:
     return [address["PrivateIpAddress"] for address in interface["PrivateIpAddresses"]]
 
 
-def require_public(session: Session, given: ExistingNetwork) -> None:
+def require_public(session: Session, network: ExistingNetwork) -> None:
     """Raise InventoryError unless all subnets have a route to an Internet gateway."""
     with translate_errors("describe the route tables"):
-        requested = [{"Name": "vpc-id", "Values": [given.vpc]}]
+        requested = [{"Name": "vpc-id", "Values": [network.vpc]}]
         tables = every(session.ec2, "describe_route_tables", "RouteTables", Filters=requested)
-    if private := sorted({*given.subnets.values()} - public_subnets(given.subnets.values(), tables)):
+    if private := sorted({*network.subnets.values()} - public_subnets(network.subnets.values(), tables)):
         raise InventoryError(
             f"the masters cannot have public addresses in {', '.join(private)}",
             why="these subnets have no route to an Internet gateway",

@@ -126,9 +126,13 @@ def observe_given(session: Session, machines: Mapping[str, ExistingResource]) ->
         return {}
     requested = [{"Name": "instance-id", "Values": sorted(names)}]
     pages = session.ec2.get_paginator("describe_iam_instance_profile_associations").paginate(Filters=requested)
-    given = [association["InstanceId"] for page in pages for association in page["IamInstanceProfileAssociations"]]
+    instance_ids = [
+        association["InstanceId"] for page in pages for association in page["IamInstanceProfileAssociations"]
+    ]
     return {
-        f"role-of/{names[instance_id]}": ExistingResource(instance_id) for instance_id in given if instance_id in names
+        f"role-of/{names[instance_id]}": ExistingResource(instance_id)
+        for instance_id in instance_ids
+        if instance_id in names
     }
 
 

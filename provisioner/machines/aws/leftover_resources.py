@@ -121,9 +121,9 @@ def _is_of(tags: Mapping[str, str], cluster: str, cluster_id: str) -> bool:
     ) == cluster
 
 
-def _list_in_vpc(client: Any, call: str, where: str, vpc: str) -> Iterator[Mapping[str, Any]]:
+def _list_in_vpc(client: Any, call: str, result_key: str, vpc: str) -> Iterator[Mapping[str, Any]]:
     for page in client.get_paginator(call).paginate():
-        yield from (item for item in page[where] if item.get("VpcId") == vpc)
+        yield from (item for item in page[result_key] if item.get("VpcId") == vpc)
 
 
 def _tags(elb: Any, arns: Sequence[str]) -> dict[str, dict[str, str]]:

@@ -27,8 +27,8 @@ class ApiName:
             record = self._record(zone)
             for target in filter(None, (current, self._recorded)):
                 if record == self._pointing_to(target):
-                    has = frozenset([CURRENT] if target == current else ())
-                    return {"name": ExistingResource(zone, address=target, has=has)}
+                    parts = frozenset([CURRENT] if target == current else ())
+                    return {"name": ExistingResource(zone, address=target, has=parts)}
         return {}
 
     def require_free(self) -> None:

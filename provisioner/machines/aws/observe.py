@@ -25,8 +25,8 @@ def observe(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Return the existing resources by name. Raises CloudError."""
     with translate_errors("list the cluster's resources"):
         existing: dict[str, ExistingResource] = {}
-        for call, (where, key) in _TAGGED.items():
-            listed = every(session.ec2, call, where, Filters=_filters(cluster_id))
+        for call, (result_key, key) in _TAGGED.items():
+            listed = every(session.ec2, call, result_key, Filters=_filters(cluster_id))
             names = {entry[key]: _name(entry) for entry in listed}
             for item in listed:
                 existing[_name(item)] = ExistingResource(item[key])
@@ -57,8 +57,8 @@ def _attachments(item: Mapping[str, Any], names: Mapping[str, str]) -> dict[str,
     if item.get("Attachments"):
         return {"gateway-attached": ExistingResource(item["Attachments"][0]["VpcId"])}
     if item.get("GroupId") and item.get("IpPermissions"):
-        has = reported_rules(item["IpPermissions"], names)
-        return {f"rules/{_name(item).partition('/')[2]}": ExistingResource(item["GroupId"], has=has)}
+        rules = reported_rules(item["IpPermissions"], names)
+        return {f"rules/{_name(item).partition('/')[2]}": ExistingResource(item["GroupId"], has=rules)}
     return {}
 
 
@@ -140,11 +140,11 @@ def _load_balancer(session: Session, cluster_id: str) -> dict[str, ExistingResou
     return existing
 
 
-def _describe_by_name(call: Any, where: str, missing: str, name: str) -> Mapping[str, Any] | None:
+def _describe_by_name(call: Any, result_key: str, missing: str, name: str) -> Mapping[str, Any] | None:
     from botocore.exceptions import ClientError
 
     try:
-        described: Sequence[Mapping[str, Any]] = call(Names=[name])[where]
+        described: Sequence[Mapping[str, Any]] = call(Names=[name])[result_key]
     except ClientError as error:
         if code_of(error) in (missing, f"{missing}Exception"):
             return None

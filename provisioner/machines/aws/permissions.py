@@ -64,13 +64,13 @@ def _simulated(session: Session, cluster_id: str, actions: Collection[str]) -> l
     region = {"ContextKeyName": "aws:RequestedRegion", "ContextKeyType": "string", "ContextKeyValues": [session.region]}
     return sorted(
         result["EvalActionName"]
-        for resource, some in by_resource.items()
+        for resource, batch in by_resource.items()
         for result in every(
             session.iam,
             "simulate_principal_policy",
             "EvaluationResults",
             PolicySourceArn=principal,
-            ActionNames=some,
+            ActionNames=batch,
             ResourceArns=[resource],
             ContextEntries=[region],
         )

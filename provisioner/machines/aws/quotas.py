@@ -68,12 +68,12 @@ def _limit(session: Session, quota: Quota) -> int | None:
     """Return the limit, or None if access is denied or AWS does not report it."""
     from botocore.exceptions import BotoCoreError, ClientError
 
-    which = {"ServiceCode": quota.service, "QuotaCode": quota.code}
+    quota_key = {"ServiceCode": quota.service, "QuotaCode": quota.code}
     try:
         # The first call fails for a quota that has only its default value.
         with ignoring("NoSuchResourceException"):
-            return int(session.quotas.get_service_quota(**which)["Quota"]["Value"])
-        return int(session.quotas.get_aws_default_service_quota(**which)["Quota"]["Value"])
+            return int(session.quotas.get_service_quota(**quota_key)["Quota"]["Value"])
+        return int(session.quotas.get_aws_default_service_quota(**quota_key)["Quota"]["Value"])
     except (BotoCoreError, ClientError):
         return None
 

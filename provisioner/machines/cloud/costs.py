@@ -45,7 +45,7 @@ def monthly_cost(cloud_resources: Sequence[CloudResource]) -> str:
         return ""
     parts = {"machines": machines, "public addresses": addresses, "load balancer": balancers}
     parts |= {"NAT gateway": gateways, "disks": disks}
-    listed = ", ".join(f"{what} {sum_:.0f}" for what, sum_ in parts.items() if sum_)
+    listed = ", ".join(f"{item} {sum_:.0f}" for item, sum_ in parts.items() if sum_)
     without = f"; the price of {', '.join(sorted(unknown))} is unknown and not included" if unknown else ""
-    where = f"list prices of {prices['region']}, {prices['as_of']}, excluding traffic{without}"
-    return f"about {total:.0f} {prices['currency']} per month ({listed}; {where})"
+    basis = f"list prices of {prices['region']}, {prices['as_of']}, excluding traffic{without}"
+    return f"about {total:.0f} {prices['currency']} per month ({listed}; {basis})"

@@ -142,7 +142,7 @@ class CloudDriver(Protocol):
     def admit(self, networks: Collection[str], existing: Mapping[str, ExistingResource]) -> None:
         """Allow exactly these networks to reach SSH and the API. Raises CloudError."""
 
-    def remove(self, name: str, there: Mapping[str, ExistingResource]) -> None:
+    def remove(self, name: str, existing: Mapping[str, ExistingResource]) -> None:
         """Delete a resource if it exists. Raises InUseError, CloudError."""
 
     def start(self, machine: str) -> None:

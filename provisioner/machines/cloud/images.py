@@ -9,9 +9,9 @@ AMD64, ARM64 = "amd64", "arm64"
 _ALIASES = {"": DEFAULT_IMAGE, "debian": DEFAULT_IMAGE, "ubuntu": "ubuntu-24.04"}
 
 
-def image_name(given: str) -> str:
+def image_name(requested: str) -> str:
     """Return the value of --image with the default version filled in."""
-    return _ALIASES.get(given, given)
+    return _ALIASES.get(requested, requested)
 
 
 def common_architecture(sources: Mapping[str, str]) -> str:

@@ -41,7 +41,7 @@ def choose(options: CloudOptions) -> Choices:
             for source, source_image in sources.items()
         }
     )
-    built_for = next(hetzner_name for hetzner_name, ours in _ARCHITECTURES.items() if ours == architecture)
+    built_for = next(hetzner_name for hetzner_name, hanse_name in _ARCHITECTURES.items() if hanse_name == architecture)
     image = image or _image(client, name, built_for)
     fitting = [
         server_type

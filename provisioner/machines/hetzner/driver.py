@@ -289,10 +289,10 @@ class HetznerDriver:
 
     # --- deletion ---
 
-    def remove(self, name: str, there: Existing) -> None:
+    def remove(self, name: str, existing: Existing) -> None:
         kind = name.partition("/")[0]
         if kind != "attached":  # deleted with the server
-            self._delete(_CLIENTS[kind], there[name].id, name)
+            self._delete(_CLIENTS[kind], existing[name].id, name)
 
     def _delete(self, client: str, id_: str, name: str) -> None:
         with translate_errors(f"remove {name}"):
@@ -323,9 +323,9 @@ class HetznerDriver:
 
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:
         with translate_errors("list volumes"):
-            every = self._client.volumes.get_all()
-        owned = {volume.id for volume in every if (volume.labels or {}).get(CLUSTER_LABEL) == self._cluster_id}
-        listed = [volume for volume in every if volume.id in owned or str(volume.id) in known]
+            all_volumes = self._client.volumes.get_all()
+        owned = {volume.id for volume in all_volumes if (volume.labels or {}).get(CLUSTER_LABEL) == self._cluster_id}
+        listed = [volume for volume in all_volumes if volume.id in owned or str(volume.id) in known]
         return [Volume(str(volume.id), volume.size, is_owned=volume.id in owned) for volume in listed]
 
     def delete_volume(self, volume: str) -> None:

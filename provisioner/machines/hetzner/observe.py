@@ -20,8 +20,8 @@ def observed(listed: Mapping[str, Sequence[Any]]) -> dict[str, ExistingResource]
             name = str(obj.labels.get(THING_LABEL, "")).replace("_", "/")
             existing[name] = dataclasses.replace(found_resource(kind, obj), has=_parts(kind, obj, existing))
             if kind == "machine" and _is_attached(obj, existing):
-                has = frozenset(["target"] if MASTER_LABEL in obj.labels else ())
-                existing[f"attached/{name.partition('/')[2]}"] = ExistingResource(str(obj.id), has=has)
+                parts = frozenset(["target"] if MASTER_LABEL in obj.labels else ())
+                existing[f"attached/{name.partition('/')[2]}"] = ExistingResource(str(obj.id), has=parts)
     return existing
 
 
