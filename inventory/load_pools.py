@@ -66,11 +66,11 @@ def as_declared(pool: NodePool) -> dict[str, Any]:
 
 def _checked(value: Any) -> tuple[tuple[NodePool, ...], list[FieldError]]:
     for_hosts = [key for key in value if key in fields.CLUSTER and key not in _KEYS]
-    given, errors = checked_section({key: setting for key, setting in value.items() if key not in for_hosts}, _KEYS)
+    values, errors = checked_section({key: setting for key, setting in value.items() if key not in for_hosts}, _KEYS)
     errors += [FieldError((key,), "this key applies only to an inventory with `hosts`") for key in for_hosts]
     if errors:
         return (), errors
-    pools = tuple(_pool(name, pool_fields) for name, pool_fields in given.get("pools", {}).items())
+    pools = tuple(_pool(name, pool_fields) for name, pool_fields in values.get("pools", {}).items())
     for pool in pools:
         path = ("pools", pool.name)
         errors += label_and_taint_errors(pool.labels, pool.taints, path)
@@ -82,19 +82,19 @@ def _checked(value: Any) -> tuple[tuple[NodePool, ...], list[FieldError]]:
     return pools, errors
 
 
-def _pool(name: str, given: Mapping[str, Any]) -> NodePool:
+def _pool(name: str, values: Mapping[str, Any]) -> NodePool:
     requested = MachineSettings(
-        instance_types=tuple(dict.fromkeys(filter(None, given.get("instance_type", "").split(",")))),
-        architecture=given.get("architecture", ""),
-        image=given.get("image", ""),
-        zones=tuple(dict.fromkeys(given.get("zones", ()))),
-        spot=given.get("spot", False),
-        disk_gib=given.get("disk_gib", 0),
+        instance_types=tuple(dict.fromkeys(filter(None, values.get("instance_type", "").split(",")))),
+        architecture=values.get("architecture", ""),
+        image=values.get("image", ""),
+        zones=tuple(dict.fromkeys(values.get("zones", ()))),
+        spot=values.get("spot", False),
+        disk_gib=values.get("disk_gib", 0),
     )
     return NodePool(
         name=name,
-        nodes=given.get("nodes", 1),
+        nodes=values.get("nodes", 1),
         requested=requested,
-        labels=given.get("labels", {}),
-        taints=merged_taints([given]),
+        labels=values.get("labels", {}),
+        taints=merged_taints([values]),
     )

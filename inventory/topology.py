@@ -67,12 +67,12 @@ def default_roles(machines: int, masters: int | None = None, etcd_members: int |
     members = default_etcd_members(machines, masters) if etcd_members is None else etcd_members
     roles = []
     for number in range(machines):
-        has = {Role.NODE}
+        host_roles = {Role.NODE}
         if number < masters:
-            has.add(Role.CONTROL_PLANE)
+            host_roles.add(Role.CONTROL_PLANE)
         if number < members:
-            has.add(Role.ETCD)
-        roles.append(frozenset(has))
+            host_roles.add(Role.ETCD)
+        roles.append(frozenset(host_roles))
     return roles
 
 
@@ -87,7 +87,9 @@ def with_default_roles(
     hosts = spec.hosts
     if not any(host.roles for host in hosts):
         roles = default_roles(len(hosts), masters, etcd_members)
-        hosts = tuple(dataclasses.replace(host, roles=has) for host, has in zip(hosts, roles, strict=True))
+        hosts = tuple(
+            dataclasses.replace(host, roles=host_roles) for host, host_roles in zip(hosts, roles, strict=True)
+        )
     return dataclasses.replace(spec, hosts=with_taints(hosts))
 
 

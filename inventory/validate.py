@@ -124,8 +124,8 @@ def _zone_settings(served: ZoneSettings) -> list[FieldError]:
     words = {"dns-server": served.servers, "dns-secondary": served.secondaries, "dns-zone-id": (served.zone_id,)}
     return [
         FieldError((flag,), f'"{word}" contains characters that are not allowed in an address, name or ID')
-        for flag, given in words.items()
-        for word in given
+        for flag, flag_words in words.items()
+        for word in flag_words
         if not _ZONE_WORD.fullmatch(word)
     ]
 
@@ -141,27 +141,27 @@ def validate_zone(zone: str) -> list[FieldError]:
 def _hosts(spec: ClusterSpec) -> list[FieldError]:
     errors = []
     for number, host in enumerate(spec.hosts):
-        here: Path = ("hosts", number)
+        host_path: Path = ("hosts", number)
         if not spec.federation and len(host.name) > MAX_NODE_NAME:
             why = f"the name has {len(host.name)} characters, but a Node's certificate allows at most {MAX_NODE_NAME}"
-            errors.append(FieldError((*here, "name"), why))
-        errors += label_and_taint_errors(host.labels, host.taints, here)
+            errors.append(FieldError((*host_path, "name"), why))
+        errors += label_and_taint_errors(host.labels, host.taints, host_path)
         if host.ssh.bastion and not _BASTION.fullmatch(host.ssh.bastion):
-            errors.append(FieldError((*here, "ssh", "bastion"), f'"{host.ssh.bastion}" is not user@host:port'))
+            errors.append(FieldError((*host_path, "ssh", "bastion"), f'"{host.ssh.bastion}" is not user@host:port'))
     return errors
 
 
-def label_and_taint_errors(labels: Mapping[str, str], taints: Sequence[str], here: Path) -> list[FieldError]:
+def label_and_taint_errors(labels: Mapping[str, str], taints: Sequence[str], host_path: Path) -> list[FieldError]:
     errors = [
-        FieldError((*here, "taints", index), f'"{taint}" is not key=value:Effect')
+        FieldError((*host_path, "taints", index), f'"{taint}" is not key=value:Effect')
         for index, taint in enumerate(taints)
         if not _is_taint(taint)
     ]
     for key, value in labels.items():
         if not _LABEL_KEY.fullmatch(key):
-            errors.append(FieldError((*here, "labels", key), f'"{key}" is not a valid label key'))
+            errors.append(FieldError((*host_path, "labels", key), f'"{key}" is not a valid label key'))
         if not _LABEL_VALUE.fullmatch(value):
-            errors.append(FieldError((*here, "labels", key), f'"{value}" is not a valid label value'))
+            errors.append(FieldError((*host_path, "labels", key), f'"{value}" is not a valid label value'))
     return errors
 
 
@@ -219,8 +219,8 @@ def _families(spec: ClusterSpec) -> list[FieldError]:
 
 def _family_mismatch(host: HostSpec, families: Sequence[int]) -> str:
     """Explain why a host's addresses do not match the cluster's IP families, or return ""."""
-    has = [ipaddress.ip_address(address).version for address in host.addresses]
-    if has[: len(families)] == list(families):
+    versions = [ipaddress.ip_address(address).version for address in host.addresses]
+    if versions[: len(families)] == list(families):
         return ""
     reported = ",".join(host.addresses)
     if len(families) == 1:
@@ -258,13 +258,13 @@ def _bgp(spec: ClusterSpec) -> list[FieldError]:
     if not spec.bgp.routers:
         return [FieldError(("bgp", "routers"), "at least one router is required; add one or remove bgp")]
     errors = []
-    has = {ipaddress.ip_address(address).version for host in spec.hosts for address in host.addresses}
+    versions = {ipaddress.ip_address(address).version for host in spec.hosts for address in host.addresses}
     hosts = {address for host in spec.hosts for address in host.addresses}
     for index, router in enumerate(spec.bgp.routers):
         path: Path = ("bgp", "routers", index, "address")
         if router.address in hosts:
             errors.append(FieldError(path, f"{router.address} is a host's address; specify the router's address"))
-        elif ipaddress.ip_address(router.address).version not in has:
+        elif ipaddress.ip_address(router.address).version not in versions:
             errors.append(FieldError(path, f"no host has an address in the same IP family as {router.address}"))
     return errors
 

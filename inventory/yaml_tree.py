@@ -126,12 +126,12 @@ class _Builder:
                 self._add_error(path, key_node, "a key must be a string")
                 continue
             key = str(key_node.value)
-            here = (*path, key)
+            key_path = (*path, key)
             if key in mapping:
-                self._add_error(here, key_node, "duplicate key")
+                self._add_error(key_path, key_node, "duplicate key")
                 continue
-            self._document.marks[here] = (key_node.start_mark.line + 1, key_node.start_mark.column + 1)
-            mapping[key] = self._value(value_node, here)
+            self._document.marks[key_path] = (key_node.start_mark.line + 1, key_node.start_mark.column + 1)
+            mapping[key] = self._value(value_node, key_path)
         return mapping
 
     def _scalar(self, node: yaml.Node, path: Path) -> Value:

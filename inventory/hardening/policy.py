@@ -28,13 +28,13 @@ def policy_of(spec: ClusterSpec, *, is_old_release: bool) -> Policy:
     """Resolve the defaults. The services of a release without its own runtime lack what hardening needs."""
     if is_old_release:
         return Policy()
-    given = spec.hardening
-    profile = given.profile or (Profile.STANDARD if spec.defaults_version >= defaults.HARDENING else Profile.NONE)
+    hardening = spec.hardening
+    profile = hardening.profile or (Profile.STANDARD if spec.defaults_version >= defaults.HARDENING else Profile.NONE)
     default = profile is not Profile.NONE
     return Policy(
         profile,
-        deny_external_ips=default if given.deny_external_ips is None else given.deny_external_ips,
-        reserve_ingress_hosts=default if given.reserve_ingress_hosts is None else given.reserve_ingress_hosts,
+        deny_external_ips=default if hardening.deny_external_ips is None else hardening.deny_external_ips,
+        reserve_ingress_hosts=default if hardening.reserve_ingress_hosts is None else hardening.reserve_ingress_hosts,
         raises_file_limits=True,
     )
 

@@ -53,7 +53,7 @@ def cluster_settings(cluster: Given) -> ClusterSettings:
     if "audit" in plane:
         audit = Audit(enabled=False) if plane["audit"] is None else Audit(**plane["audit"])
     return ClusterSettings(
-        registries={host: Registry(**_frozen(given)) for host, given in cluster.get("registries", {}).items()},
+        registries={host: Registry(**_frozen(values)) for host, values in cluster.get("registries", {}).items()},
         pull_proxy=PullProxy(**_frozen(cluster["pull_proxy"])) if "pull_proxy" in cluster else None,
         image_archives=tuple(cluster.get("image_archives", ())),
         oidc=Oidc(**_frozen(plane["oidc"])) if "oidc" in plane else None,
@@ -79,7 +79,7 @@ def node_settings(layers: Sequence[Given]) -> NodeSettings:
         kubelet=merged(layers, "kubelet"),
         extra_args=merged(layers, "extra_args"),
         data_directories=merged(layers, "data_directories"),
-        runtimes={name: Runtime(**given) for name, given in merged(layers, "runtimes").items()},
+        runtimes={name: Runtime(**values) for name, values in merged(layers, "runtimes").items()},
         sysctls=merged(layers, "sysctls"),
         files=tuple(files.values()),
     )
@@ -101,5 +101,5 @@ def merged_taints(layers: Sequence[Given]) -> tuple[str, ...]:
     return tuple({(taint.split("=")[0].split(":")[0], taint.rpartition(":")[2]): taint for taint in taints}.values())
 
 
-def _frozen(given: Given) -> dict[str, Any]:
-    return {key: tuple(value) if isinstance(value, list) else value for key, value in given.items()}
+def _frozen(values: Given) -> dict[str, Any]:
+    return {key: tuple(value) if isinstance(value, list) else value for key, value in values.items()}

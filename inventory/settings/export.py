@@ -48,7 +48,10 @@ def settings_variable(
     master_files = control_plane.apiserver_files(spec) if is_master else []
     paths = {file.path for file in (*own_files, *master_files)}
     flags = _flags(spec, host)
-    inputs = {service: [value for value in given.values() if value in paths] for service, given in flags.items()}
+    inputs = {
+        service: [value for value in service_flags.values() if value in paths]
+        for service, service_flags in flags.items()
+    }
     has_logins = is_node and any(registry.credentials for registry in spec.settings.registries.values())
     return {
         "host": role(own_files),
@@ -57,8 +60,8 @@ def settings_variable(
         ),
         "control_plane": role(master_files, _audit_directories() if is_master and control_plane.audit_of(spec) else ()),
         "flags": {
-            service: [systemd_word(f"--{name}={value}") for name, value in given.items()]
-            for service, given in flags.items()
+            service: [systemd_word(f"--{name}={value}") for name, value in service_flags.items()]
+            for service, service_flags in flags.items()
         },
         "inputs": {**inputs, "containerd": [file.path for file in containerd.proxy_files(spec) if is_node]},
         "containerd": {

@@ -13,10 +13,10 @@ def accepted_issuers(spec: ClusterSpec) -> tuple[str, ...]:
     return tuple(dict.fromkeys((spec.service_account_issuer, spec.default_issuer, *earlier)))
 
 
-def issuers_to_remember(have: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
+def issuers_to_remember(recorded: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
     """Return the issuers that must stay accepted after a change, although the new inventory does not name them."""
     current = (wanted.service_account_issuer, wanted.default_issuer)
-    return tuple(issuer for issuer in accepted_issuers(have) if issuer not in current)
+    return tuple(issuer for issuer in accepted_issuers(recorded) if issuer not in current)
 
 
 def with_earlier_issuers(spec: ClusterSpec, issuers: tuple[str, ...]) -> ClusterSpec:

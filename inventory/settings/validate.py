@@ -57,7 +57,7 @@ def validate_settings(spec: ClusterSpec) -> list[FieldError]:
 def _control_plane(spec: ClusterSpec) -> Problems:
     settings = spec.settings
     flags = settings.extra_args.get("apiserver", {})
-    here = ("control_plane", "extra_args", "apiserver")
+    field_path = ("control_plane", "extra_args", "apiserver")
     for plugin in sorted(set(settings.enabled_admission_plugins) & set(settings.disabled_admission_plugins)):
         yield ("control_plane", "admission"), f"{plugin} is both enabled and disabled"
     if settings.pod_security and "PodSecurity" in settings.disabled_admission_plugins:
@@ -65,21 +65,23 @@ def _control_plane(spec: ClusterSpec) -> Problems:
     if "EventRateLimit" in settings.enabled_admission_plugins and "admission-control-config-file" not in flags:
         yield ("control_plane", "admission"), "EventRateLimit needs the flag admission-control-config-file"
     if settings.pod_security and "admission-control-config-file" in flags:
-        yield (*here, "admission-control-config-file"), "cannot be combined with control_plane.pod_security"
+        yield (*field_path, "admission-control-config-file"), "cannot be combined with control_plane.pod_security"
     if settings.oidc and "authentication-config" in flags:
-        yield (*here, "authentication-config"), "cannot be combined with control_plane.oidc"
+        yield (*field_path, "authentication-config"), "cannot be combined with control_plane.oidc"
     accounts = settings.service_accounts
     for name, flag in (("audiences", "api-audiences"), ("jwks_uri", "service-account-jwks-uri")):
         if getattr(accounts, name) and flag in flags:
-            yield (*here, flag), f"cannot be combined with control_plane.service_accounts.{name}"
+            yield (*field_path, flag), f"cannot be combined with control_plane.service_accounts.{name}"
     if settings.oidc and settings.oidc.issuer_url in accepted_issuers(spec):
         yield ("control_plane", "oidc", "issuer_url"), "must differ from the issuers of ServiceAccount tokens"
     if settings.oidc and any("," in value for value in settings.oidc.required_claims.values()):
         yield ("control_plane", "oidc", "required_claims"), "a value cannot contain a comma"
     if not {"Node", "RBAC"} <= set(flags.get("authorization-mode", "Node,RBAC").split(",")):
-        yield (*here, "authorization-mode"), "must include Node and RBAC, which the cluster's services rely on"
+        yield (*field_path, "authorization-mode"), "must include Node and RBAC, which the cluster's services rely on"
     if settings.audit and not audit_of(spec):
-        yield from (((*here, flag), "has no effect with `audit: false`") for flag in flags if flag.startswith("audit-"))
+        yield from (
+            ((*field_path, flag), "has no effect with `audit: false`") for flag in flags if flag.startswith("audit-")
+        )
 
 
 def _network(spec: ClusterSpec) -> Problems:
@@ -91,7 +93,9 @@ def _network(spec: ClusterSpec) -> Problems:
         "network.load_balancer_addresses": spec.network.load_balancer_addresses,
         "bgp": spec.bgp,
     }
-    yield from ((("network", "kube_proxy"), f"kube-proxy is required for {what}") for what in needs if needs[what])
+    yield from (
+        (("network", "kube_proxy"), f"kube-proxy is required for {feature}") for feature in needs if needs[feature]
+    )
 
 
 def _kubelet(spec: ClusterSpec, host: HostSpec) -> Problems:

@@ -51,8 +51,10 @@ def inventory_file_in(folder: Path) -> Path:
     """Return the inventory file in a directory. Raises InvalidInventoryError unless there is exactly one."""
     files = [folder / name for name in _FILE_NAMES if (folder / name).is_file()]
     if len(files) != 1:
-        has = " and ".join(path.name for path in files) or "no file such as inventory.ini or hosts.yaml"
-        raise _invalid(str(folder), f"cannot read the file: it is a directory that contains {has}; specify one file")
+        contents = " and ".join(path.name for path in files) or "no file such as inventory.ini or hosts.yaml"
+        raise _invalid(
+            str(folder), f"cannot read the file: it is a directory that contains {contents}; specify one file"
+        )
     return files[0]
 
 

@@ -277,10 +277,10 @@ def _validate_network(machines: int, settings: CloudSettings) -> list[FieldError
         return [FieldError(("network",), f"{settings.network} is not a valid network: {error}")]
     if settings.given:
         smallest = min(ipaddress.ip_network(text).num_addresses for text in settings.given.networks.values())
-        capacity, where = smallest - settings.given.first_host - 1, "the smallest subnet"
+        capacity, description = smallest - settings.given.first_host - 1, "the smallest subnet"
     else:
         share = 2 ** max(network.max_prefixlen - network.prefixlen - 2, 0)
-        capacity, where = share - FIRST_HOST - 1, f"a quarter of {settings.network}"
+        capacity, description = share - FIRST_HOST - 1, f"a quarter of {settings.network}"
     if machines > capacity:
-        return [FieldError(("network",), f"{where} has {max(capacity, 0)} addresses for {machines} hosts")]
+        return [FieldError(("network",), f"{description} has {max(capacity, 0)} addresses for {machines} hosts")]
     return []

@@ -45,11 +45,11 @@ def look_up(name: str) -> SshAlias:
 
 
 def _bastion(jump: str) -> str:
-    given = urlsplit(f"//{jump.removeprefix('ssh://')}")
-    options = {} if "," in jump else _options(given.hostname or "", os.environ.get(CONFIG_FILE, ""))
+    parts = urlsplit(f"//{jump.removeprefix('ssh://')}")
+    options = {} if "," in jump else _options(parts.hostname or "", os.environ.get(CONFIG_FILE, ""))
     if not options or options.keys() & {"proxyjump", "proxycommand"}:
         raise SshConfigError("only one jump host is supported")
-    return f"{given.username or options['user'][0]}@{options['hostname'][0]}:{given.port or options['port'][0]}"
+    return f"{parts.username or options['user'][0]}@{options['hostname'][0]}:{parts.port or options['port'][0]}"
 
 
 def _options(name: str, config: str) -> dict[str, list[str]]:
