@@ -85,7 +85,7 @@ def read_annotations(annotations: Mapping[str, str], secret: Secret) -> Annotati
     for name, on_response in ((f"{OWN}request-headers", False), (f"{OWN}response-headers", True)):
         if text := annotations.get(name):
             try:
-                settings = _adding(settings, HeaderFilter(on_response, _headers(text)))
+                settings = _with_filters(settings, HeaderFilter(on_response, _headers(text)))
             except ValueError as why:
                 problems.append(f"{name}: {why}")
     problems += [
@@ -127,7 +127,7 @@ def _with(settings: AnnotationSettings, **changes: object) -> AnnotationSettings
     return replace(settings, options=replace(settings.options, **changes))  # type: ignore[arg-type]
 
 
-def _adding(settings: AnnotationSettings, *filters: Filter) -> AnnotationSettings:
+def _with_filters(settings: AnnotationSettings, *filters: Filter) -> AnnotationSettings:
     return replace(settings, filters=(*settings.filters, *filters))
 
 
@@ -164,10 +164,10 @@ def _rewrite(settings: AnnotationSettings, annotations: Given, _: Secret) -> Ann
     change = PathChange.FULL if value == target else PathChange.REGEX
     settings = replace(settings, rewrite_target=target)
     if url := _ABSOLUTE.fullmatch(value):
-        return _adding(settings, Redirect(302, url[1], url[2], int(url[3] or 0), NewPath(change, url[4] or "/")))
+        return _with_filters(settings, Redirect(302, url[1], url[2], int(url[3] or 0), NewPath(change, url[4] or "/")))
     if not target.startswith(("/", "$")):
         raise ValueError(f"{target!r} is not a path or a URL without a query; the path is not rewritten")
-    return _adding(settings, Rewrite(path=NewPath(change, value)))
+    return _with_filters(settings, Rewrite(path=NewPath(change, value)))
 
 
 def _redirect(name: str, default: int) -> Reader:
@@ -318,12 +318,12 @@ PARSERS: Mapping[str, Reader] = {
     ),
     "temporal-redirect": _redirect("temporal-redirect", 302),
     "upstream-hash-by": _option("hash_by", "upstream-hash-by", variables.checked),
-    "upstream-vhost": lambda settings, annotations, _: _adding(
+    "upstream-vhost": lambda settings, annotations, _: _with_filters(
         settings, Rewrite(host=variables.checked(annotations["upstream-vhost"]))
     ),
     "use-regex": lambda settings, annotations, _: replace(settings, is_regex=values.boolean(annotations["use-regex"])),
     "whitelist-source-range": _ALLOWED,
-    "x-forwarded-prefix": lambda settings, annotations, _: _adding(
+    "x-forwarded-prefix": lambda settings, annotations, _: _with_filters(
         settings,
         HeaderFilter(set=(Header("X-Forwarded-Prefix", variables.checked(annotations["x-forwarded-prefix"]), True),)),
     ),

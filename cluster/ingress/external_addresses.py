@@ -60,17 +60,17 @@ def check_addresses(resolved: Mapping[Key, Collection[str]], cluster: ClusterAdd
         if address in wanted:
             owners.setdefault(address, {}).setdefault(service, set()).update(_tcp_ports(ports))
     for address, service, ports in _endpoint_addresses(cluster):
-        if address in wanted and _is_in(address, pod_networks):  # other endpoints are outside the cluster
+        if address in wanted and _is_in_networks(address, pod_networks):  # other endpoints are outside the cluster
             owners.setdefault(address, {}).setdefault(service, set()).update(_tcp_ports(ports))
 
     def problem(namespace: str, address: str) -> str:
-        if address in hosts or _is_in(address, node_local):
+        if address in hosts or _is_in_networks(address, node_local):
             return "its name resolves to an address of a node or of a load balancer on the nodes"
         if address in owners:
             if any(cluster.grants.permit_ingress(namespace, service) for service in owners[address]):
                 return ""
             return "its name resolves to a Service of another namespace that has no ReferenceGrant for it"
-        return "its name resolves to a Pod that belongs to no Service" if _is_in(address, pod_networks) else ""
+        return "its name resolves to a Pod that belongs to no Service" if _is_in_networks(address, pod_networks) else ""
 
     verdicts = {}
     for key, addresses in resolved.items():
@@ -96,7 +96,7 @@ def _tcp_ports(ports: Iterable[Object]) -> Iterator[int]:
     return (port["port"] for port in ports if port.get("port") and (port.get("protocol") or "TCP") == "TCP")
 
 
-def _is_in(address: str, networks: Iterable[Network]) -> bool:
+def _is_in_networks(address: str, networks: Iterable[Network]) -> bool:
     parsed = ip_address(address)
     return any(parsed in network for network in networks)
 

@@ -78,28 +78,28 @@ class ReferencedSecrets:
         try:
             async with asyncio.TaskGroup() as tasks:
                 for number in range(READERS):
-                    tasks.create_task(self._read_for_ever(), name=f"read Secrets {number}")
+                    tasks.create_task(self._read_loop(), name=f"read Secrets {number}")
         finally:
             for following in self._followed.values():
                 following.cancel()
             await asyncio.gather(*self._followed.values(), return_exceptions=True)
 
-    async def _read_for_ever(self) -> None:
+    async def _read_loop(self) -> None:
         while True:
             key = await self._due.get()
             try:
                 secret = await self._client.get(resources.SECRETS, key.name, namespace=key.namespace)
             except NotFound:
-                self._found(key, None)
+                self._record_secret(key, None)
             except Forbidden:
                 self._refused(key)
             except ApiError as error:
                 log.warning("cannot read Secret %s, retrying: %s", key, error)
                 self._sync_after(RETRY_DELAY, key)
             else:
-                self._found(key, secret)
+                self._record_secret(key, secret)
 
-    def _found(self, key: Key, secret: Object | None) -> None:
+    def _record_secret(self, key: Key, secret: Object | None) -> None:
         before, is_first = self._known.get(key), key in self._unread
         self._unread.pop(key, None)
         self._known[key] = secret

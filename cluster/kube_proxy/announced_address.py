@@ -83,26 +83,26 @@ def remove_all(addresses: Iterable[str], *, but_on: str = "") -> None:
     """Remove the addresses from every interface except `but_on`. Raises VirtualAddressError."""
     gone = set(addresses)
     for family in FAMILIES if gone else ():
-        for row in _held(family):
+        for row in _list_addresses(family):
             for known in row.get("addr_info", ()) if row["ifname"] != but_on else ():
                 if known.get("local") in gone and known.get("prefixlen") == family.bits:
                     _ip("address", "del", f"{known['local']}/{family.bits}", "dev", row["ifname"])
 
 
-def _held(family: Family, *location: str) -> list[dict[str, Any]]:
+def _list_addresses(family: Family, *location: str) -> list[dict[str, Any]]:
     rows: list[dict[str, Any]] = orjson.loads(_ip("-j", f"-{family.version}", "address", "show", *location) or "[]")
     return rows
 
 
 def held_on(interface: str) -> set[str]:
     """Return the interface's IPv4 and IPv6 addresses, except link-local ones. Raises VirtualAddressError."""
-    rows = [row for family in FAMILIES for row in _held(family, "dev", interface)]
+    rows = [row for family in FAMILIES for row in _list_addresses(family, "dev", interface)]
     return {a["local"] for row in rows for a in row.get("addr_info", ()) if a.get("scope") != "link"}
 
 
 def is_held(wanted: VirtualAddress) -> bool:
     own = str(wanted.address.ip)
-    rows = _held(family_of(own), "dev", wanted.interface)
+    rows = _list_addresses(family_of(own), "dev", wanted.interface)
     return any(a.get("local") == own for row in rows for a in row.get("addr_info", ()))
 
 

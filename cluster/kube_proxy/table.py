@@ -84,7 +84,7 @@ class Table:
         self._rules[key] = rules
         if rules.shared_chains or rules.own_chains or rules.sets:
             self._with_chains[key] = rules
-        for element, value in _valued(rules):
+        for element, value in _elements_with_values(rules):
             self._claim(key, element, value)
 
     def claim(self, key: Key, element: Element, value: str = "") -> None:
@@ -215,7 +215,7 @@ def _elements(rules: Rules | None) -> Iterable[Element]:
                 yield name, element_key
 
 
-def _valued(rules: Rules) -> Iterable[tuple[Element, str]]:
+def _elements_with_values(rules: Rules) -> Iterable[tuple[Element, str]]:
     for name, entries in rules.elements.items():
         for element_key, value in entries.items():
             yield (name, element_key), value

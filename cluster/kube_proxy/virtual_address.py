@@ -113,7 +113,7 @@ async def _acquire_and_announce(claim: _Claim, client: ApiClient) -> None:
     take(wanted)
     log.info("acquired %s", wanted)
     async with asyncio.TaskGroup() as tasks:
-        announcing = tasks.create_task(_announce_for_ever(wanted))
+        announcing = tasks.create_task(_announce_loop(wanted))
         stopping = await _while_ready(client)
         announcing.cancel()
     if stopping:
@@ -160,7 +160,7 @@ async def _holder(client: ApiClient) -> str:
     return str(lease["spec"].get("holderIdentity") or "")
 
 
-async def _announce_for_ever(wanted: VirtualAddress) -> None:
+async def _announce_loop(wanted: VirtualAddress) -> None:
     waited = 0.0
     for when in ANNOUNCEMENTS:
         await asyncio.sleep(when - waited)
@@ -229,13 +229,13 @@ async def hold_virtual_address(
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(_release_when_another_master_joins(claim))
-                await _compete_for_ever(claim, client)
+                await _election_loop(claim, client)
         finally:
             if claim.is_kept_without_lease:
                 _try_to_drop(claim)
 
 
-async def _compete_for_ever(claim: _Claim, client: ApiClient) -> None:
+async def _election_loop(claim: _Claim, client: ApiClient) -> None:
     while True:
         try:
             while await _readiness_error(client):  # noqa: ASYNC110  (another process's state)

@@ -69,30 +69,30 @@ class ConfigReader:
     def text(self, value: Any, path: str, default: str = "") -> str:
         if value is None:
             return default
-        return value if isinstance(value, str) else self._wrong(path, value, "a string", default)
+        return value if isinstance(value, str) else self._reject_type(path, value, "a string", default)
 
     def flag(self, value: Any, path: str, default: bool = False) -> bool:
         if value is None:
             return default
-        return value if isinstance(value, bool) else self._wrong(path, value, "true or false", default)
+        return value if isinstance(value, bool) else self._reject_type(path, value, "true or false", default)
 
     def number(self, value: Any, path: str, default: int) -> int:
         if value is None:
             return default
         is_number = isinstance(value, int) and not isinstance(value, bool)
-        return value if is_number else self._wrong(path, value, "an integer", default)
+        return value if is_number else self._reject_type(path, value, "an integer", default)
 
     def strings(self, value: Any, path: str) -> tuple[str, ...]:
         if value is None:
             return ()
         if isinstance(value, list) and all(isinstance(word, str) for word in value):
             return tuple(value)
-        return self._wrong(path, value, "a list of strings", ())
+        return self._reject_type(path, value, "a list of strings", ())
 
     def fields(self, value: Any, path: str) -> Fields:
         if value is None:
             return {}
-        return value if isinstance(value, dict) else self._wrong(path, value, "an object", {})
+        return value if isinstance(value, dict) else self._reject_type(path, value, "an object", {})
 
     def objects(self, value: Any, path: str) -> list[tuple[str, Fields]]:
         """Return each object in the list with its path, e.g. `rules[0]`."""
@@ -100,8 +100,8 @@ class ConfigReader:
             return []
         if isinstance(value, list) and all(isinstance(item, dict) for item in value):
             return [(f"{path}[{at}]", item) for at, item in enumerate(value)]
-        return self._wrong(path, value, "a list of objects", [])
+        return self._reject_type(path, value, "a list of objects", [])
 
-    def _wrong(self, path: str, value: Any, wanted: str, default: Default) -> Default:
+    def _reject_type(self, path: str, value: Any, wanted: str, default: Default) -> Default:
         self.errors.append(type_invalid(path, value, f"must be {wanted}"))
         return default

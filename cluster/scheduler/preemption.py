@@ -212,7 +212,7 @@ def victims_on(
         return (f'expected at least one victim pod on node "{node.name}"',)
     leaving = tuple(other for other in lesser if other.uid in victims)
     violations = len(victims & violating)
-    return Preemption(node.name, leaving, violations, _harm(leaving, violations))
+    return Preemption(node.name, leaving, violations, _preemption_cost(leaving, violations))
 
 
 def _budget_violators(pods: Iterable[PodInfo], budgets: Sequence[Budget]) -> set[str]:
@@ -238,7 +238,7 @@ def _importance(pod: PodInfo) -> tuple[int, float]:
     return -pod.priority, _start_time(pod)
 
 
-def _harm(victims: Sequence[PodInfo], violations: int) -> tuple[float, ...]:
+def _preemption_cost(victims: Sequence[PodInfo], violations: int) -> tuple[float, ...]:
     highest = victims[0].priority
     earliest = min(_start_time(victim) for victim in victims if victim.priority == highest)
     return (violations, highest, sum(v.priority + _SHIFT for v in victims), len(victims), -earliest)

@@ -48,7 +48,7 @@ def _pattern(args: Sequence[Any]) -> int:
     return _traversal_cost(1 + size(args[0])) * math.ceil(size(args[1]) * PER_PATTERN_CHARACTER)
 
 
-def _both(args: Sequence[Any]) -> int:
+def _product_cost(args: Sequence[Any]) -> int:
     return _traversal_cost(size(args[0])) * _traversal_cost(size(args[1]))
 
 
@@ -104,7 +104,7 @@ _COSTS: dict[str, Cost] = {
     "replace": Cost(lambda args: _traversal_cost(size(args[0])), lambda result: _traversal_cost(size(result))),
     "join": Cost(lambda args: _membership((None, args[0])), lambda result: _traversal_cost(size(result) * 2)),
     **dict.fromkeys(("find", "findAll", "matches"), Cost(_pattern)),
-    "contains": Cost(_both),
+    "contains": Cost(_product_cost),
     **dict.fromkeys(("startsWith", "endsWith"), Cost(lambda args: _traversal_cost(size(args[1])))),
     "format": Cost(_format_arguments, lambda result: _traversal_cost(size(result))),
     "validate": Cost(lambda args: _traversal_cost(size(args[1]))),

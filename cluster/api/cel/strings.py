@@ -136,20 +136,20 @@ def _format_clause(clause: str, value: Any) -> str:
             return _format_string_clause(value)
         case "d":
             if isinstance(value, bool) or not isinstance(value, int):
-                raise _misfit("decimal clause can only be used on integers", value)
+                raise _type_error("decimal clause can only be used on integers", value)
             return str(int(value))
         case "f" | "e":
             if isinstance(value, bool) or not isinstance(value, (int, float)):
                 kind = "fixed-point" if verb == "f" else "scientific"
-                raise _misfit(f"{kind} clause can only be used on doubles", value)
+                raise _type_error(f"{kind} clause can only be used on doubles", value)
             return f"{float(value):.{precision}{verb}}"
         case "b":
             if not isinstance(value, int):
-                raise _misfit("only integers and bools can be formatted as binary", value)
+                raise _type_error("only integers and bools can be formatted as binary", value)
             return format(int(value), "b")
         case "o":
             if isinstance(value, bool) or not isinstance(value, int):
-                raise _misfit("octal clause can only be used on integers", value)
+                raise _type_error("octal clause can only be used on integers", value)
             return format(int(value), "o")
         case "x" | "X":
             if isinstance(value, (str, bytes)):
@@ -157,13 +157,13 @@ def _format_clause(clause: str, value: Any) -> str:
             elif isinstance(value, int) and not isinstance(value, bool):
                 text = format(int(value), "x")
             else:
-                raise _misfit("only integers, byte buffers, and strings can be formatted as hex", value)
+                raise _type_error("only integers, byte buffers, and strings can be formatted as hex", value)
             return text.upper() if verb == "X" else text
         case _:
             raise EvaluationError(f'could not parse formatting clause: unrecognized formatting clause "{verb}"')
 
 
-def _misfit(detail: str, value: Any) -> EvaluationError:
+def _type_error(detail: str, value: Any) -> EvaluationError:
     return EvaluationError(f"error during formatting: {detail}, was given {type_name(value)}")
 
 
@@ -188,7 +188,7 @@ def _format_string_clause(value: Any) -> str:
     if isinstance(value, Maybe):
         return f"optional({_format_string_clause(value.value)})" if value.present else "optional.none()"
     kinds = "strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps"
-    raise _misfit(f"string clause can only be used on {kinds}", value)
+    raise _type_error(f"string clause can only be used on {kinds}", value)
 
 
 def _find(text: str, pattern: str) -> str:

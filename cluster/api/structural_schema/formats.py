@@ -38,7 +38,7 @@ _SSN = re.compile(r"\d{3}[- ]?\d{2}[- ]?\d{4}")
 _OBJECT_ID = re.compile(r"[0-9a-fA-F]{24}")
 
 
-def _tried(parse: Callable[[str], object]) -> Callable[[str], bool]:
+def _accepted_by(parse: Callable[[str], object]) -> Callable[[str], bool]:
     """Return a predicate that is true if `parse` accepts a string."""
 
     def check(text: str) -> bool:
@@ -56,7 +56,7 @@ def _matched(pattern: re.Pattern[str]) -> Callable[[str], bool]:
 
 
 def _date(text: str) -> bool:
-    return _DATE.fullmatch(text) is not None and _tried(datetime.date.fromisoformat)(text)
+    return _DATE.fullmatch(text) is not None and _accepted_by(datetime.date.fromisoformat)(text)
 
 
 def _uri(text: str) -> bool:
@@ -129,9 +129,9 @@ _CHECKS: Mapping[str, Callable[[str], bool]] = {
     "uri": _uri,
     "email": _email,
     "hostname": _hostname,
-    "ipv4": _tried(ipaddress.IPv4Address),
-    "ipv6": lambda text: "%" not in text and _tried(ipaddress.IPv6Address)(text),
-    "cidr": lambda text: "/" in text and "%" not in text and _tried(ipaddress.ip_interface)(text),
+    "ipv4": _accepted_by(ipaddress.IPv4Address),
+    "ipv6": lambda text: "%" not in text and _accepted_by(ipaddress.IPv6Address)(text),
+    "cidr": lambda text: "/" in text and "%" not in text and _accepted_by(ipaddress.ip_interface)(text),
     "mac": _matched(_MAC),
     "uuid": _matched(_UUID),
     "uuid3": _uuid_of(3),
@@ -148,7 +148,7 @@ _CHECKS: Mapping[str, Callable[[str], bool]] = {
     "password": lambda text: True,
     "date": _date,
     "duration": lambda text: _DURATION.fullmatch(text.strip()) is not None or _go_duration(text),
-    "datetime": _tried(timestamps.parse_time),
+    "datetime": _accepted_by(timestamps.parse_time),
     "k8s-short-name": lambda text: not names.dns_label(text),
     "k8s-long-name": lambda text: not names.dns_subdomain(text),
 }

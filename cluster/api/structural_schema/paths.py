@@ -79,7 +79,7 @@ def _slice(match: re.Match[str]) -> Step:
     return lambda value: value[part] if isinstance(value, list) else ()
 
 
-def _every(value: Any) -> Iterable[Any]:
+def _all_children(value: Any) -> Iterable[Any]:
     if isinstance(value, dict):
         return list(value.values())
     return value if isinstance(value, list) else ()
@@ -110,7 +110,7 @@ def _filter(match: re.Match[str]) -> Step:
         except TypeError:
             return False
 
-    return lambda value: [item for item in _every(value) if keep(item)]
+    return lambda value: [item for item in _all_children(value) if keep(item)]
 
 
 def _literal(text: str) -> Any:
@@ -125,7 +125,7 @@ def _literal(text: str) -> Any:
 
 
 _FORMS: tuple[tuple[re.Pattern[str], Callable[[re.Match[str]], Step]], ...] = (
-    (_ALL, lambda match: _every),
+    (_ALL, lambda match: _all_children),
     (_FILTER, _filter),
     (_INDEX, _index),
     (_SLICE, _slice),

@@ -109,7 +109,7 @@ class Level:
             return seat
         if not self.settings.queues:
             raise self._reject("concurrency-limit")
-        queue = self._deal(flow)
+        queue = self._shortest_queue(flow)
         if len(queue.waiting) >= self.settings.queue_length:
             raise self._reject("queue-full")
         waiter = _Waiter(width, asyncio.get_running_loop().create_future())
@@ -144,7 +144,7 @@ class Level:
         self.rejected[reason] += 1
         return Rejected(reason)
 
-    def _deal(self, flow: int) -> _Queue:
+    def _shortest_queue(self, flow: int) -> _Queue:
         """Return the shortest queue in the flow's hand."""
         cards = list(range(len(self._queues)))
         hand = []

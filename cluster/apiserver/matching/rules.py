@@ -67,9 +67,9 @@ class Rule:
         """Return whether the rule matches. `matched_as` is another version of the resource to match instead."""
         resource = matched_as or request.resource
         return (
-            _has(self.operations, request.operation)
-            and _has(self.groups, resource.group)
-            and _has(self.versions, resource.version)
+            _includes(self.operations, request.operation)
+            and _includes(self.groups, resource.group)
+            and _includes(self.versions, resource.version)
             and any(
                 plural in ("*", resource.plural) and subresource in ("*", request.subresource)
                 for plural, subresource in self.resources
@@ -84,7 +84,7 @@ class Rule:
         return self.scope == "*" or (self.scope == "Namespaced") == namespaced
 
 
-def _has(wanted: frozenset[str], value: str) -> bool:
+def _includes(wanted: frozenset[str], value: str) -> bool:
     return value in wanted or "*" in wanted
 
 

@@ -35,7 +35,7 @@ def init_ip_families(spec: Object, before: Object | None, own: Sequence[str]) ->
     policy, families = spec["ipFamilyPolicy"], list(spec.get("ipFamilies") or ())
     if headless and not spec.get("selector"):
         families = families or [own[0]]
-        spec["ipFamilies"] = families if policy == "SingleStack" else _both(families)
+        spec["ipFamilies"] = families if policy == "SingleStack" else _both_families(families)
         return []
     if policy == "RequireDualStack" and len(own) < 2:
         errors.append(field_errors.invalid(_POLICY, policy, "this cluster is not configured for dual-stack services"))
@@ -46,11 +46,11 @@ def init_ip_families(spec: Object, before: Object | None, own: Sequence[str]) ->
     ]
     if not errors:
         families = families or [own[0]]
-        spec["ipFamilies"] = families if policy == "SingleStack" or len(own) < 2 else _both(families)
+        spec["ipFamilies"] = families if policy == "SingleStack" or len(own) < 2 else _both_families(families)
     return errors
 
 
-def _both(families: list[str]) -> list[str]:
+def _both_families(families: list[str]) -> list[str]:
     return families if len(families) > 1 else [*families, "IPv6" if families[0] == "IPv4" else "IPv4"]
 
 

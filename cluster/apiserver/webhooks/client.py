@@ -164,10 +164,10 @@ class WebhookClient:
 
     def _context(self, bundle: bytes) -> SSLContext:
         size = 64 * KIB + 8 * len(bundle) if bundle else MIB  # without a bundle, the system's CAs are loaded
-        return self._contexts.use(bundle) or self._contexts.put(bundle, _trusting(bundle), size)
+        return self._contexts.use(bundle) or self._contexts.put(bundle, _tls_context(bundle), size)
 
 
-def _trusting(bundle: bytes) -> SSLContext:
+def _tls_context(bundle: bytes) -> SSLContext:
     """Return a TLS context that trusts the bundle. Raises CallError if it has no certificates."""
     try:
         context = verifying_context(cadata=bundle)

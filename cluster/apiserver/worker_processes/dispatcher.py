@@ -65,7 +65,7 @@ class Dispatcher:
             for _ in range(_BATCH):
                 if not self._waiting:
                     self._waiting.append(self._listener.accept()[0])
-                if not self._give(self._waiting[0]):
+                if not self._pass_to_worker(self._waiting[0]):
                     break
                 self._waiting.popleft()
                 self._failing = False
@@ -79,7 +79,7 @@ class Dispatcher:
         if self._waiting:
             self._pause()
 
-    def _give(self, connection: socket.socket) -> bool:
+    def _pass_to_worker(self, connection: socket.socket) -> bool:
         for child in sorted(
             self._candidates(),
             key=lambda candidate: (candidate.connections, candidate.index <= self._last, candidate.index),

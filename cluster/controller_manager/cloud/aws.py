@@ -93,7 +93,7 @@ class AwsCloud:
                 self._set_attributes(arn, wanted.attributes)
             listening = {
                 listener["Port"]: listener
-                for listener in _every(self._elb, "describe_listeners", "Listeners", LoadBalancerArn=arn)
+                for listener in _list_all(self._elb, "describe_listeners", "Listeners", LoadBalancerArn=arn)
             }
             for port, targets in groups.items():
                 self._register(targets, port, {node["InstanceId"] for node in nodes})
@@ -153,7 +153,7 @@ class AwsCloud:
             return sorted(set(subnets))
         try:
             in_vpc = [{"Name": "vpc-id", "Values": [vpc]}]
-            tables = _every(self._ec2, "describe_route_tables", "RouteTables", Filters=in_vpc)
+            tables = _list_all(self._ec2, "describe_route_tables", "RouteTables", Filters=in_vpc)
         except ClientError as error:
             if error.response["Error"]["Code"] != "UnauthorizedOperation":
                 raise
@@ -260,7 +260,7 @@ class AwsCloud:
             {"Name": f"tag:{self._owned}", "Values": ["owned"]},
             {"Name": f"tag:{CLUSTER_TAG}", "Values": [self._cluster_id]},
         ]
-        return _every(self._ec2, "describe_security_groups", "SecurityGroups", Filters=requested)
+        return _list_all(self._ec2, "describe_security_groups", "SecurityGroups", Filters=requested)
 
     def _open(self, wanted: Balancer, vpc: str) -> None:
         """
@@ -293,7 +293,7 @@ _Rule = tuple[str, int, str]
 """Protocol, port, network."""
 
 
-def _every(client: Any, call: str, result_key: str, **parameters: Any) -> list[Mapping[str, Any]]:
+def _list_all(client: Any, call: str, result_key: str, **parameters: Any) -> list[Mapping[str, Any]]:
     return [item for page in client.get_paginator(call).paginate(**parameters) for item in page[result_key]]
 
 

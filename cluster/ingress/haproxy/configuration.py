@@ -156,7 +156,7 @@ def configure(traffic: Traffic, haproxy_settings: HaproxySettings) -> Configurat
     # HAProxy uses the first suffix that matches.
     config.maps[WILDCARDS] = dict(sorted(config.maps[WILDCARDS].items(), key=lambda entry: -len(entry[0])))
     for table, route in sorted(traffic.defaults.items()):
-        rule = f"http-request set-var(txn.to) str({_destination(config, route)}) if !{_found('to')}"
+        rule = f"http-request set-var(txn.to) str({_destination(config, route)}) if !{_if_set('to')}"
         condition = f"{{ var(txn.table) -m str -- {_table_name(table)} }}"
         config.choices.setdefault(table, {}).setdefault(0, []).append(Line(f"{rule} {condition}", route.owner))
     config.pools = {name: _with_cluster_ip_fallback(pool, traffic.addresses) for name, pool in config.pools.items()}
@@ -193,7 +193,7 @@ def configure(traffic: Traffic, haproxy_settings: HaproxySettings) -> Configurat
 # --- routes -------------------------------------------------------------------------------------------------------
 
 
-def _found(variable: str) -> str:
+def _if_set(variable: str) -> str:
     return f"{{ var(txn.{variable}) -m found }}"
 
 
@@ -240,7 +240,7 @@ def _site(config: Configuration, routes: list[Route], parents: list[Host]) -> No
         else:
             on_site = f"{{ var(txn.site) -m str -- {quoted(site)} }}"
             rules.append(
-                Line(f"http-request set-var(txn.to) str({to}) if !{_found('to')} {on_site} {conditions}", route.owner)
+                Line(f"http-request set-var(txn.to) str({to}) if !{_if_set('to')} {on_site} {conditions}", route.owner)
             )
     if parents:
         config.maps[PARENTS][f"{site}|{len(parents)}"] = _site_name(parents[0], table)
@@ -389,8 +389,8 @@ def _frontend(
         *_tables(listeners),
         "set-var(txn.key) var(txn.host),concat(|,txn.table)",
         f"set-var(txn.site) var(txn.key),map_str({HERE}/{SITES})",
-        f"""set-var(txn.site) 'var(txn.key),regsub("^[^.|]+","*"),map_str({HERE}/{SITES})' if !{_found("site")}""",
-        f"set-var(txn.site) var(txn.key),map_end({HERE}/{WILDCARDS}) if !{_found('site')}",
+        f"""set-var(txn.site) 'var(txn.key),regsub("^[^.|]+","*"),map_str({HERE}/{SITES})' if !{_if_set("site")}""",
+        f"set-var(txn.site) var(txn.key),map_end({HERE}/{WILDCARDS}) if !{_if_set('site')}",
         *_authorities(config, listeners),
         f"set-header X-Forwarded-Proto {'https' if secure else 'http'}",
         "set-header X-Forwarded-Host %[req.fhdr(host)]",
@@ -404,14 +404,14 @@ def _frontend(
     tables = list(dict.fromkeys(listener.table for listener in listeners))
     splits = chain.from_iterable(lines for table in tables for lines in config.splits.get(table, {}).values())
     yield from (Line(f"  {line.text}", line.owner) for line in (*_choices(config, tables), *splits))
-    yield Line(f"  use_backend %[var(txn.to)] if {_found('to')}")
+    yield Line(f"  use_backend %[var(txn.to)] if {_if_set('to')}")
     yield Line(f"  default_backend {NOWHERE}")
 
 
 def _choices(config: Configuration, tables: list[str]) -> Iterator[Line]:
     """Yield the rules that set `txn.to`, from the sites with the most parents to those without any."""
     by_depth = [config.choices.get(table, {}) for table in tables]
-    unset = f"if !{_found('to')}"
+    unset = f"if !{_if_set('to')}"
     for depth in range(max(chain.from_iterable(by_depth), default=0), -1, -1):
         for lookup in (
             f"concat(,txn.path),map_str({HERE}/{EXACT})",
@@ -436,7 +436,7 @@ def _authorities(config: Configuration, listeners: list[Listener]) -> Iterator[s
                 config.maps[AUTHORITIES].setdefault(map_key(str(host)), fingerprint(certificate.client_auth))
         lookup = f"map_str({HERE}/{AUTHORITIES})"
         yield f"set-var(txn.authorities) var(txn.host),{lookup}"
-        yield f"""set-var(txn.authorities) 'var(txn.host),regsub("^[^.]+","*"),{lookup}' if !{_found("authorities")}"""
+        yield f"""set-var(txn.authorities) 'var(txn.host),regsub("^[^.]+","*"),{lookup}' if !{_if_set("authorities")}"""
 
 
 def _tables(listeners: list[Listener]) -> Iterator[str]:

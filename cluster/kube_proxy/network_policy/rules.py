@@ -233,9 +233,11 @@ class PolicyRules:
     def _passes(self, direction: Direction, own: str, peer: str, destination: str, protocol: str, port: int) -> bool:
         key = self._owners.get(own)
         allowances = None if key is None else self._local.get(key, {}).get(direction)
-        return allowances is None or any(o.admits(peer, destination, protocol, port, self._has) for o in allowances)
+        return allowances is None or any(
+            o.admits(peer, destination, protocol, port, self._has_element) for o in allowances
+        )
 
-    def _has(self, element: tuple[str, str]) -> bool:
+    def _has_element(self, element: tuple[str, str]) -> bool:
         return self.table.value(element) is not None
 
     def isolated(self) -> set[str]:

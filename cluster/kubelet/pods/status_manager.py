@@ -76,7 +76,7 @@ class StatusWriter:
         ):
             self._wanted.pop(uid, None)
             return
-        self._want(uid, pod, status)
+        self._set_desired_status(uid, pod, status)
 
     def seen(self, pod: Object) -> None:
         """
@@ -89,13 +89,13 @@ class StatusWriter:
         if sent is None or not sent.version or uid in self._wanted:
             return
         if _version(pod) > sent.version and not _same_owned_fields(pod.get("status"), sent.status):
-            self._want(uid, pod, sent.status)
+            self._set_desired_status(uid, pod, sent.status)
 
     def _has_sent(self, uid: str, status: Object) -> bool:
         sent = self._sent.get(uid)
         return sent is not None and sent.status == status
 
-    def _want(self, uid: str, pod: Object, status: Object) -> None:
+    def _set_desired_status(self, uid: str, pod: Object, status: Object) -> None:
         fresh = uid not in self._wanted
         self._wanted[uid] = _DesiredStatus(pod, status)
         if fresh:

@@ -49,7 +49,7 @@ class MemoryManager:
             used += max(first, sum(block.size for block in on_nodes if not block.is_init))
         return used
 
-    def _has(self, nodes: Nodes, size: int, uid: str, *, is_init: bool) -> bool:
+    def _has_free_memory(self, nodes: Nodes, size: int, uid: str, *, is_init: bool) -> bool:
         blocks = [block for assigned in self._assignments.values() for block in assigned.values()]
         if any(block.nodes & nodes and block.nodes != nodes for block in blocks):
             return False
@@ -66,7 +66,11 @@ class MemoryManager:
         assigned, is_init = self._assignments.get(uid, {}).get(item.name), item.kind is ContainerKind.INIT
 
         def can(nodes: Nodes) -> bool:
-            return nodes == assigned.nodes if assigned is not None else self._has(nodes, size, uid, is_init=is_init)
+            return (
+                nodes == assigned.nodes
+                if assigned is not None
+                else self._has_free_memory(nodes, size, uid, is_init=is_init)
+            )
 
         all_nodes = frozenset(self.capacity)
         return hints_for(all_nodes, lambda nodes: sum(self.capacity[node] for node in nodes) >= size, can)
@@ -78,7 +82,9 @@ class MemoryManager:
             return
         is_init = item.kind is ContainerKind.INIT
         around = [node_set for node_set in sets_of(frozenset(self.capacity)) if (nodes or frozenset()) <= node_set]
-        chosen = next((node_set for node_set in around if self._has(node_set, size, uid, is_init=is_init)), None)
+        chosen = next(
+            (node_set for node_set in around if self._has_free_memory(node_set, size, uid, is_init=is_init)), None
+        )
         if chosen is None:
             message = "[memorymanager] failed to find NUMA nodes that have the memory"
             raise ResourcesRefused("UnexpectedAdmissionError", f"Allocate failed due to {message}, which is unexpected")

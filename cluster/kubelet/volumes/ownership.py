@@ -21,7 +21,7 @@ _READ_ONLY = ~0o220
 def has_fs_group(root: Path, group: int, *, read_only: bool = False) -> bool:
     """Return whether the volume's root has the group and permissions of a completed run. Raises OSError."""
     info = root.stat()
-    wanted = _wanted(info.st_mode, read_only)
+    wanted = _desired_mode(info.st_mode, read_only)
     return stat.S_ISDIR(info.st_mode) and info.st_gid == group and info.st_mode & wanted == wanted
 
 
@@ -45,7 +45,7 @@ def apply_fs_group(
     count()
 
 
-def _wanted(mode: int, read_only: bool) -> int:
+def _desired_mode(mode: int, read_only: bool) -> int:
     wanted = _FOLDER if stat.S_ISDIR(mode) else _FILE
     return wanted & _READ_ONLY if read_only else wanted
 
@@ -70,6 +70,6 @@ def _set(opened: int, info: os.stat_result, group: int, read_only: bool) -> None
     path = f"/proc/self/fd/{opened}"
     if info.st_gid != group:
         os.chown(path, -1, group)  # clears set-ID bits, so set the mode afterwards
-    mode = stat.S_IMODE(info.st_mode) | _wanted(info.st_mode, read_only)
+    mode = stat.S_IMODE(info.st_mode) | _desired_mode(info.st_mode, read_only)
     if info.st_gid != group or mode != stat.S_IMODE(info.st_mode):
         os.chmod(path, mode)

@@ -179,7 +179,7 @@ class Neighbours:
             value = labels.get(spread.topology_key)
             if value is None:
                 return NO_TOPOLOGY
-            more = self._more(counts, change, node) if change else 0
+            more = self._count_change(counts, change, node) if change else 0
             least = 0 if len(counts.by_value) < spread.min_domains else counts.least(value, more)
             if counts.by_value.get(value, 0) + more + itself - least > spread.max_skew:
                 return SKEWED
@@ -187,11 +187,11 @@ class Neighbours:
             return NOT_NEAR
         for counts in self._apart:
             value = labels.get(counts.topology_key)
-            if value is not None and counts.by_value.get(value, 0) + self._more(counts, change, node) > 0:
+            if value is not None and counts.by_value.get(value, 0) + self._count_change(counts, change, node) > 0:
                 return TOO_NEAR
         return UNWANTED if self._unwanted and self._is_unwanted(node, change) else None
 
-    def _more(self, counts: TopologyCounts, change: Change, node: NodeInfo) -> int:
+    def _count_change(self, counts: TopologyCounts, change: Change, node: NodeInfo) -> int:
         if not change or not counts.counts(node):
             return 0
         return sum(sign for pod, sign in change if counts.matches(pod))
@@ -203,7 +203,7 @@ class Neighbours:
             value = node.labels.get(counts.topology_key)
             if value is None:
                 return False
-            more = self._more(counts, change, node)
+            more = self._count_change(counts, change, node)
             near = near and counts.by_value.get(value, 0) + more > 0
             any_match = any_match or counts.total + more > 0
         return near or (not any_match and self._rules.matches_itself)

@@ -15,7 +15,7 @@ Selects = Callable[[str, Mapping[str, str]], bool]
 """Returns whether Pods with this namespace and these labels are counted."""
 
 
-def _everywhere(_: NodeInfo) -> bool:
+def _any_node(_: NodeInfo) -> bool:
     return True
 
 
@@ -26,7 +26,7 @@ class TopologyCounts:
         topology_key: str,
         selects: Selects,
         *,
-        belongs: Callable[[NodeInfo], bool] = _everywhere,
+        belongs: Callable[[NodeInfo], bool] = _any_node,
         with_empty: bool = False,
         with_leaving: bool = True,
     ) -> None:

@@ -66,14 +66,14 @@ class Binding:
         return bool(self._delayed_claim) or any(terms is None or terms for terms in self._bound)
 
     def refusal(self, node: NodeInfo, _: Collection[str] = ()) -> Rejection | None:
-        reasons = self._bound_misfit(node)
+        reasons = self._bound_volume_conflicts(node)
         if self._delayed_claim:
             chosen = self.choices(node)
             if isinstance(chosen, str):
                 reasons = (*reasons, chosen)
         return Rejection("VolumeBinding", reasons, True) if reasons else None
 
-    def _bound_misfit(self, node: NodeInfo) -> tuple[str, ...]:
+    def _bound_volume_conflicts(self, node: NodeInfo) -> tuple[str, ...]:
         for terms in self._bound:
             if terms is None:
                 return (_VOLUME_MISSING,)

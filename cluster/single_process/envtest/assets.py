@@ -28,7 +28,7 @@ def prepare(directory: Path, *, etcd: Path | None, kubectl: Path | None) -> None
     }
     for name, command in commands.items():
         path = directory / name
-        if os.path.lexists(path) and not _is_ours(path):
+        if os.path.lexists(path) and not _is_own_program(path):
             raise ValueError(f"{path} was not written by hanse-envtest; choose another directory")
         if command[0] == path:
             raise ValueError(f"{path} would run itself; specify a {name} outside {directory}")
@@ -36,7 +36,7 @@ def prepare(directory: Path, *, etcd: Path | None, kubectl: Path | None) -> None
         write_atomically(directory / name, f'{_HEADER}exec {shell_command(*command)} "$@"\n'.encode(), mode=0o755)
 
 
-def _is_ours(path: Path) -> bool:
+def _is_own_program(path: Path) -> bool:
     if not path.is_file():
         return False
     with path.open("rb") as file:
@@ -52,7 +52,7 @@ def _program(text: str) -> Path:
 
 def _installed_kubectl() -> Path | None:
     for folder in (str(Path(sys.executable).parent), *os.get_exec_path()):
-        if (kubectl := shutil.which("kubectl", path=folder)) and not _is_ours(Path(kubectl)):
+        if (kubectl := shutil.which("kubectl", path=folder)) and not _is_own_program(Path(kubectl)):
             return Path(os.path.abspath(kubectl))
     return None
 

@@ -9,7 +9,7 @@ _OPERATORS, _STATES = ("In", "NotIn"), ("False", "True", "Unknown")
 _MAX_RULES, _MAX_EXIT_CODES, _MAX_CONDITIONS, _MAX_INDEXES = 20, 255, 20, 64 * 1024
 
 
-def _among(path: str, value: str, supported: tuple[str, ...]) -> Errors:
+def _check_enum(path: str, value: str, supported: tuple[str, ...]) -> Errors:
     """Validate an enum. The error for a missing value lists the valid values."""
     if value:
         return one_of(path, value, supported)
@@ -30,7 +30,7 @@ def validate_failure_policy(path: str, policy: Object, spec: Object) -> Errors:
         if action == "FailIndex" and spec.get("backoffLimitPerIndex") is None:
             detail = "requires the backoffLimitPerIndex to be set"
             errors.append(field_errors.invalid(f"{field_path}.action", action, detail))
-        errors += _among(f"{field_path}.action", action, _ACTIONS)
+        errors += _check_enum(f"{field_path}.action", action, _ACTIONS)
         if codes is not None:
             errors += _check_exit_codes(f"{field_path}.onExitCodes", codes, containers)
         if conditions:
@@ -52,13 +52,13 @@ def _check_conditions(path: str, patterns: list[Object]) -> Errors:
         errors.append(field_errors.too_many(path, len(patterns), _MAX_CONDITIONS))
     for index, pattern in enumerate(patterns):
         errors += named(f"{path}[{index}].type", text(pattern, "type"), names.qualified_name)
-        errors += _among(f"{path}[{index}].status", text(pattern, "status"), _STATES)
+        errors += _check_enum(f"{path}[{index}].status", text(pattern, "status"), _STATES)
     return errors
 
 
 def _check_exit_codes(path: str, codes: Object, containers: set[str]) -> Errors:
     operator, values, container = text(codes, "operator"), listed(codes, "values"), codes.get("containerName")
-    errors = _among(f"{path}.operator", operator, _OPERATORS)
+    errors = _check_enum(f"{path}.operator", operator, _OPERATORS)
     if container is not None and container not in containers:
         detail = "must be one of the container or initContainer names in the pod template"
         errors.append(field_errors.invalid(f"{path}.containerName", container, detail))
