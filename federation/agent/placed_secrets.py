@@ -49,14 +49,14 @@ class PlacedSecrets(Informer):
     def _watch_one(self, tasks: asyncio.TaskGroup, key: Key) -> Informer:
         only = f"metadata.name={key.name}"
         informer = Informer(self._client, resources.SECRETS, namespace=key.namespace, field_selector=only)
-        informer.add_handler(self._take_one, lambda _, new: self._take_one(new), self._lose_one)
+        informer.add_handler(self._take_one, lambda _, new: self._take_one(new), self._on_secret_deleted)
         self._watches[key] = tasks.create_task(informer.run(), name=f"secret {key.namespace}/{key.name}")
         return informer
 
     def _take_one(self, secret: Object) -> None:
         self._put(key_of(secret), secret)
 
-    def _lose_one(self, secret: Object) -> None:
+    def _on_secret_deleted(self, secret: Object) -> None:
         self._remove(key_of(secret), secret)
 
     def _on_placement_change(self, placement: Object) -> None:
@@ -68,12 +68,12 @@ class PlacedSecrets(Informer):
             self._on_placement_delete(placement)
             return
         names = {template["name"], *([snapshot_name(part.release.revision)] if part.release.revision else ())}
-        self._want(key_of(placement), names)
+        self._set_needed_secrets(key_of(placement), names)
 
     def _on_placement_delete(self, placement: Object) -> None:
-        self._want(key_of(placement), set())
+        self._set_needed_secrets(key_of(placement), set())
 
-    def _want(self, home: Key, names: set[str]) -> None:
+    def _set_needed_secrets(self, home: Key, names: set[str]) -> None:
         """Record the Secrets that one Placement needs: its template, and the snapshot of the released revision."""
         before, after = self._names.pop(home, set()), {Key(home.namespace, name) for name in names}
         if after:

@@ -123,7 +123,7 @@ def member_of(cluster: Object) -> Member:
     return Member(
         name=metadata["name"],
         labels=dict(metadata.get("labels") or {}),
-        taints=(*(spec.get("taints") or ()), *_remedial(status)),
+        taints=(*(spec.get("taints") or ()), *_remedy_taints(status)),
         region=spec.get("region") or status.get("region") or "",
         zones=tuple(spec.get("zones") or status.get("zones") or ()),
         provider=spec.get("provider") or "",
@@ -135,7 +135,7 @@ def member_of(cluster: Object) -> Member:
     )
 
 
-def _remedial(status: Object) -> Iterable[Object]:
+def _remedy_taints(status: Object) -> Iterable[Object]:
     """Return the taints of the active ClusterRemedies."""
     return (taint for remedy in status.get("remedies") or () for taint in remedy.get("taints") or ())
 

@@ -275,7 +275,7 @@ def _assign_started_job(
     reason = "the remaining completions" if plan_input.held else "the entire Job"
     moved, left = [], []
     for orphan in unassigned:
-        name = _taker(orphan, free, plan_input, keeps=policy.failover.purge == NEVER)
+        name = _takeover_cluster(orphan, free, plan_input, keeps=policy.failover.purge == NEVER)
         if name is None:
             left.append(orphan)
             continue
@@ -294,7 +294,7 @@ def _assign_started_job(
     return Assigned(tuple(sorted([*kept, *moved], key=lambda assignment: assignment.cluster)), without, unplaced)
 
 
-def _taker(part: Assignment, free: Sequence[str], plan_input: PlanInput, *, keeps: bool) -> str | None:
+def _takeover_cluster(part: Assignment, free: Sequence[str], plan_input: PlanInput, *, keeps: bool) -> str | None:
     """
     Choose a free cluster for a Job part: first one that still has a copy of it, then one with no copy.
 

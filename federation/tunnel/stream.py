@@ -47,8 +47,8 @@ class Stream:
     async def run(self, local: socket.socket) -> None:
         """Relay until both directions are closed. Raises OSError, and closes `local`, if the local side fails."""
         reader, writer = await asyncio.open_connection(sock=local, limit=CHUNK)
-        inward = asyncio.create_task(self._inward(writer), name=f"tunnel stream {self._number} inward")
-        outward = asyncio.create_task(self._outward(reader), name=f"tunnel stream {self._number} outward")
+        inward = asyncio.create_task(self._copy_from_tunnel(writer), name=f"tunnel stream {self._number} inward")
+        outward = asyncio.create_task(self._copy_to_tunnel(reader), name=f"tunnel stream {self._number} outward")
         try:
             await asyncio.gather(inward, outward)
             writer.close()
@@ -59,7 +59,7 @@ class Stream:
             await asyncio.gather(inward, outward, return_exceptions=True)
             writer.transport.abort()
 
-    async def _outward(self, reader: asyncio.StreamReader) -> None:
+    async def _copy_to_tunnel(self, reader: asyncio.StreamReader) -> None:
         while chunk := await reader.read(CHUNK):
             while chunk:
                 await self._may_send.wait()
@@ -70,7 +70,7 @@ class Stream:
                 await self._send(Frame(DATA, self._number, part))
         await self._send(Frame(END, self._number))
 
-    async def _inward(self, writer: asyncio.StreamWriter) -> None:
+    async def _copy_from_tunnel(self, writer: asyncio.StreamWriter) -> None:
         while True:
             while self._inbox:
                 data = self._inbox.popleft()

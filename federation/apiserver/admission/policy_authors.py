@@ -65,7 +65,7 @@ class PolicyAuthors(Plugin):
             candidate for policy in (request.obj, request.old) if policy for candidate in _targets(request, policy)
         ]
         for target in dict.fromkeys(targets):
-            if lacking := await self._lacking(request, target):
+            if lacking := await self._missing_permission(request, target):
                 scope = f' in the namespace "{target.namespace}"' if target.namespace else " in all namespaces"
                 raise refuse(
                     request,
@@ -109,10 +109,10 @@ class PolicyAuthors(Plugin):
         return {
             kind_name(group, kind)
             for group, kind in served
-            if not await self._lacking(request, _Target(group, kind, request.namespace))
+            if not await self._missing_permission(request, _Target(group, kind, request.namespace))
         }
 
-    async def _lacking(self, request: AdmissionRequest, target: _Target) -> str:
+    async def _missing_permission(self, request: AdmissionRequest, target: _Target) -> str:
         """Return the permission that the user lacks for the target, or an empty string."""
         known = next(
             (resource for resource in self._served() if (resource.group, resource.kind) == (target.group, target.kind)),

@@ -23,9 +23,9 @@ class PropagationWarnings(Plugin):
         if request.resource.qualified == "pods":
             return  # created directly in a member
         obj = {**request.obj, "apiVersion": request.resource.api_version, "kind": request.resource.kind}
-        if _is_meant_for_the_federation(obj):
+        if _targets_federation(obj):
             return
-        if why := self._why_not_propagated(request, obj):
+        if why := self._not_propagated_reason(request, obj):
             request.warnings.append(f"{obj['kind']} {request.name} is not propagated to member clusters: {why}")
         elif obj["kind"] == "CustomResourceDefinition" and _converts_in_members(obj):
             request.warnings.append(
@@ -33,7 +33,7 @@ class PropagationWarnings(Plugin):
                 "use only the storage version here, or give the webhook a URL"
             )
 
-    def _why_not_propagated(self, request: AdmissionRequest, obj: Object) -> str:
+    def _not_propagated_reason(self, request: AdmissionRequest, obj: Object) -> str:
         namespace = request.name if request.resource.qualified == "namespaces" else request.namespace
         if not is_propagated_kind(request.resource):
             return "each cluster manages its own objects of this kind"
@@ -53,7 +53,7 @@ def _is_local(obj: Object) -> bool:
     return bool((obj["metadata"].get("labels") or {}).get(LOCAL) == "true")
 
 
-def _is_meant_for_the_federation(obj: Object) -> bool:
+def _targets_federation(obj: Object) -> bool:
     metadata = obj["metadata"]
     if obj["kind"] == "Namespace" and metadata.get("name") in ("default", SYSTEM_NAMESPACE):
         return True

@@ -154,7 +154,7 @@ def item_of(items: list[Any], key: str) -> Any:
     kind, text = key[:2], key[2:]
     if kind == "k:":
         wanted = orjson.loads(text)
-        return next((item for item in items if isinstance(item, dict) and _has(item, wanted)), None)
+        return next((item for item in items if isinstance(item, dict) and _has_fields(item, wanted)), None)
     if kind == "v:":
         value = orjson.loads(text)
         return next((item for item in items if json_equal(item, value)), None)
@@ -162,7 +162,7 @@ def item_of(items: list[Any], key: str) -> Any:
     return items[index] if index < len(items) else None
 
 
-def _has(item: Object, wanted: Object) -> bool:
+def _has_fields(item: Object, wanted: Object) -> bool:
     return all(json_equal(item.get(name), value) for name, value in wanted.items())
 
 

@@ -33,7 +33,7 @@ class Reservations:
 
     def less(self, members: Iterable[Member], now: float) -> list[Member]:
         """Return the members with reserved capacity subtracted."""
-        return [self._less(member, now) for member in members]
+        return [self._subtract_reserved(member, now) for member in members]
 
     def reserve(
         self,
@@ -76,7 +76,7 @@ class Reservations:
     def has_reservation(self, ref: Ref) -> bool:
         return any(ref in reservations for reservations in self._by_cluster.values())
 
-    def _less(self, member: Member, now: float) -> Member:
+    def _subtract_reserved(self, member: Member, now: float) -> Member:
         reservations = self._by_cluster.get(member.name)
         if not reservations:
             return member

@@ -22,7 +22,7 @@ def change(obj: Object, path: str, form: str, operations: Sequence[Object]) -> O
 
     Raises ValueError if the string is not such a document or an operation does not apply.
     """
-    location = _found(obj, path)
+    location = _locate(obj, path)
     if location is None:
         return obj
     holder, key = location
@@ -41,7 +41,7 @@ def change(obj: Object, path: str, form: str, operations: Sequence[Object]) -> O
     return obj
 
 
-def _found(obj: Object, path: str) -> tuple[dict[str, Any], str] | None:
+def _locate(obj: Object, path: str) -> tuple[dict[str, Any], str] | None:
     """Return the map that contains the string, and its key."""
     *above, last = [part.replace("~1", "/").replace("~0", "~") for part in path.split("/")[1:]] or [""]
     current: Any = obj

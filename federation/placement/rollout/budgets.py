@@ -91,7 +91,7 @@ def grants_for(
     down = workload.unassigned + sum(_unavailable(copy, grants.get(copy.cluster)) for copy in counted)
     surging = sum(grant.surge for grant in grants.values())
     for holder in (*holders, *waiting):
-        old, wish = grants.get(holder.cluster), _wish(workload, holder)
+        old, wish = grants.get(holder.cluster), _proportional_budget(workload, holder)
         down -= _unavailable(holder, old)
         surging -= old.surge if old else 0
         unavailable = max(0, min(wish.unavailable, workload.budget.unavailable - down))
@@ -116,7 +116,7 @@ def _unavailable(copy: Copy, grant: Budget | None) -> int:
     return max(down, grant.unavailable if grant else 0)
 
 
-def _wish(workload: Workload, copy: Copy) -> Budget:
+def _proportional_budget(workload: Workload, copy: Copy) -> Budget:
     """Return a cluster's proportional part of the budget, rounded up."""
     wanted, total = max(1, copy.pods.wanted), max(1, workload.replicas)
     unavailable = min(-(-workload.budget.unavailable * wanted // total), wanted - workload.spares_last_pod)

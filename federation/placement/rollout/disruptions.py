@@ -88,14 +88,14 @@ def _floors(clusters: Sequence[Guarded], desired: int, seconds: float) -> tuple[
         share = (
             floors[cluster.cluster]
             if cluster.cordoned
-            else -(-spare * floors[cluster.cluster] // max(1, _left(floors, cluster)))
+            else -(-spare * floors[cluster.cluster] // max(1, _remaining_protected(floors, cluster)))
         )
         taken = min(spare, share, floors[cluster.cluster])
         floors[cluster.cluster], spare = floors[cluster.cluster] - taken, spare - taken
     return floors, again
 
 
-def _left(floors: Mapping[str, int], first: Guarded) -> int:
+def _remaining_protected(floors: Mapping[str, int], first: Guarded) -> int:
     """Return the protected Pods of this cluster and those after it."""
     return sum(floor for name, floor in floors.items() if name >= first.cluster)
 

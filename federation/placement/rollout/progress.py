@@ -42,7 +42,7 @@ MAX_NAMED = 5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Situation:
+class RolloutInputs:
     """The inputs to one step of a rollout."""
 
     now: dt.datetime
@@ -58,35 +58,35 @@ class Situation:
     min_soak_seconds: int = 0
 
 
-def advance(rollout: Rollout, situation: Situation) -> Rollout:
+def advance(rollout: Rollout, inputs: RolloutInputs) -> Rollout:
     """Return the next state. `rollout` has an entry for each copy. Entries of other clusters are left unchanged."""
-    copies = situation.copies
+    copies = inputs.copies
     before = {previous.cluster: previous for previous in rollout.clusters}
-    entries = {copy.cluster: settled(situation.workload, copy, before[copy.cluster]) for copy in copies}
-    rollout = _restarted(rollout, situation)
+    entries = {copy.cluster: settled(inputs.workload, copy, before[copy.cluster]) for copy in copies}
+    rollout = _restarted(rollout, inputs)
     if rollout.phase not in FAILED_PHASES:
         if any(entry.state != before[name].state for name, entry in entries.items()):
             rollout = replace(rollout, since="")  # each cluster gets the full deadline
-        rollout = _through_stages(rollout, situation, entries)
-    goals = {copy.cluster: _goal(rollout, situation, copy, entries[copy.cluster]) for copy in copies}
-    entries = take_turns(situation.workload, copies, entries, goals, situation.now)
+        rollout = _through_stages(rollout, inputs, entries)
+    goals = {copy.cluster: _goal(rollout, inputs, copy, entries[copy.cluster]) for copy in copies}
+    entries = take_turns(inputs.workload, copies, entries, goals, inputs.now)
     if rollout.phase == PROGRESSING:
-        rollout, entries = _in_progress(rollout, situation, entries)
+        rollout, entries = _in_progress(rollout, inputs, entries)
     for current in copies:
         entry = entries[current.cluster]
         good = replace(entry.good, partition=entry.runs.partition)
-        stage = current.stage.name if situation.stages else ""
+        stage = current.stage.name if inputs.stages else ""
         before[current.cluster] = replace(entry, good=good, stage=stage, traffic=_traffic(rollout, current, entry))
     return replace(rollout, clusters=tuple(before[name] for name in sorted(before)))
 
 
-def _restarted(rollout: Rollout, situation: Situation) -> Rollout:
+def _restarted(rollout: Rollout, inputs: RolloutInputs) -> Rollout:
     """Begin at the first stage if the template or the list of stages has changed."""
-    names = tuple(stage.name for stage in situation.stages.ordered) if situation.stages else ()
+    names = tuple(stage.name for stage in inputs.stages.ordered) if inputs.stages else ()
     unfinished = rollout.stage or rollout.phase != COMPLETE
-    if rollout.cause == situation.cause and (names == rollout.stages or not unfinished):
+    if rollout.cause == inputs.cause and (names == rollout.stages or not unfinished):
         return replace(rollout, stages=names)
-    rollout = replace(rollout, cause=situation.cause, number=rollout.number + 1, stages=names, phase=PROGRESSING)
+    rollout = replace(rollout, cause=inputs.cause, number=rollout.number + 1, stages=names, phase=PROGRESSING)
     return _at_stage(rollout, names[0] if names else "")
 
 
@@ -98,11 +98,11 @@ def _position(rollout: Rollout, stage: str) -> int:
     return rollout.stages.index(stage) if stage else len(rollout.stages)
 
 
-def _through_stages(rollout: Rollout, situation: Situation, entries: Entries) -> Rollout:
+def _through_stages(rollout: Rollout, inputs: RolloutInputs, entries: Entries) -> Rollout:
     """Pass as many stages as possible, and set the phase."""
-    if situation.paused:
+    if inputs.paused:
         return replace(rollout, phase=PAUSED, message="the rollout is paused", since="", ready_since="")
-    changed = [copy for copy in situation.copies if _is_changed(copy, entries[copy.cluster])]
+    changed = [copy for copy in inputs.copies if _is_changed(copy, entries[copy.cluster])]
     while rollout.stage:
         position = _position(rollout, rollout.stage)
         reached = [copy for copy in changed if _position(rollout, copy.stage.name) <= position]
@@ -112,11 +112,11 @@ def _through_stages(rollout: Rollout, situation: Situation, entries: Entries) ->
             message = f"stage {rollout.stage} waits for {_names(own)}, which cannot be updated now"
             return replace(rollout, phase=PROGRESSING, message=message, since="", ready_since="")
         if own:
-            rollout, passed = _check_stage(rollout, situation, own[0].stage, reached, entries)
+            rollout, passed = _check_stage(rollout, inputs, own[0].stage, reached, entries)
             if not passed:
                 return rollout
         elif rollout.approved and changed and (rollout.since or rollout.ready_since or _was_started(rollout, entries)):
-            return _failed(rollout, situation, "the object left its clusters before the stage had passed")
+            return _failed(rollout, inputs, "the object left its clusters before the stage had passed")
         rollout = _at_stage(rollout, (*rollout.stages, "")[position + 1])
     return replace(rollout, phase=PROGRESSING, message="")
 
@@ -133,12 +133,12 @@ def _is_changed(copy: Copy, entry: ClusterRollout) -> bool:
 
 
 def _check_stage(
-    rollout: Rollout, situation: Situation, stage: Stage, copies: Sequence[Copy], entries: Entries
+    rollout: Rollout, inputs: RolloutInputs, stage: Stage, copies: Sequence[Copy], entries: Entries
 ) -> tuple[Rollout, bool]:
     """Return the rollout and whether the stage has passed. `copies` includes the updated clusters of earlier stages."""
-    now, token = situation.now, f"{stage.name}/{rollout.number}"
+    now, token = inputs.now, f"{stage.name}/{rollout.number}"
     outdated = [copy for copy in copies if entries[copy.cluster].runs != copy.target]
-    approved = rollout.approved or situation.approval == token or stage.name in situation.approved_stages
+    approved = rollout.approved or inputs.approval == token or stage.name in inputs.approved_stages
     if stage.approval and not approved and any(copy.stage.name == stage.name for copy in outdated):
         message = f"stage {stage.name} needs approval: annotate the object with {APPROVE}={token}"
         return replace(rollout, phase=AWAITING_APPROVAL, message=message), False
@@ -146,12 +146,12 @@ def _check_stage(
     copies, pending = ([copy for copy in group if not copy.skipped] for group in (copies, outdated))
     for current in copies:
         if current.failure and current not in pending and current.confirms(entries[current.cluster]):
-            return _failed(rollout, situation, f"{current.cluster}: {current.failure}"), False
+            return _failed(rollout, inputs, f"{current.cluster}: {current.failure}"), False
     if waits := [f"{copy.blocked_by or copy.awaits} in {copy.cluster}" for copy in copies if _waits(copy, pending)]:
         # The other object has its own deadline.
         return replace(rollout, message=f"stage {stage.name} waits for {waits[0]}", since="", ready_since=""), False
     unready = [copy for copy in copies if copy in pending or entries[copy.cluster].state != UPDATED or not copy.healthy]
-    deadline = situation.stages.deadline_seconds
+    deadline = inputs.stages.deadline_seconds
     if unready:
         draining = any(entries[copy.cluster].state == DRAINING for copy in unready)
         since = format_time(now) if not rollout.since else rollout.since
@@ -159,9 +159,9 @@ def _check_stage(
             problem = next((f": {copy.problem}" for copy in unready if copy.problem), "")
             started = [copy for copy in unready if copy not in pending] or unready
             why = f"{_names(started)} did not become ready within {deadline} s{problem}"
-            return _failed(rollout, situation, why), False
+            return _failed(rollout, inputs, why), False
         return replace(rollout, since="" if draining else since, ready_since=""), False
-    ready_since, soak = rollout.ready_since or format_time(now), max(stage.soak_seconds, situation.min_soak_seconds)
+    ready_since, soak = rollout.ready_since or format_time(now), max(stage.soak_seconds, inputs.min_soak_seconds)
     soaked = _seconds_since(ready_since, now)
     if not soak or soaked >= soak:
         return rollout, True
@@ -180,16 +180,16 @@ def _seconds_since(stamp: str, now: dt.datetime) -> float:
     return (now - parse_time(stamp)).total_seconds() - 1
 
 
-def _failed(rollout: Rollout, situation: Situation, why: str) -> Rollout:
-    phase = ROLLED_BACK if situation.stages.rolls_back else HALTED
+def _failed(rollout: Rollout, inputs: RolloutInputs, why: str) -> Rollout:
+    phase = ROLLED_BACK if inputs.stages.rolls_back else HALTED
     message = f"stage {rollout.stage} failed: {why}"[:2048]
-    return replace(rollout, phase=phase, message=message, since=format_time(situation.now), ready_since="")
+    return replace(rollout, phase=phase, message=message, since=format_time(inputs.now), ready_since="")
 
 
-def _goal(rollout: Rollout, situation: Situation, copy: Copy, entry: ClusterRollout) -> Version:
+def _goal(rollout: Rollout, inputs: RolloutInputs, copy: Copy, entry: ClusterRollout) -> Version:
     """Return the version that the cluster should run as soon as the budget allows."""
     good = replace(entry.good, partition=copy.target.partition)
-    if situation.paused:
+    if inputs.paused:
         return entry.runs
     if not _is_changed(copy, entry):
         return copy.target  # an undo passes no gates
@@ -208,18 +208,18 @@ def _has_started(rollout: Rollout, stage: str) -> bool:
     return _position(rollout, stage) < _position(rollout, rollout.stage) + rollout.approved
 
 
-def _in_progress(rollout: Rollout, situation: Situation, entries: Entries) -> tuple[Rollout, Entries]:
+def _in_progress(rollout: Rollout, inputs: RolloutInputs, entries: Entries) -> tuple[Rollout, Entries]:
     """Describe what the rollout waits for, or complete it."""
-    open_ = [copy for copy in situation.copies if entries[copy.cluster].state != UPDATED]
+    open_ = [copy for copy in inputs.copies if entries[copy.cluster].state != UPDATED]
     if rollout.stage or any(not copy.skipped and not copy.absent for copy in open_):
         return replace(rollout, message=rollout.message or _describe(rollout, open_, entries)), entries
     message = f"{_names(open_)} will be updated as soon as possible" if open_ else ""
     rollout = replace(rollout, phase=COMPLETE, message=message)
     if any(
-        copy.partition(copy.target) and copy.pods.wanted and _is_partial(rollout, entries) for copy in situation.copies
+        copy.partition(copy.target) and copy.pods.wanted and _is_partial(rollout, entries) for copy in inputs.copies
     ):
         return replace(rollout, message="the partition keeps the lower ordinals at their revision"), entries
-    if open_ and len(open_) == len(situation.copies):
+    if open_ and len(open_) == len(inputs.copies):
         return rollout, entries  # no cluster has proven the revision
     done = {
         name: replace(entry, good=entry.runs) if entry.state == UPDATED else entry for name, entry in entries.items()

@@ -165,14 +165,14 @@ def _target(name: str, limit: int, needed: Mapping[str, Amounts], members: Mappi
     if rest < 0:
         # Usage exceeds the quota. Shrink the shares so that members do not replace all Pods that end.
         total = sum(target.values())
-        return {cluster: _whole(name, amount * limit // total) for cluster, amount in target.items()}
+        return {cluster: _round_down(name, amount * limit // total) for cluster, amount in target.items()}
     # A Pod can need more than its template says, for example by the defaults of a LimitRange.
     unknown = [cluster for cluster, member in members.items() if any(name not in usage for usage in member.waiting)]
     takers = sorted(unknown or members)
     current = {cluster: member.share[name] for cluster, member in members.items()}
-    fair = _whole(name, rest // len(takers)) if takers else 0
+    fair = _round_down(name, rest // len(takers)) if takers else 0
     enough = all(
-        current[cluster] >= amount + (_whole(name, fair // 2) if cluster in takers else 0)
+        current[cluster] >= amount + (_round_down(name, fair // 2) if cluster in takers else 0)
         for cluster, amount in target.items()
     )
     if enough and not unknown and sum(current.values()) == limit:
@@ -189,7 +189,7 @@ def _step(name: str) -> int:
     return 1 if name.rpartition(".")[2] == "cpu" else 1000
 
 
-def _whole(name: str, amount: int) -> int:
+def _round_down(name: str, amount: int) -> int:
     return amount - amount % _step(name)
 
 

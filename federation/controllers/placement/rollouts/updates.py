@@ -14,7 +14,7 @@ from federation.placement.plans import Assignment
 from federation.placement.rollout.budgets import RECREATE, Workload, settings_for, strategy_of, workload_of
 from federation.placement.rollout.copies import Copy, pods_of
 from federation.placement.rollout.ordinal_order import ordered_ranges
-from federation.placement.rollout.progress import APPROVE, PAUSE, RETRY, Situation, advance
+from federation.placement.rollout.progress import APPROVE, PAUSE, RETRY, RolloutInputs, advance
 from federation.placement.rollout.revisions import (
     DEPLOYMENT,
     ROLLING_KINDS,
@@ -65,7 +65,7 @@ class Update:
 
     def advanced(self, now: dt.datetime, cause: str, approved_stages: frozenset[str]) -> Rollout:
         paused = self._kind == DEPLOYMENT and bool(self._template["spec"].get("paused"))
-        situation = Situation(
+        inputs = RolloutInputs(
             now=now,
             workload=self._workload(),
             copies=self.copies,
@@ -76,7 +76,7 @@ class Update:
             approved_stages=approved_stages,
             min_soak_seconds=MIN_CONFIGURATION_SOAK if self._kind in SNAPSHOT_KINDS else 0,
         )
-        rollout = advance(self._rollout if self.old else replace(self._rollout, cause=cause), situation)
+        rollout = advance(self._rollout if self.old else replace(self._rollout, cause=cause), inputs)
         rollout = replace(rollout, inherited=self._inherited())
         copies = {copy.cluster: copy for copy in self.copies}
         entries = tuple(self._with_settings(rollout, entry, copies.get(entry.cluster)) for entry in rollout.clusters)
