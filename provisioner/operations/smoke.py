@@ -24,7 +24,7 @@ async def run_pod(client: ApiClient, node: str) -> None:
             pod = await _created(client, name, node)
         except ApiError as error:  # this apiserver may be the one that is restarting
             return str(error)
-        return "" if _has_passed(pod) else _why(pod)
+        return "" if _has_passed(pod) else _pending_reason(pod)
 
     try:
         if why := await still_pending(pending_reason, START_TIMEOUT):
@@ -50,7 +50,7 @@ def _has_passed(pod: Object) -> bool:
     must_pull = any(
         container.get("imagePullPolicy") == "Always" for container in pod.get("spec", {}).get("containers", ())
     )
-    cannot_pull = must_pull and _why(pod).startswith(("ErrImagePull", "ImagePullBackOff"))
+    cannot_pull = must_pull and _pending_reason(pod).startswith(("ErrImagePull", "ImagePullBackOff"))
     return status.get("phase") == "Running" or status.get("reason") == "OutOfpods" or cannot_pull
 
 
@@ -76,7 +76,7 @@ def _pod(name: str, node: str) -> Object:
     }
 
 
-def _why(pod: Object) -> str:
+def _pending_reason(pod: Object) -> str:
     status = pod.get("status") or {}
     for container in status.get("containerStatuses") or ():
         waiting = (container.get("state") or {}).get("waiting")

@@ -48,62 +48,58 @@ class Leave:
 PoolStep = Join | Leave
 
 
-def is_outdated(member: PoolMember, pool: NodePool, situation: Situation) -> bool:
+def is_outdated(member: PoolMember, pool: NodePool, context: Situation) -> bool:
     """Return whether the member must be replaced. Other fallback types and additional zones replace nothing."""
     zones = pool.machine.zones or ("",)
-    return _essentials(member.machine) != _essentials(pool.machine) or situation.zone_of(member) not in zones
-
-
-def is_settled(pools: NodePools, pool: NodePool, situation: Situation) -> bool:
-    members = pools.members_of(pool.name)
-    are_ready = all(
-        member.state is MemberState.READY and not is_outdated(member, pool, situation) for member in members
+    return (
+        _compared_settings(member.machine) != _compared_settings(pool.machine) or context.zone_of(member) not in zones
     )
+
+
+def is_settled(pools: NodePools, pool: NodePool, context: Situation) -> bool:
+    members = pools.members_of(pool.name)
+    are_ready = all(member.state is MemberState.READY and not is_outdated(member, pool, context) for member in members)
     return are_ready and len(members) == pool.nodes
 
 
-def _essentials(machine: MachineSettings) -> MachineSettings:
+def _compared_settings(machine: MachineSettings) -> MachineSettings:
     return dataclasses.replace(machine, instance_types=machine.instance_types[:1], zones=())
 
 
-def next_step(pools: NodePools, pool: NodePool, situation: Situation) -> PoolStep | None:
+def next_step(pools: NodePools, pool: NodePool, context: Situation) -> PoolStep | None:
     """
     Return the next step, or None if the pool is up to date. Raises InventoryError if no address is free.
 
     A replacement joins before its predecessor leaves, so a pool has at most one extra node and never too few.
     """
-    members, kept = pools.members_of(pool.name), _kept(pools, pool, situation)
+    members, kept = pools.members_of(pool.name), _members_to_keep(pools, pool, context)
     leaving = [member for member in members if member not in kept]
-    if useless := [
-        member for member in leaving if member.state is MemberState.JOINING or member.name in situation.lost
-    ]:
+    if useless := [member for member in leaving if member.state is MemberState.JOINING or member.name in context.lost]:
         return Leave(useless[0])
     if unfinished := tuple(member for member in kept if member.state is not MemberState.READY):
         return Join(unfinished)
     if len(kept) < pool.nodes and len(members) <= pool.nodes:
-        return Join(_new_members(pools, pool, max(pool.nodes - len(members), 1), situation))
+        return Join(_new_members(pools, pool, max(pool.nodes - len(members), 1), context))
     if not leaving:
         return None
-    crowd = Counter(map(situation.zone_of, members))
-    return Leave(
-        max(leaving, key=lambda member: (member.state is MemberState.LEAVING, crowd[situation.zone_of(member)]))
-    )
+    crowd = Counter(map(context.zone_of, members))
+    return Leave(max(leaving, key=lambda member: (member.state is MemberState.LEAVING, crowd[context.zone_of(member)])))
 
 
-def _kept(pools: NodePools, pool: NodePool, situation: Situation) -> list[PoolMember]:
+def _members_to_keep(pools: NodePools, pool: NodePool, context: Situation) -> list[PoolMember]:
     """Return the members that stay. A smaller pool keeps its data, its balance between zones, and its older nodes."""
     kept = [
         member
         for member in pools.members_of(pool.name)
-        if not is_outdated(member, pool, situation) and member.name not in situation.lost
+        if not is_outdated(member, pool, context) and member.name not in context.lost
     ]
     while len(kept) > pool.nodes:
-        crowd = Counter(map(situation.zone_of, kept))
+        crowd = Counter(map(context.zone_of, kept))
         ranks = [
             (
-                member.name not in situation.with_data,
+                member.name not in context.with_data,
                 member.state is not MemberState.READY,
-                crowd[situation.zone_of(member)],
+                crowd[context.zone_of(member)],
                 age,
             )
             for age, member in enumerate(kept)
@@ -112,45 +108,45 @@ def _kept(pools: NodePools, pool: NodePool, situation: Situation) -> list[PoolMe
     return kept
 
 
-def _new_members(pools: NodePools, pool: NodePool, count: int, situation: Situation) -> tuple[PoolMember, ...]:
+def _new_members(pools: NodePools, pool: NodePool, count: int, context: Situation) -> tuple[PoolMember, ...]:
     """Spread new members over the zones. Among equal zones, prefer that of a member that will be replaced."""
-    kept = Counter(map(situation.zone_of, _kept(pools, pool, situation)))
-    leaving_by_zone = Counter(map(situation.zone_of, pools.members_of(pool.name))) - kept
+    kept = Counter(map(context.zone_of, _members_to_keep(pools, pool, context)))
+    leaving_by_zone = Counter(map(context.zone_of, pools.members_of(pool.name))) - kept
     new = []
     for _ in range(count):
         zone = min(pool.machine.zones or ("",), key=lambda zone: (kept[zone], -leaving_by_zone[zone]))
         kept[zone] += 1
-        new.append(new_member(pools, pool, zone, situation))
+        new.append(new_member(pools, pool, zone, context))
         pools = with_members(pools, new[-1:])
     return tuple(new)
 
 
-def new_member(pools: NodePools, pool: NodePool, zone: str, situation: Situation) -> PoolMember:
+def new_member(pools: NodePools, pool: NodePool, zone: str, context: Situation) -> PoolMember:
     """Return the next member. Addresses are used in rotation, because neighbors cache those of removed hosts."""
     taken = {member.slot for member in pools.members}
-    rotation = ((pools.created + offset) % situation.slots for offset in range(situation.slots))
+    rotation = ((pools.created + offset) % context.slots for offset in range(context.slots))
     slot = next((slot for slot in rotation if slot not in taken), None)
     if slot is None:
         raise InventoryError(
-            f"cluster {situation.cluster} has no free address for pool {pool.name}",
-            why=f"its network has {situation.slots} addresses for all pools, and replacing a node needs a free one",
+            f"cluster {context.cluster} has no free address for pool {pool.name}",
+            why=f"its network has {context.slots} addresses for all pools, and replacing a node needs a free one",
             next_step="Use fewer nodes.",
         )
-    name = f"{situation.cluster}-{pool.name}-{pools.created + 1}"
+    name = f"{context.cluster}-{pool.name}-{pools.created + 1}"
     return PoolMember(name=name, pool=pool.name, slot=slot, zone=zone, machine=pool.machine)
 
 
-def abandoned(pools: NodePools, situation: Situation) -> list[PoolMember]:
+def abandoned(pools: NodePools, context: Situation) -> list[PoolMember]:
     """Return the members that never finished joining and are no longer wanted."""
-    kept = [member for pool in pools.pools for member in _kept(pools, pool, situation)]
+    kept = [member for pool in pools.pools for member in _members_to_keep(pools, pool, context)]
     return [member for member in pools.members if member.state is MemberState.JOINING and member not in kept]
 
 
-def with_initial_members(pools: NodePools, situation: Situation) -> NodePools:
+def with_initial_members(pools: NodePools, context: Situation) -> NodePools:
     """Add all missing members together, for a cluster that is being created."""
     for pool in pools.pools:
-        missing = pool.nodes - len(_kept(pools, pool, situation))
-        pools = with_members(pools, _new_members(pools, pool, missing, situation))
+        missing = pool.nodes - len(_members_to_keep(pools, pool, context))
+        pools = with_members(pools, _new_members(pools, pool, missing, context))
     return pools
 
 
@@ -173,9 +169,9 @@ def with_pool(pools: NodePools, pool: NodePool) -> NodePools:
     )
 
 
-def remaining_steps(pools: NodePools, pool: NodePool, situation: Situation) -> Iterator[PoolStep]:
+def remaining_steps(pools: NodePools, pool: NodePool, context: Situation) -> Iterator[PoolStep]:
     """Yield all steps, assuming that each succeeds."""
-    while step := next_step(pools, pool, situation):
+    while step := next_step(pools, pool, context):
         yield step
         pools = after_steps(pools, [step])
 

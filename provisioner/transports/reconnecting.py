@@ -48,17 +48,19 @@ class ReconnectingTransport:
 
     async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = False) -> CommandResult:
         description = " ".join(" ".join(argv[:3]).split())[:80]
-        return await self._do(lambda now: now.run(argv, stdin=stdin), description, 1 if once else _MAX_ATTEMPTS)
+        return await self._call_with_retries(
+            lambda now: now.run(argv, stdin=stdin), description, 1 if once else _MAX_ATTEMPTS
+        )
 
     async def stream_in(self, argv: Sequence[str], content: Iterator[bytes]) -> CommandResult:
-        return await self._do(lambda now: now.stream_in(argv, content), "a stream to the host", 1)
+        return await self._call_with_retries(lambda now: now.stream_in(argv, content), "a stream to the host", 1)
 
     async def stream_out(self, argv: Sequence[str], take: Callable[[bytes], None]) -> CommandResult:
-        return await self._do(lambda now: now.stream_out(argv, take), "a stream from the host", 1)
+        return await self._call_with_retries(lambda now: now.stream_out(argv, take), "a stream from the host", 1)
 
     @contextlib.asynccontextmanager
     async def hold_lock(self, path: str) -> AsyncIterator[None]:
-        await self._do(lambda now: now.lock(path), "taking the lock", _MAX_ATTEMPTS)
+        await self._call_with_retries(lambda now: now.lock(path), "taking the lock", _MAX_ATTEMPTS)
         self._locks.append(path)
         try:
             yield
@@ -71,7 +73,9 @@ class ReconnectingTransport:
         self._closed = True
         await self._connection.close()
 
-    async def _do(self, call: Callable[[SshTransport], Awaitable[_ResultT]], description: str, times: int) -> _ResultT:
+    async def _call_with_retries(
+        self, call: Callable[[SshTransport], Awaitable[_ResultT]], description: str, times: int
+    ) -> _ResultT:
         while True:
             now = await self._get_connection(description)
             try:

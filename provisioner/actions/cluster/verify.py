@@ -140,7 +140,8 @@ class _Checks:
                     await asyncio.sleep(_POLL_INTERVAL)
         except TimeoutError:
             message = (
-                "; ".join(f"{pod['metadata']['name']} is {_why_not_ready(pod)}" for pod in pods) or "no Pod was created"
+                "; ".join(f"{pod['metadata']['name']} is {_not_ready_reason(pod)}" for pod in pods)
+                or "no Pod was created"
             )
             self.note("two Pods run", False, f"not within {RUN_TIMEOUT:g} s: {message}")
             return []
@@ -177,7 +178,7 @@ def _is_ready(pod: Object) -> bool:
     return any(c["type"] == "Ready" and c["status"] == "True" for c in conditions)
 
 
-def _why_not_ready(pod: Object) -> str:
+def _not_ready_reason(pod: Object) -> str:
     status = pod.get("status", {})
     for container in status.get("containerStatuses", []):
         if waiting := container.get("state", {}).get("waiting"):

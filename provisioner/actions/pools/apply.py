@@ -134,14 +134,14 @@ class PoolUpdater:
 
     async def _converge(self, pool: NodePool) -> None:
         while True:
-            situation = await self._observe(pool)
-            step = next_step(self._record.pools, pool, situation)
+            context = await self._observe(pool)
+            step = next_step(self._record.pools, pool, context)
             if step is None:
                 break
             if isinstance(step, Join):
                 await self._join(step.members)
             else:
-                await self._leave(step.member, is_lost=step.member.name in situation.lost)
+                await self._leave(step.member, is_lost=step.member.name in context.lost)
         if pool.removing:
             others = tuple(other for other in self._record.pools.pools if other.name != pool.name)
             self._store_pools(dataclasses.replace(self._record.pools, pools=others))

@@ -32,9 +32,9 @@ def pending_pool_changes(cluster: str, record: ClusterRecord) -> tuple[Change, .
     if not record.quorum_formed:
         return ()
     pools, changes = record.pools, []
-    situation = recorded_situation(cluster, record)
+    context = recorded_situation(cluster, record)
     for pool in pools.pools:
-        steps = list(remaining_steps(pools, pool, situation))
+        steps = list(remaining_steps(pools, pool, context))
         changes += [Change(PHASE, action.what, action.host) for action in _actions(steps, {})]
         pools = after_steps(pools, steps)
     return tuple(changes)
@@ -72,21 +72,21 @@ def _shown(pool: NodePool) -> dict[str, str]:
     }
 
 
-def pool_summary(pools: NodePools, pool: NodePool, situation: Situation) -> dict[str, Any]:
+def pool_summary(pools: NodePools, pool: NodePool, context: Situation) -> dict[str, Any]:
     """Return a pool as `provision pools list --json` prints it."""
     members = [
         {
             "name": member.name,
-            "zone": situation.zone_of(member),
+            "zone": context.zone_of(member),
             "state": member.state.value,
-            "outdated": is_outdated(member, pool, situation),
+            "outdated": is_outdated(member, pool, context),
         }
         for member in pools.members_of(pool.name)
     ]
     updated = sum(member["state"] == MemberState.READY and not member["outdated"] for member in members)
     return {
         "name": pool.name,
-        "state": "removing" if pool.removing else "up-to-date" if is_settled(pools, pool, situation) else "changing",
+        "state": "removing" if pool.removing else "up-to-date" if is_settled(pools, pool, context) else "changing",
         "nodes": pool.nodes,
         "updated": updated,
         **_machine_summary(pool.machine),

@@ -144,7 +144,7 @@ def _restart_advice(status: ClusterStatus) -> str:
         return "Another run is in progress."
     if status.unfinished:
         return f"`{status.unfinished[0].command}` resumes the unfinished operation."
-    return f"`{_converging(status)}` starts the stopped services."
+    return f"`{_reconcile_command(status)}` starts the stopped services."
 
 
 def _diagnosis_advice(status: ClusterStatus) -> str:
@@ -167,5 +167,5 @@ def _command(status: ClusterStatus, verb: str) -> str:
     return f"provision {'' if status.kind == CLUSTER else 'federation '}{verb} {status.name}"
 
 
-def _converging(status: ClusterStatus) -> str:
+def _reconcile_command(status: ClusterStatus) -> str:
     return f"provision {'cluster' if status.kind == CLUSTER else 'federation init'} {status.name}"

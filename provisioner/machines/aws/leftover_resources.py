@@ -68,7 +68,7 @@ def leftovers(session: Session, vpc: str, cluster: str, cluster_id: str) -> list
         tags = _tags(elb, arns)
         foreign = [{"Name": "vpc-id", "Values": [vpc]}, {"Name": "tag:elbv2.k8s.aws/cluster", "Values": [cluster]}]
         groups = every(session.ec2, "describe_security_groups", "SecurityGroups", Filters=foreign) if cluster else []
-    owned = [arn for arn in arns if _is_of(tags.get(arn, {}), cluster, cluster_id)]
+    owned = [arn for arn in arns if _belongs_to_cluster(tags.get(arn, {}), cluster, cluster_id)]
     remaining = [Leftover("targets" if ":targetgroup/" in arn else "load-balancer", arn) for arn in owned]
     return [*remaining, *(Leftover("group", group["GroupId"]) for group in groups)]
 
@@ -113,7 +113,7 @@ def _cluster_tag(cluster: str) -> str:
     return f"kubernetes.io/cluster/{cluster}"
 
 
-def _is_of(tags: Mapping[str, str], cluster: str, cluster_id: str) -> bool:
+def _belongs_to_cluster(tags: Mapping[str, str], cluster: str, cluster_id: str) -> bool:
     if CLUSTER_TAG in tags:
         return tags[CLUSTER_TAG] == cluster_id
     return (bool(cluster) and tags.get(_cluster_tag(cluster)) == "owned") or tags.get(

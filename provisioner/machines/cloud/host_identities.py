@@ -17,7 +17,7 @@ def first_identities(home: ClusterHome, hosts: Sequence[HostSpec], *, new: Conta
     Returns the private keys by host name. `new` has the names of the hosts without a machine. An existing machine keeps
     its pin and is left out, because its key is replaced after the first login.
     """
-    known = _known(home)
+    known = _read_known_hosts(home)
     pinned = pins_by_host(known)
     public, private = {}, {}
     for host in hosts:
@@ -34,13 +34,13 @@ def first_identities(home: ClusterHome, hosts: Sequence[HostSpec], *, new: Conta
 
 def move_pins(home: ClusterHome, old: str, new: str) -> None:
     """Trust a host's keys at its new public address."""
-    if pins := pins_of(known := _known(home), old):
+    if pins := pins_of(known := _read_known_hosts(home), old):
         _store(home, without_pin(without_pin(known, old), new) + "".join(f"{new} {' '.join(pin)}\n" for pin in pins))
 
 
 def forget_identity(home: ClusterHome, host: HostSpec) -> None:
     """Delete the host's key and its pin, because its address may be reused."""
-    if known := _known(home):
+    if known := _read_known_hosts(home):
         _store(home, without_pin(known, host.reached_at))
     _key_file(home, host).unlink(missing_ok=True)
 
@@ -49,7 +49,7 @@ def _key_file(home: ClusterHome, host: HostSpec) -> Path:
     return home.machines / host.name / "ssh_host_ed25519_key"
 
 
-def _known(home: ClusterHome) -> str:
+def _read_known_hosts(home: ClusterHome) -> str:
     return home.known_hosts.read_text() if home.known_hosts.exists() else ""
 
 
