@@ -182,7 +182,9 @@ class Chain:
             if not value.startswith(provider.head):
                 continue
             fitting = [
-                (at, entry_key) for at, entry_key in enumerate(provider.keys) if value.startswith(entry_key.head)
+                (at, provider_key)
+                for at, provider_key in enumerate(provider.keys)
+                if value.startswith(provider_key.head)
             ]
             for at, candidate in fitting:
                 try:

@@ -83,7 +83,7 @@ async def find_quorum(
             return await _quorum(transport, listed, hosts, health=health), transport
     raise ProvisionError(
         "etcd has no quorum",
-        why=f"no member list was returned by {', '.join(member_host.host for member_host in requested) or 'any host'}",
+        why=f"no member list was returned by {', '.join(queried.host for queried in requested) or 'any host'}",
         next_step="Start the stopped members with `provision cluster`. If most members are permanently lost, use "
         "`provision etcd restore` to recover from a snapshot.",
     )

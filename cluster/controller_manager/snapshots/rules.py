@@ -28,8 +28,8 @@ def source_claim(snapshot: Object) -> str:
 
 
 def content_name(snapshot: Object) -> str:
-    content_name_in_spec = snapshot["spec"]["source"].get("volumeSnapshotContentName")
-    return str(content_name_in_spec) if content_name_in_spec else f"snapcontent-{snapshot['metadata']['uid']}"
+    requested_name = snapshot["spec"]["source"].get("volumeSnapshotContentName")
+    return str(requested_name) if requested_name else f"snapcontent-{snapshot['metadata']['uid']}"
 
 
 def driver_of(volume: Object) -> str:

@@ -94,11 +94,11 @@ def _escaped(path: bytes) -> str:
 def _without_dots(path: str) -> str:
     if not path:
         return ""
-    segments_in = path.removeprefix("/").split("/")
+    raw_segments = path.removeprefix("/").split("/")
     segments: list[str] = []
-    for segment in segments_in:
+    for segment in raw_segments:
         if segment == "..":
             del segments[-1:]
         elif segment != ".":
             segments.append(segment)
-    return "/" + "/".join([*segments, ""] if segments_in[-1] in (".", "..") else segments)
+    return "/" + "/".join([*segments, ""] if raw_segments[-1] in (".", "..") else segments)
