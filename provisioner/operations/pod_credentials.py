@@ -13,7 +13,7 @@ from provisioner.transports.base import Transport
 
 _SCRIPT = r"""
 import base64, glob, hashlib, json, os
-found = []
+volumes = []
 for folder in glob.glob("/var/lib/kubelet/pods/*/volumes/kubernetes.io~projected/*"):
     try:
         with open(os.path.join(folder, "token")) as file:
@@ -23,8 +23,8 @@ for folder in glob.glob("/var/lib/kubelet/pods/*/volumes/kubernetes.io~projected
         kid = json.loads(base64.urlsafe_b64decode(head + "=" * (-len(head) % 4))).get("kid", "")
     except (OSError, ValueError):
         continue  # not a token volume, or the Pod is being deleted
-    found.append({"pod": folder.split("/")[5], "ca": ca, "kid": kid})
-print(json.dumps(found))
+    volumes.append({"pod": folder.split("/")[5], "ca": ca, "kid": kid})
+print(json.dumps(volumes))
 """
 
 

@@ -29,8 +29,8 @@ while True:
     page = json.loads(done.stdout)
     revision = revision or page["header"]["revision"]
     keys = page.get("kvs") or []
-    for one in keys:
-        key, value = base64.b64decode(one["key"]).decode(), base64.b64decode(one["value"][:400])
+    for entry in keys:
+        key, value = base64.b64decode(entry["key"]).decode(), base64.b64decode(entry["value"][:400])
         parts = value.split(b":")
         sealed = value.startswith(b"k8s:enc:") and len(parts) > 5
         by = parts[4].decode(errors="replace") if sealed else question["plain"]
