@@ -13,7 +13,7 @@ async def in_order(after: Mapping[PartT, Collection[PartT]], action: Callable[[P
 
     Args:
         after: Each part and its dependencies.
-        do: Runs one part.
+        action: Runs one part.
 
     Raises the error from `action`, or an ExceptionGroup if several parts failed.
     """

@@ -74,7 +74,7 @@ def freshness(on_hosts: Mapping[str, HostSnapshots], interval: int, now: dt.date
     Summarize the age of the newest snapshot. Pure.
 
     Args:
-        found: The snapshots of each reachable host, by name.
+        on_hosts: The snapshots of each reachable host, by name.
         interval: Minutes between snapshots; 0 if they are disabled.
         now: The current time, timezone-aware.
     """

@@ -55,8 +55,8 @@ def plan_membership(
 
     Args:
         now: The current members.
-        coming: Names of the members to add, in order.
-        going: Names of the members to remove. Names that are not members are ignored.
+        joining: Names of the members to add, in order.
+        leaving: Names of the members to remove. Names that are not members are ignored.
 
     Raises:
         InventoryError: The resulting member count is even, zero or too high.

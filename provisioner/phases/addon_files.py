@@ -38,7 +38,7 @@ def pending_prunes(
     Describe what the masters will do with each object that is no longer in any manifest.
 
     Args:
-        given: The operator's files as just read, or None if the files in `kept` stay.
+        files: The operator's files as just read, or None if the files in `kept` stay.
     """
     before = {path.read_bytes() for path in addon_files(previous, kept).values()}
     after = {path.read_bytes() for path in (addon_files(spec, kept) if files is None else _built_in(spec)).values()}

@@ -26,7 +26,7 @@ def stages_ahead(progress: Progress, until: Stage | None, *, dead: bool = False)
     Return the remaining stages, including one that is in progress.
 
     Args:
-        found: The current state of the rotation.
+        progress: The current state of the rotation.
         until: The last stage to run. None runs to DROP, or from DROP to RETIRE. TRUST after DROP starts a new rotation.
         dead: Whether a CA has expired. If so, a new rotation starts from DROP.
 
@@ -86,7 +86,7 @@ def plan_rotation(
 
     Args:
         spec: The cluster.
-        found: The current state of the rotation.
+        progress: The current state of the rotation.
         stages: The stages to run, from `stages_ahead` or `stage_before`.
         dead: Whether a CA has expired. TLS then fails until new certificates are signed, so earlier stages have no gate
     and all etcd members restart together.

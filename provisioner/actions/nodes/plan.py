@@ -55,7 +55,7 @@ def plan_removal(
 
     Args:
         spec: The cluster, still including the hosts.
-        going: The hosts to remove.
+        leaving: The hosts to remove.
         dead: Whether they are down. They are then not contacted, and their Pods are force-deleted.
         data: Host name -> the claims whose data is lost with it.
     """

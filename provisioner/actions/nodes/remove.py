@@ -32,7 +32,7 @@ async def remove_nodes(
 
     Args:
         run: A run whose spec still includes the hosts.
-        going: The hosts to remove.
+        leaving: The hosts to remove.
         record: The record to store afterwards.
         plan: The result of `plan_removal`.
         drain_timeout: Seconds to wait for Pods to be evicted.
@@ -70,7 +70,7 @@ class Leaving:
     ) -> None:
         """
         Args:
-            going: The names of all hosts being removed.
+            leaving: The names of all hosts being removed.
             keeps_data: Whether to stop if a volume was created on the host after the plan was made.
         """
         self._run = run

@@ -66,7 +66,7 @@ async def update_os(
 
     Args:
         run: A run that is connected to all hosts.
-        found: The result of `find_updates`.
+        states: The result of `find_updates`.
         boot: Whether to reboot hosts that require it.
         batch_percent: Percentage of the workers that are updated concurrently.
         drain_timeout: Seconds to wait for a host's Pods to be evicted.

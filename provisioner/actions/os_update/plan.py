@@ -26,7 +26,7 @@ def plan_os_update(
     """
     Args:
         spec: The cluster.
-        found: The pending updates, by host name.
+        states: The pending updates, by host name.
         reboot: Whether to drain and reboot hosts that require a reboot.
         batch_percent: Percentage of the workers that are updated concurrently. The first worker is updated alone.
     """
