@@ -36,7 +36,7 @@ UPGRADE ?= --upgrade
 # Always cache bytecode: every process that a test starts imports hundreds of modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup apt apt-tests fmt lint type unit programs integration machines story others recorded smoke check test all cluster federation bundle bench compare soak soak-parts lock clean
+.PHONY: help setup apt apt-tests fmt lint type unit programs integration machines story others recorded smoke check test all cluster federation bundle release bench compare soak soak-parts lock clean
 
 help:  ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -60,7 +60,7 @@ fi
 endef
 
 # The editable install runs the code generators (hatch_build.py), so it depends on them and on their inputs.
-$(STAMP): pyproject.toml $(DEV_LOCK) hatch_build.py $(shell find cluster -name 'build_*.py' -o -name '*.proto' -o -path '*/tables/*.json') cluster/machinery/messages.py cluster/machinery/shapes.py
+$(STAMP): pyproject.toml $(DEV_LOCK) hatch_build.py cluster/version.py $(shell find cluster -name 'build_*.py' -o -name '*.proto' -o -path '*/tables/*.json') cluster/machinery/messages.py cluster/machinery/shapes.py
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	test -x $(BIN)/uv || $(BIN)/python -m pip install --quiet "$$(grep -o '^uv==[^ ]*' $(DEV_LOCK))"
 	$(BIN)/uv pip install --quiet --python $(BIN)/python --constraints $(DEV_LOCK) --reinstall-package hanse \
@@ -137,6 +137,9 @@ federation: setup  ## Create two local clusters, federate them and deploy an app
 
 bundle: setup  ## Build the release bundle for hosts
 	$(BIN)/python -m provisioner.bundle
+
+release: $(STAMP)  ## Build the wheel, the sdist and the host releases in dist/ (see RELEASING.md)
+	$(BIN)/python -m tests.distribution
 
 bench: programs  ## Run the benchmarks and write bench.json (SUITES=... selects some)
 	@$(call install,wrk)

@@ -66,4 +66,5 @@ PARTS = {
     "postgresql": _soak("postgresql"),
     "other-systems": _soak("project_quotas", "red_hat_tools", "virtual_machine"),
     "installation": _soak("fresh_debian"),
+    "release": _soak("release"),
 }
