@@ -17,7 +17,10 @@ from tests.histories.servers import HEADERS, PREFIX, Servers, running
 from tests.histories.store_log import read_log
 from tests.histories.timeline import Timeline
 from tests.histories.watchers import Watcher
+from tests.waiting import until
 
+LAST_OPERATIONS = 30
+"""Operations after the faults have ended, whose changes the last sessions must deliver."""
 QUIET_SECONDS = 2.0
 """Seconds allowed for watches to deliver the last changes."""
 
@@ -52,6 +55,9 @@ async def run(settings: Settings) -> tuple[History, list[str]]:
                 await _work(servers, settings, history)
             for watcher in watchers:
                 watcher.stay()
+            await until(lambda: all(watcher.is_connected for watcher in watchers), "every watcher has a session")
+            last_client = Client(settings.clients, servers, settings.keys, history.operations, settings.seed)
+            await last_client.run(LAST_OPERATIONS)
             await asyncio.sleep(QUIET_SECONDS)
             for watcher in watchers:
                 watcher.mark_live()

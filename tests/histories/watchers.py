@@ -27,9 +27,15 @@ class Watcher:
         self._has_initial_state = False
         """Whether the current session has delivered its initial state."""
         self._leave: asyncio.Timeout | None = None
+        self._stays = False
+
+    @property
+    def is_connected(self) -> bool:
+        return self._current is not None and self._leave is not None and not self._leave.expired()
 
     def stay(self) -> None:
-        """Keep the current session open until the end, because no more changes will come."""
+        """Keep the current session, or the next one, open until the end."""
+        self._stays = True
         if self._leave is not None and not self._leave.expired():
             self._leave.reschedule(None)
 
@@ -42,7 +48,7 @@ class Watcher:
         async with aiohttp.ClientSession(headers=HEADERS, read_bufsize=1 << 22) as session:
             while True:
                 with contextlib.suppress(aiohttp.ClientError, OSError, TimeoutError):
-                    async with asyncio.timeout(self._random.uniform(0.5, 6)) as self._leave:
+                    async with asyncio.timeout(None if self._stays else self._random.uniform(0.5, 6)) as self._leave:
                         await self._watch(session)
                 self._current = self._leave = None
                 await asyncio.sleep(0.05)

@@ -102,12 +102,11 @@ async def test_stalled_connection_kills_old_commands_and_keeps_locks(
     """Simulates a firewall that drops all packets: neither side sees the connection close."""
     monkeypatch.setattr(ssh, "HEARTBEAT_INTERVAL", 1.0)
     quiet = await reach(sshd)
-    silenced = sshd.sessions()
-    other = await reach(sshd)
     lock = str(tmp_path / "lock")
     async with quiet.hold_lock(lock):
         running = asyncio.create_task(quiet.run(slow(tmp_path)))
         await when_there(tmp_path / "begun")
+        silenced = sshd.sessions()  # only now, because the transport may have reconnected on a busy machine
         for session in silenced:
             session.send_signal(signal.SIGSTOP)
         try:
@@ -117,6 +116,7 @@ async def test_stalled_connection_kills_old_commands_and_keeps_locks(
         finally:
             for session in silenced:
                 session.send_signal(signal.SIGCONT)
+        other = await reach(sshd)
         with pytest.raises(LockedError):
             async with other.hold_lock(lock):
                 pass

@@ -58,7 +58,8 @@ class Supervised:
         connections: dict[int, Connection] = {}
         workers = self.workers()
         for connection in (self.connect() for _ in range(100)):
-            connections.setdefault(self.worker_of(connection).pid, connection)
+            if connections.setdefault(self.worker_of(connection).pid, connection) is connection:
+                connection.call("GET", "/livez")  # the server closes a connection that sends no first request
             if len(connections) == len(workers):
                 break
         return [connections[worker.pid] for worker in workers]
