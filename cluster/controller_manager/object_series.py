@@ -29,15 +29,15 @@ def _amounts(name: str, amounts: Mapping[str, Any] | None, **labels: str) -> Ite
         yield name, message, float(Quantity.parse(amount).decimal)
 
 
-def _numbers(prefix: str, found: Mapping[str, Any] | None, names: Mapping[str, str]) -> Iterator[Sample]:
+def _numbers(prefix: str, values: Mapping[str, Any] | None, names: Mapping[str, str]) -> Iterator[Sample]:
     for field, name in names.items():
-        yield f"{prefix}_{name}", {}, float((found or {}).get(field) or 0)
+        yield f"{prefix}_{name}", {}, float((values or {}).get(field) or 0)
 
 
 def _conditions(name: str, obj: Object, states: Iterable[str] = ("true", "false", "unknown")) -> Iterator[Sample]:
-    for one in (obj.get("status") or {}).get("conditions") or ():
+    for condition in (obj.get("status") or {}).get("conditions") or ():
         for state in states:
-            yield name, {"condition": one["type"], "status": state}, float(one["status"].lower() == state)
+            yield name, {"condition": condition["type"], "status": state}, float(condition["status"].lower() == state)
 
 
 def _time(text: str | None) -> float:
@@ -59,7 +59,10 @@ def _pod(pod: Object) -> Iterator[Sample]:
         yield "pod_start_time", {}, _time(status["startTime"])
     for phase in ("Pending", "Succeeded", "Failed", "Unknown", "Running"):
         yield "pod_status_phase", {"phase": phase}, float(status.get("phase") == phase)
-    ready = next((one["status"].lower() for one in status.get("conditions") or () if one["type"] == "Ready"), "")
+    ready = next(
+        (condition["status"].lower() for condition in status.get("conditions") or () if condition["type"] == "Ready"),
+        "",
+    )
     for state in ("true", "false", "unknown"):
         yield "pod_status_ready", {"condition": state}, float(ready == state)
     if status.get("reason"):
@@ -89,7 +92,7 @@ def _container(message: Object) -> Iterator[Sample]:
 def _node(node: Object) -> Iterator[Sample]:
     spec, status = node.get("spec") or {}, node.get("status") or {}
     facts = status.get("nodeInfo") or {}
-    addresses = {one["type"]: one["address"] for one in status.get("addresses") or ()}
+    addresses = {address["type"]: address["address"] for address in status.get("addresses") or ()}
     yield "node_info", {
         "kernel_version": facts.get("kernelVersion", ""), "os_image": facts.get("osImage", ""),
         "container_runtime_version": facts.get("containerRuntimeVersion", ""),
@@ -151,9 +154,9 @@ def _job(obj: Object) -> Iterator[Sample]:
     })(obj)  # fmt: skip
     if status.get("startTime"):
         yield "job_status_start_time", {}, _time(status["startTime"])
-    for one in status.get("conditions") or ():
-        if one["type"] in ("Complete", "Failed") and one["status"] == "True":
-            yield f"job_{one['type'].lower()}", {"condition": "true"}, 1.0
+    for condition in status.get("conditions") or ():
+        if condition["type"] in ("Complete", "Failed") and condition["status"] == "True":
+            yield f"job_{condition['type'].lower()}", {"condition": "true"}, 1.0
 
 
 def _autoscaler(obj: Object) -> Iterator[Sample]:
@@ -242,11 +245,11 @@ class ObjectSeries:
             informer = self._informers.existing(resources.named(qualified)) if self._informers is not None else None
             for obj in informer.list() if informer is not None else ():
                 metadata = obj["metadata"]
-                found = self._cache.get(metadata["uid"])
-                if found is None or found[0] != metadata["resourceVersion"]:
-                    found = metadata["resourceVersion"], lines_of(qualified, obj)
-                kept[metadata["uid"]] = found
-                for name, lines in found[1].items():
+                rendered = self._cache.get(metadata["uid"])
+                if rendered is None or rendered[0] != metadata["resourceVersion"]:
+                    rendered = metadata["resourceVersion"], lines_of(qualified, obj)
+                kept[metadata["uid"]] = rendered
+                for name, lines in rendered[1].items():
                     families.setdefault(name, []).extend(lines)
         self._cache = kept
         return prometheus_text.page(prometheus_text.counters_and_gauges(families))
@@ -259,7 +262,7 @@ def lines_of(qualified: str, obj: Object) -> dict[str, list[str]]:
     own = {label: metadata["name"], **({"namespace": metadata["namespace"]} if metadata.get("namespace") else {})}
     if qualified == "pods":
         own["uid"] = metadata["uid"]
-    found: dict[str, list[str]] = {}
+    families: dict[str, list[str]] = {}
     for name, labels, value in samples(obj):
-        found.setdefault(f"kube_{name}", []).append(prometheus_text.sample(f"kube_{name}", {**own, **labels}, value))
-    return found
+        families.setdefault(f"kube_{name}", []).append(prometheus_text.sample(f"kube_{name}", {**own, **labels}, value))
+    return families

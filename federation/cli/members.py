@@ -90,8 +90,8 @@ def join(
         phase = (joined.get("status") or {}).get("phase") or "unknown"
         where = asyncio.run(members.configure_dns(cluster, config, context, names)) if configure_dns and names else ""
         if as_json:
-            found = {"cluster": cluster, "server": server, "uid": joined["spec"]["uid"], "phase": phase}
-            print_json({**found, "dnsConfigured": where} if where else found)
+            summary = {"cluster": cluster, "server": server, "uid": joined["spec"]["uid"], "phase": phase}
+            print_json({**summary, "dnsConfigured": where} if where else summary)
             return
         click.echo(f"Cluster {cluster} at {server} is a member.")
         if phase != "Ready":
@@ -181,12 +181,14 @@ def taint(cluster: str, taints: tuple[str, ...], federation: str | None, as_json
 
     with report_errors(as_json):
         changes = sparing.read_changes(taints)
-        found = asyncio.run(sparing.taint(homes.select_home(federation), cluster, changes))
+        current_taints = asyncio.run(sparing.taint(homes.select_home(federation), cluster, changes))
         if as_json:
-            print_json({"cluster": cluster, "taints": found})
+            print_json({"cluster": cluster, "taints": current_taints})
             return
         click.echo(
-            f"Cluster {cluster} has the taints {', '.join(found)}." if found else f"Cluster {cluster} has no taints."
+            f"Cluster {cluster} has the taints {', '.join(current_taints)}."
+            if current_taints
+            else f"Cluster {cluster} has no taints."
         )
 
 

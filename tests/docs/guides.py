@@ -13,14 +13,14 @@ _HEADING_OR_BLOCK = re.compile(r"^#+ (?P<heading>[^\n]+)$|^```(?P<language>\w*)\
 
 def shell_blocks(text: str) -> dict[str, list[str]]:
     """Map each heading that has `sh` blocks to those blocks, in the order of the page."""
-    found: dict[str, list[str]] = {}
+    blocks: dict[str, list[str]] = {}
     heading = ""
     for match in _HEADING_OR_BLOCK.finditer(text):
         if match["heading"]:
             heading = match["heading"]
         elif match["language"] == "sh":
-            found.setdefault(heading, []).append(match["body"])
-    return found
+            blocks.setdefault(heading, []).append(match["body"])
+    return blocks
 
 
 def guide(name: str) -> dict[str, list[str]]:

@@ -75,7 +75,7 @@ def _options(command: click.Command) -> Iterator[tuple[str, str]]:
 
 def _usage(path: str, command: click.Command) -> str:
     context = click.Context(command)
-    words = [one.make_metavar(context) for one in command.params if isinstance(one, click.Argument)]
+    words = [parameter.make_metavar(context) for parameter in command.params if isinstance(parameter, click.Argument)]
     return " ".join([path, *words])
 
 
@@ -85,11 +85,11 @@ def _paragraphs(text: str) -> str:
 
 
 def commands_reference(program: click.Group, name: str) -> str:
-    found = dict(_commands(program, name))
+    commands = dict(_commands(program, name))
     first: dict[int, str] = {}
-    for path, command in sorted(found.items(), key=lambda item: "federation" in item[0]):
+    for path, command in sorted(commands.items(), key=lambda item: "federation" in item[0]):
         first.setdefault(id(command), path)
-    own = {path: command for path, command in found.items() if first[id(command)] == path}
+    own = {path: command for path, command in commands.items() if first[id(command)] == path}
     counted = Counter(option for command in own.values() for option in set(_options(command)))
     common = sorted(option for option, count in counted.items() if count >= COMMON)
 
@@ -102,7 +102,7 @@ def commands_reference(program: click.Group, name: str) -> str:
         lines += [f"- `{typed}`: {meaning}" for typed, meaning in options if (typed, meaning) not in common]
         if also := [f"`{typed.split()[0].rstrip(',')}`" for typed, meaning in options if (typed, meaning) in common]:
             lines.append(f"- Common options: {', '.join(also)}")
-    if same := [f"- `{path}`" for path, command in found.items() if first[id(command)] != path]:
+    if same := [f"- `{path}`" for path, command in commands.items() if first[id(command)] != path]:
         lines += ["", "## Commands for a federation's hosts", "", "These work like the cluster commands:", "", *same]
     return "\n".join(lines)
 

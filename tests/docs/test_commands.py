@@ -32,7 +32,10 @@ def unknown_words(line: str) -> list[str]:
         if name not in command.commands:
             return [name]
         command = command.commands[name]
-    options = {"--help", *(option for one in command.params for option in (*one.opts, *one.secondary_opts))}
+    options = {
+        "--help",
+        *(option for parameter in command.params for option in (*parameter.opts, *parameter.secondary_opts)),
+    }
     return [word for word in words if word.startswith("--") and word.partition("=")[0] not in options]
 
 

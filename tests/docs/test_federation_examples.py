@@ -27,7 +27,7 @@ FEDERATION_DOCUMENTS = [
     for number, document in enumerate(documents)
     if document["apiVersion"].startswith(GROUP)
 ]
-WEB = next(one for one in EXAMPLES["everywhere.yaml"] if one["kind"] == "Deployment")
+WEB = next(document for document in EXAMPLES["everywhere.yaml"] if document["kind"] == "Deployment")
 EAST, WEST = Member("east", region="us-east-1"), Member("west", region="us-west-2")
 NORTH = Member("north", region="eu-central-1", labels={"stage": "test"})
 SOUTH = Member("south", region="us-east-1")
@@ -35,15 +35,19 @@ ALL = (EAST, WEST, NORTH, SOUTH)
 
 
 def kind_of(document: dict[str, Any]) -> CustomResource:
-    return served(next(one for one in definitions() if one["spec"]["names"]["kind"] == document["kind"]))[0]
+    return served(
+        next(definition for definition in definitions() if definition["spec"]["names"]["kind"] == document["kind"])
+    )[0]
 
 
 def planned(name: str, *members: Member, replicas: int = 4, plan_input: PlanInput | None = None) -> dict[str, int]:
-    policies = [propagation_policy_of(one) for one in EXAMPLES[name] if one["kind"].endswith("PropagationPolicy")]
+    policies = [
+        propagation_policy_of(document) for document in EXAMPLES[name] if document["kind"].endswith("PropagationPolicy")
+    ]
     web = {**WEB, "spec": {**WEB["spec"], "replicas": replicas}}
-    found = plan(web, members or ALL, policy_for(web, policies), plan_input or PlanInput())
-    assert not found.fault
-    return {one.cluster: one.replicas or 0 for one in found.assignments}
+    result = plan(web, members or ALL, policy_for(web, policies), plan_input or PlanInput())
+    assert not result.fault
+    return {assignment.cluster: assignment.replicas or 0 for assignment in result.assignments}
 
 
 def test_every_example_starts_with_a_comment() -> None:
@@ -69,10 +73,10 @@ def test_without_a_policy_replicas_are_divided_among_all() -> None:
 
 
 def test_two_regions_get_one_cluster_each() -> None:
-    found = planned("two_regions.yaml")
-    assert sum(found.values()) == 4
-    assert len({one.region for one in ALL if found.get(one.name)}) == 2
-    assert len(found) == 2
+    replicas = planned("two_regions.yaml")
+    assert sum(replicas.values()) == 4
+    assert len({member.region for member in ALL if replicas.get(member.name)}) == 2
+    assert len(replicas) == 2
 
 
 def test_weights_split_replicas_three_to_one_up_to_a_limit() -> None:
@@ -88,8 +92,8 @@ def test_the_spare_cluster_is_used_when_the_first_is_lost() -> None:
 
 def test_replicas_follow_capacity_and_skip_test_clusters() -> None:
     roomy, tight = replace(EAST, capacity=Capacity(pods=30)), replace(WEST, capacity=Capacity(pods=10))
-    found = planned("as_much_as_fits.yaml", roomy, tight, replace(NORTH, capacity=Capacity(pods=50)))
-    assert found == {"east": 3, "west": 1}
+    replicas = planned("as_much_as_fits.yaml", roomy, tight, replace(NORTH, capacity=Capacity(pods=50)))
+    assert replicas == {"east": 3, "west": 1}
 
 
 def test_east_is_filled_first_and_west_gets_the_rest() -> None:
@@ -103,9 +107,9 @@ def test_replicas_follow_the_office_hours_schedule() -> None:
     monday = dt.datetime(2026, 1, 5, tzinfo=dt.UTC)
     made = {**schedule, "metadata": {**schedule["metadata"], "creationTimestamp": "2026-01-05T00:00:00Z"}}
     for hour, rule, replicas in ((6, "morning", 6), (19, "evening", 2)):
-        found = due(made, monday + dt.timedelta(hours=hour))
-        assert (found.rule or {})["name"] == rule
-        assert change(found.rule or {}, WEB) == {"replicas": replicas}
+        current = due(made, monday + dt.timedelta(hours=hour))
+        assert (current.rule or {})["name"] == rule
+        assert change(current.rule or {}, WEB) == {"replicas": replicas}
 
 
 def test_cluster_without_dns_is_excluded_until_it_recovers() -> None:
@@ -119,7 +123,7 @@ def test_cluster_without_dns_is_excluded_until_it_recovers() -> None:
 
 
 def test_images_come_from_the_regional_registry() -> None:
-    [policy] = [override_policy_of(one) for one in EXAMPLES["images_by_region.yaml"]]
+    [policy] = [override_policy_of(document) for document in EXAMPLES["images_by_region.yaml"]]
     [container] = override(WEB, NORTH, [policy]).obj["spec"]["template"]["spec"]["containers"]
     assert container["image"] == "registry.eu.example.com/web:1"
     assert container["args"] == ["--verbose"]
@@ -128,9 +132,9 @@ def test_images_come_from_the_regional_registry() -> None:
 
 def test_each_service_has_the_documented_dns_strategy() -> None:
     policies = EXAMPLES["dns.yaml"]
-    found = {}
+    strategies = {}
     for name in ("web", "api", "other"):
         service = {"metadata": {"name": name, "namespace": "shop"}}
-        found[name] = dns_policy_for(service, policies, []).strategy
-    assert found == {"web": "Weighted", "api": "Failover", "other": "Geo"}
+        strategies[name] = dns_policy_for(service, policies, []).strategy
+    assert strategies == {"web": "Weighted", "api": "Failover", "other": "Geo"}
     assert read_policy(policies[0]["spec"]).weights == {"east": 3, "west": 1}

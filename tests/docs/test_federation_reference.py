@@ -14,5 +14,5 @@ def test_every_command_is_listed() -> None:
 
 def test_every_kind_is_listed() -> None:
     section = (ROOT / "docs/federation/placement.md").read_text().partition("## Kinds")[2].partition("\n## ")[0]
-    kinds = {one["spec"]["names"]["kind"] for one in definitions()}
+    kinds = {definition["spec"]["names"]["kind"] for definition in definitions()}
     assert kinds <= set(re.findall(r"\w+", section))

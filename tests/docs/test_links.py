@@ -44,10 +44,10 @@ def test_missing_files_and_anchors_are_detected(tmp_path: pathlib.Path) -> None:
 
 
 def test_code_maps_list_paths_and_symbols() -> None:
-    found = [match for page in PAGES for match in PATH.findall(prose(page))]
+    paths = [match for page in PAGES for match in PATH.findall(prose(page))]
 
-    assert len(found) >= 10
-    assert sum(bool(symbol) for _, symbol in found) >= 3
+    assert len(paths) >= 10
+    assert sum(bool(symbol) for _, symbol in paths) >= 3
 
 
 @each_page
@@ -57,10 +57,10 @@ def test_links_resolve(page: pathlib.Path) -> None:
 
 @each_page
 def test_paths_and_symbols_exist(page: pathlib.Path) -> None:
-    found = PATH.findall(prose(page))
+    paths = PATH.findall(prose(page))
 
-    assert [path for path, _ in found if not any(ROOT.glob(path.rstrip("/")))] == []
-    assert [f"{path}::{symbol}" for path, symbol in found if symbol and symbol not in symbols(ROOT / path)] == []
+    assert [path for path, _ in paths if not any(ROOT.glob(path.rstrip("/")))] == []
+    assert [f"{path}::{symbol}" for path, symbol in paths if symbol and symbol not in symbols(ROOT / path)] == []
 
 
 def test_the_index_links_to_every_page() -> None:

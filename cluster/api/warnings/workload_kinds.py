@@ -42,20 +42,20 @@ def _pod(new: Object, old: Object | None) -> list[str]:
 
 def _pod_status(new: Object, old: Object | None) -> list[str]:
     status = new.get("status") or {}
-    found = []
+    warnings = []
     for field in ("podIPs", "hostIPs"):
         for index, address in enumerate(status.get(field) or ()):
-            found += of_address(f"status.{field}[{index}].ip", address.get("ip") or "")
-    return found
+            warnings += of_address(f"status.{field}[{index}].ip", address.get("ip") or "")
+    return warnings
 
 
 def _service_status(new: Object, old: Object | None) -> list[str]:
     ingresses = ((new.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-    found = []
+    warnings = []
     for index, ingress in enumerate(ingresses):
         if ingress.get("ip"):
-            found += of_address(f"status.loadBalancer.ingress[{index}]", ingress["ip"])
-    return found
+            warnings += of_address(f"status.loadBalancer.ingress[{index}]", ingress["ip"])
+    return warnings
 
 
 def _template(path: str, holder: Object) -> list[str]:
@@ -72,8 +72,8 @@ def _workload(new: Object, old: Object | None) -> list[str]:
 
 
 def _deployment(new: Object, old: Object | None) -> list[str]:
-    found = _hostname(new["metadata"], "Pod names and hostnames") if old is None else []
-    return found + _workload(new, old)
+    warnings = _hostname(new["metadata"], "Pod names and hostnames") if old is None else []
+    return warnings + _workload(new, old)
 
 
 def _pod_template(new: Object, old: Object | None) -> list[str]:
@@ -82,113 +82,113 @@ def _pod_template(new: Object, old: Object | None) -> list[str]:
 
 def _stateful_set(new: Object, old: Object | None) -> list[str]:
     spec = new.get("spec") or {}
-    found = _workload(new, old)
+    warnings = _workload(new, old)
     for index, claim in enumerate(spec.get("volumeClaimTemplates") or ()):
         path = f"spec.volumeClaimTemplates[{index}]"
-        found += of_claim_spec(path if old is None else f"{path}.Spec", claim.get("spec") or {})
+        warnings += of_claim_spec(path if old is None else f"{path}.Spec", claim.get("spec") or {})
     if (spec.get("revisionHistoryLimit") or 0) < 0:
         text = "a negative value retains all historical revisions; a value >= 0 is recommended"
-        found.append(f"spec.revisionHistoryLimit: {text}")
-    return found
+        warnings.append(f"spec.revisionHistoryLimit: {text}")
+    return warnings
 
 
 def _job_spec(path: str, spec: Object) -> list[str]:
-    found = []
+    warnings = []
     many = (spec.get("completions") or 0) > 100_000 and (spec.get("parallelism") or 0) > 10_000
     if many and spec.get("completionMode") == "Indexed":
-        found.append(
+        warnings.append(
             f"{path}: In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than "
             "10^4, Kubernetes might not be able to track completedIndexes when a big number of indexes fail"
         )
-    return found + _template(f"{path}.template", spec)
+    return warnings + _template(f"{path}.template", spec)
 
 
 def _job(new: Object, old: Object | None) -> list[str]:
-    found = _hostname(new["metadata"], "Pod names and hostnames") if old is None else []
-    return found + (_job_spec("spec", new.get("spec") or {}) if _generation_changed(new, old) else [])
+    warnings = _hostname(new["metadata"], "Pod names and hostnames") if old is None else []
+    return warnings + (_job_spec("spec", new.get("spec") or {}) if _generation_changed(new, old) else [])
 
 
 def _cron_job(new: Object, old: Object | None) -> list[str]:
     spec = new.get("spec") or {}
-    found = _hostname(new["metadata"], "Pod names and hostnames") if old is None else []
+    warnings = _hostname(new["metadata"], "Pod names and hostnames") if old is None else []
     if _generation_changed(new, old):
-        found += _job_spec("spec.jobTemplate.spec", (spec.get("jobTemplate") or {}).get("spec") or {})
+        warnings += _job_spec("spec.jobTemplate.spec", (spec.get("jobTemplate") or {}).get("spec") or {})
     if old is not None and "TZ" in (spec.get("schedule") or ""):
-        found.append(
+        warnings.append(
             f"cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone instead, see {_CRON} for more details"
         )
-    return found
+    return warnings
 
 
 def _service(new: Object, old: Object | None) -> list[str]:
     spec, annotations = new.get("spec") or {}, new["metadata"].get("annotations") or {}
     kind, headless = spec.get("type"), spec.get("type") == "ClusterIP" and spec.get("clusterIP") == "None"
     outer = spec.get("externalIPs") or ()
-    found = []
+    warnings = []
     if _HINTS in annotations:
-        found.append(f"annotation {_HINTS} is deprecated, please use {_MODE} instead")
+        warnings.append(f"annotation {_HINTS} is deprecated, please use {_MODE} instead")
     if spec.get("clusterIP") not in (None, "", "None"):
         for index, address in enumerate(spec.get("clusterIPs") or ()):
-            found += of_address(f"spec.clusterIPs[{index}]", address)
+            warnings += of_address(f"spec.clusterIPs[{index}]", address)
     if headless:
         if spec.get("loadBalancerIP"):
-            found.append("spec.loadBalancerIP is ignored for headless services")
+            warnings.append("spec.loadBalancerIP is ignored for headless services")
         if outer:
-            found.append("spec.externalIPs is ignored for headless services")
+            warnings.append("spec.externalIPs is ignored for headless services")
         if spec.get("sessionAffinity") != "None":
-            found.append("spec.SessionAffinity is ignored for headless services")
+            warnings.append("spec.SessionAffinity is ignored for headless services")
     for index, address in enumerate(outer):
-        found += of_address(f"spec.externalIPs[{index}]", address)
+        warnings += of_address(f"spec.externalIPs[{index}]", address)
     if outer and not headless and kind != "ExternalName":
-        found.append("spec.externalIPs is deprecated and may no longer be implemented in some clusters")
+        warnings.append("spec.externalIPs is deprecated and may no longer be implemented in some clusters")
     if address := spec.get("loadBalancerIP"):
-        found += of_address("spec.loadBalancerIP", address)
+        warnings += of_address("spec.loadBalancerIP", address)
     for index, network in enumerate(spec.get("loadBalancerSourceRanges") or ()):
-        found += of_network(f"spec.loadBalancerSourceRanges[{index}]", network)
+        warnings += of_network(f"spec.loadBalancerSourceRanges[{index}]", network)
     if kind == "ExternalName" and outer:
-        found.append('spec.externalIPs is ignored when spec.type is "ExternalName"')
+        warnings.append('spec.externalIPs is ignored when spec.type is "ExternalName"')
     if kind != "ExternalName" and spec.get("externalName"):
-        found.append('spec.externalName is ignored when spec.type is not "ExternalName"')
+        warnings.append('spec.externalName is ignored when spec.type is not "ExternalName"')
     if spec.get("trafficDistribution") == "PreferClose":
-        found.append('spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"')
-    return found
+        warnings.append('spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"')
+    return warnings
 
 
 def _volume(new: Object, old: Object | None) -> list[str]:
     spec, annotations = new.get("spec") or {}, new["metadata"].get("annotations") or {}
-    found = []
+    warnings = []
     if _CLASS in annotations:
-        found.append(f"metadata.annotations[{_CLASS}]: {_CLASS_TEXT}")
+        warnings.append(f"metadata.annotations[{_CLASS}]: {_CLASS_TEXT}")
     if _MOUNT_OPTIONS in annotations:
         text = 'deprecated since v1.31; use "mountOptions" attribute instead'
-        found.append(f"metadata.annotations[{_MOUNT_OPTIONS}]: {text}")
+        warnings.append(f"metadata.annotations[{_MOUNT_OPTIONS}]: {text}")
     if spec.get("persistentVolumeReclaimPolicy") == "Recycle":
-        found.append(
+        warnings.append(
             "spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. "
             "Instead, the recommended approach is to use dynamic provisioning."
         )
     terms = ((spec.get("nodeAffinity") or {}).get("required") or {}).get("nodeSelectorTerms") or ()
-    found += node_labels.of_terms("spec.nodeAffinity.required.nodeSelectorTerms", terms)
-    return found + [f"spec.{text}" for key, text in _VOLUMES.items() if spec.get(key) is not None]
+    warnings += node_labels.of_terms("spec.nodeAffinity.required.nodeSelectorTerms", terms)
+    return warnings + [f"spec.{text}" for key, text in _VOLUMES.items() if spec.get(key) is not None]
 
 
 def _claim(new: Object, old: Object | None) -> list[str]:
     noted = _CLASS in (new["metadata"].get("annotations") or {})
-    found = [f"metadata.annotations[{_CLASS}]: {_CLASS_TEXT}"] if noted else []
-    return found + of_claim_spec("spec", new.get("spec") or {})
+    warnings = [f"metadata.annotations[{_CLASS}]: {_CLASS_TEXT}"] if noted else []
+    return warnings + of_claim_spec("spec", new.get("spec") or {})
 
 
 def _quota(new: Object, old: Object | None) -> list[str]:
     hard = (new.get("spec") or {}).get("hard") or {}
-    found: list[str] = []
+    warnings: list[str] = []
     if old is not None:
-        return found
+        return warnings
     for resource in ("cpu", "memory", "storage", "ephemeral-storage"):
         bare = f"requests.{resource}" not in hard and resource in ("cpu", "memory")
         least, most = resource if bare else f"requests.{resource}", f"limits.{resource}"
         if least in hard and most in hard and Quantity.parse(hard[most]) < Quantity.parse(hard[least]):
-            found.append(f"ResourceQuota {least} ({hard[least]}) should be less than {most} ({hard[most]})")
-    return found
+            warnings.append(f"ResourceQuota {least} ({hard[least]}) should be less than {most} ({hard[most]})")
+    return warnings
 
 
 def _service_account(new: Object, old: Object | None) -> list[str]:
@@ -200,14 +200,14 @@ def _service_account(new: Object, old: Object | None) -> list[str]:
 
 
 def _endpoints_warnings(new: Object, old: Object | None) -> list[str]:
-    found: list[str] = []
+    warnings: list[str] = []
     if (new["metadata"].get("labels") or {}).get(_MANAGER_LABEL) == "endpoint-controller":
-        return found
+        return warnings
     for index, subset in enumerate(new.get("subsets") or ()):
         for field in ("addresses", "notReadyAddresses"):
             for location, address in enumerate(subset.get(field) or ()):
-                found += of_address(f"subsets[{index}].{field}[{location}].ip", address["ip"])
-    return found
+                warnings += of_address(f"subsets[{index}].{field}[{location}].ip", address["ip"])
+    return warnings
 
 
 def _secret(new: Object, old: Object | None) -> list[str]:
@@ -216,14 +216,14 @@ def _secret(new: Object, old: Object | None) -> list[str]:
 
 def _node(new: Object, old: Object | None) -> list[str]:
     spec, networks = new.get("spec") or {}, (new.get("spec") or {}).get("podCIDRs") or ()
-    found = []
+    warnings = []
     if spec.get("configSource") is not None:
-        found.append("spec.configSource: the feature is removed")
+        warnings.append("spec.configSource: the feature is removed")
     if spec.get("externalID"):
-        found.append("spec.externalID: this field is deprecated, and is unused by Kubernetes")
+        warnings.append("spec.externalID: this field is deprecated, and is unused by Kubernetes")
     for index, network in enumerate(networks):
-        found += of_network(f"spec.podCIDRs[{index}]", network)
-    return found
+        warnings += of_network(f"spec.podCIDRs[{index}]", network)
+    return warnings
 
 
 KINDS: Mapping[tuple[str, str], Callable[[Object, Object | None], list[str]]] = {

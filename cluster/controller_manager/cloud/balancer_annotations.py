@@ -90,35 +90,39 @@ class _Annotations:
         return int(text) if text else default
 
     def pairs(self, name: str) -> dict[str, str]:
-        found = {}
+        pairs = {}
         for word in self.items(name):
             key, sign, value = word.partition("=")
             if not sign:
                 raise ValueError(f"{PREFIX}{name} must contain KEY=VALUE pairs, got {word!r}")
-            found[key.strip()] = value.strip()
-        return found
+            pairs[key.strip()] = value.strip()
+        return pairs
 
 
 def _ports(given: Iterable[Object], annotations: _Annotations) -> tuple[Port, ...]:
     certificate, encrypted = annotations.text("ssl-cert"), annotations.items("ssl-ports") or ("*",)
     encrypts = annotations.text("backend-protocol") in ("ssl", "https")
-    found: dict[int, Port] = {}
-    for one in given:
-        number, protocol = one["port"], one.get("protocol") or "TCP"
+    ports: dict[int, Port] = {}
+    for service_port in given:
+        number, protocol = service_port["port"], service_port.get("protocol") or "TCP"
         if protocol not in ("TCP", "UDP"):
             raise ValueError(f"port {number} is {protocol}, but AWS load balancers support only TCP and UDP")
-        if number in found:
+        if number in ports:
             raise ValueError(f"port {number} is used with two protocols; use a separate Service for each")
-        is_tls = bool(certificate) and protocol == "TCP" and bool({"*", str(number), one.get("name")} & {*encrypted})
-        found[number] = Port(
+        is_tls = (
+            bool(certificate)
+            and protocol == "TCP"
+            and bool({"*", str(number), service_port.get("name")} & {*encrypted})
+        )
+        ports[number] = Port(
             port=number,
-            node_port=one.get("nodePort") or 0,
+            node_port=service_port.get("nodePort") or 0,
             protocol="TLS" if is_tls else protocol,
             encrypts=is_tls and encrypts,
         )
-    if lacking := [number for number, port in found.items() if not port.node_port]:
+    if lacking := [number for number, port in ports.items() if not port.node_port]:
         raise ValueError(f"port {lacking[0]} has no nodePort; remove allocateLoadBalancerNodePorts: false")
-    return tuple(found.values())
+    return tuple(ports.values())
 
 
 def _health(spec: Object, annotations: _Annotations) -> HealthCheck:

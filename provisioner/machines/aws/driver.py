@@ -66,17 +66,17 @@ class AwsDriver:
             }
 
     def observe(self) -> dict[str, ExistingResource]:
-        found = observe(self._session, self._cluster_id) | self._given
+        existing = observe(self._session, self._cluster_id) | self._given
         if self._name:
             with translate_errors("list DNS records"):
-                found |= self._name.observe(found)
+                existing |= self._name.observe(existing)
         with translate_errors("list IAM roles"):
             if self._control_role == MADE:
-                found |= observe_identity(self._session, self._cluster_id)
+                existing |= observe_identity(self._session, self._cluster_id)
             if self._control_role:
-                machines = {name: one for name, one in found.items() if name.startswith("machine/")}
-                found |= observe_given(self._session, machines)
-        return found
+                machines = {name: resource for name, resource in existing.items() if name.startswith("machine/")}
+                existing |= observe_given(self._session, machines)
+        return existing
 
     def make(self, resource: CloudResource, existing: Existing, token: str) -> ExistingResource:
         calls: dict[str, Call] = {
@@ -250,7 +250,8 @@ class AwsDriver:
 
     def admits(self, networks: Collection[str], existing: Existing) -> bool:
         return not any(
-            one.missing or one.unexpected for one in admin_access_diffs(self._session, existing, networks, self._inside)
+            diff.missing or diff.unexpected
+            for diff in admin_access_diffs(self._session, existing, networks, self._inside)
         )
 
     def admit(self, networks: Collection[str], existing: Existing) -> None:
@@ -263,26 +264,26 @@ class AwsDriver:
     # --- deletion ---
 
     def remove(self, name: str, there: Existing) -> None:
-        ec2, elb, kind, found = self._ec2, self._elb, name.partition("/")[0], there[name]
+        ec2, elb, kind, resource = self._ec2, self._elb, name.partition("/")[0], there[name]
         calls: dict[str, Callable[[], object]] = {
-            "vpc": lambda: ec2.delete_vpc(VpcId=found.id),
-            "gateway": lambda: ec2.delete_internet_gateway(InternetGatewayId=found.id),
+            "vpc": lambda: ec2.delete_vpc(VpcId=resource.id),
+            "gateway": lambda: ec2.delete_internet_gateway(InternetGatewayId=resource.id),
             "gateway-attached": lambda: ec2.detach_internet_gateway(
-                InternetGatewayId=there["gateway"].id, VpcId=found.id
+                InternetGatewayId=there["gateway"].id, VpcId=resource.id
             ),
-            "way-out": lambda: ec2.delete_route(RouteTableId=found.id, DestinationCidrBlock="0.0.0.0/0"),
-            "subnet": lambda: ec2.delete_subnet(SubnetId=found.id),
-            "group": lambda: ec2.delete_security_group(GroupId=found.id),
-            "rules": lambda: self._revoke(found.id),
-            "key": lambda: ec2.delete_key_pair(KeyName=found.id),
-            "address": lambda: ec2.release_address(AllocationId=found.id),
-            "load-balancer": lambda: elb.delete_load_balancer(LoadBalancerArn=found.id),
-            "targets": lambda: elb.delete_target_group(TargetGroupArn=found.id),
-            "registered": lambda: self._deregister(found.id, name.partition("/")[2]),
-            "listener": lambda: elb.delete_listener(ListenerArn=found.id),
-            "machine": lambda: ec2.terminate_instances(InstanceIds=[found.id]),
-            "address-of": lambda: ec2.disassociate_address(AssociationId=found.id),
-            **{one: lambda: nat.remove_nat(self._session, kind, found.id) for one in nat.KINDS},
+            "way-out": lambda: ec2.delete_route(RouteTableId=resource.id, DestinationCidrBlock="0.0.0.0/0"),
+            "subnet": lambda: ec2.delete_subnet(SubnetId=resource.id),
+            "group": lambda: ec2.delete_security_group(GroupId=resource.id),
+            "rules": lambda: self._revoke(resource.id),
+            "key": lambda: ec2.delete_key_pair(KeyName=resource.id),
+            "address": lambda: ec2.release_address(AllocationId=resource.id),
+            "load-balancer": lambda: elb.delete_load_balancer(LoadBalancerArn=resource.id),
+            "targets": lambda: elb.delete_target_group(TargetGroupArn=resource.id),
+            "registered": lambda: self._deregister(resource.id, name.partition("/")[2]),
+            "listener": lambda: elb.delete_listener(ListenerArn=resource.id),
+            "machine": lambda: ec2.terminate_instances(InstanceIds=[resource.id]),
+            "address-of": lambda: ec2.disassociate_address(AssociationId=resource.id),
+            **{nat_kind: lambda: nat.remove_nat(self._session, kind, resource.id) for nat_kind in nat.KINDS},
             "role-of": lambda: None,  # deleted with the instance
             "name": lambda: self._name.remove(there) if self._name else None,
         }
@@ -319,12 +320,14 @@ class AwsDriver:
                 next_step="Grant them the policy in docs/create/aws.md"
                 + (", or use --control-role none." if for_role else ", then run again."),
             )
-        for image in sorted({one.settings["image"] for one in cloud_resources if one.kind == "machine"}):
+        for image in sorted({planned.settings["image"] for planned in cloud_resources if planned.kind == "machine"}):
             require_image(self._session, image)
         if self._name and "name" in kinds:
             with translate_errors("list DNS records"):
                 self._name.require_free()
-        for profile in sorted({one.settings["profile"] for one in cloud_resources if one.kind == "role-of"} - {""}):
+        for profile in sorted(
+            {planned.settings["profile"] for planned in cloud_resources if planned.kind == "role-of"} - {""}
+        ):
             self._identities.require_profile(profile)
 
     def shortages(self, cloud_resources: Sequence[CloudResource]) -> Sequence[str]:
@@ -335,7 +338,7 @@ class AwsDriver:
     def leftovers(self, existing: Existing) -> Sequence[Leftover]:
         # Disks of recently terminated instances may still be attached.
         own = leftover_resources.own_disks(self._session, self._cluster_id, ("available", "in-use"))
-        disks = [Leftover("volume", one.id) for one in own]
+        disks = [Leftover("volume", volume.id) for volume in own]
         if "vpc" not in existing:
             return disks
         vpc = existing["vpc"]

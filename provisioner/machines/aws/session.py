@@ -138,7 +138,7 @@ def every(client: Any, call: str, where: str, **parameters: Any) -> list[Any]:
         if client.can_paginate(call)
         else [getattr(client, call)(**parameters)]
     )
-    return [one for page in pages for one in page.get(where, ())]
+    return [item for page in pages for item in page.get(where, ())]
 
 
 def code_of(error: Exception) -> str:
