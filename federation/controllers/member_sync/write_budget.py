@@ -37,7 +37,7 @@ class Budget:
     def next_in(self) -> float:
         """Return the seconds until the next write is allowed."""
         now = self._clock()
-        self.rate = min(self._max_rate, self.rate + (now - self._raised) * RECOVERY)
+        self.rate = min(self._max_rate, self.rate + max(0.0, now - self._raised) * RECOVERY)
         self._raised = max(now, self._paused_until)
         self._tokens = min(max(1.0, self.rate * BURST), self._tokens + (now - self._counted) * self.rate)
         self._counted = now

@@ -64,7 +64,8 @@ def test_throttling_halves_the_budget_and_it_recovers_over_time() -> None:
     budget.refused(2)
     budget.refused(2)  # a request that was already in flight
     assert budget.rate == 50.0
-    assert budget.next_in() == 2.0
+    assert [budget.next_in() for _ in range(10)] == [2.0] * 10
+    assert budget.rate == 50.0  # writers that wait for the pause do not lower it
     now = 2.5
     assert budget.next_in() == 0.0
     now = 12.0
