@@ -1,5 +1,7 @@
 """The federation API server's profile: its own kinds, templates that no controller acts on, and views of members."""
 
+from functools import partial
+
 from cluster.apiserver.metrics_api import kinds as metrics
 from cluster.apiserver.profile import Profile
 from cluster.apiserver.registry.services import ServiceStrategy
@@ -18,6 +20,7 @@ from federation.apiserver.extensions import FederationExtensions
 from federation.apiserver.member_authorizer import MemberAuthorizer
 from federation.apiserver.member_restriction import MemberRestriction
 from federation.apiserver.returning_members import ReturningMembers
+from federation.apiserver.views.member_request import RESPONSE_TIMEOUT
 from federation.apiserver.views.serving import CONNECTIONS, VIEWS, MemberViews
 from federation.placement.rendering.member_owned import NO_ADDRESS
 
@@ -69,8 +72,8 @@ class ServiceTemplate(ServiceStrategy):
             spec["clusterIP"], spec["clusterIPs"] = NO_ADDRESS, [NO_ADDRESS]
 
 
-def profile(federation: str = "") -> Profile:
-    """Return the API server profile for the federation with this name."""
+def profile(federation: str = "", member_timeout: float | None = None) -> Profile:
+    """Return the profile for the federation with this name. Its views wait `member_timeout` for a Ready member."""
     return Profile(
         definitions=(*definitions(), *metrics.definitions()),
         namespaces=(SYSTEM_NAMESPACE,),
@@ -88,7 +91,7 @@ def profile(federation: str = "") -> Profile:
         extensions=FederationExtensions,
         authorizer=MemberAuthorizer,
         token_sources=(ReturningMembers,),
-        views=MemberViews,
+        views=partial(MemberViews, ready_timeout=member_timeout or RESPONSE_TIMEOUT),
         viewed=VIEWS | metrics.VIEWS,
         connected=CONNECTIONS,
         public=lambda _: board_pages(federation),

@@ -6,12 +6,19 @@ from typing import Any, TypeVar
 
 import click
 
+from federation.apiserver.views.member_request import RESPONSE_TIMEOUT
 from federation.cli.frame import FEDERATION, JSON, format_columns, print_json, report_errors
 from federation.host import home as homes, migrations
 from federation.host.fleet import fleet
 from federation.host.objects import Query, QueryResult, get as across
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+
+def _timeout(default: int, words: str) -> Callable[[F], F]:
+    return click.option(
+        "--timeout", "seconds", type=click.IntRange(1, 3600), default=default, show_default=True, help=words
+    )
 
 
 @click.command()
@@ -21,6 +28,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 @click.option("-A", "--all-namespaces", is_flag=True, help="List objects in all namespaces.")
 @click.option("-l", "--selector", default="", help="Label selector.")
 @click.option("--cluster", "clusters", multiple=True, help="Query only this cluster; may be repeated.")
+@_timeout(RESPONSE_TIMEOUT, "Seconds to wait for a cluster that is Ready.")
 @FEDERATION
 @JSON
 def get(kind: str, name: str, clusters: tuple[str, ...], federation: str | None, as_json: bool, **given: Any) -> None:
@@ -49,12 +57,6 @@ def migrate() -> None:
 OBJECTS = click.argument("objects", nargs=-1, required=True, metavar="KIND/NAME...")
 NAMESPACE = click.option("-n", "--namespace", default="default", show_default=True, help="Namespace of the objects.")
 DRY_RUN = click.option("--dry-run", is_flag=True, help="Print the plan without making changes.")
-
-
-def _timeout(default: int, words: str) -> Callable[[F], F]:
-    return click.option(
-        "--timeout", "seconds", type=click.IntRange(1, 3600), default=default, show_default=True, help=words
-    )
 
 
 @migrate.command()

@@ -10,7 +10,13 @@ from cluster.apiserver.negotiation import OBJECT, TABLE, View
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.apiserver.views import cluster_label
-from federation.apiserver.views.member_request import UnansweredError, accept, get_from_member
+from federation.apiserver.views.member_request import (
+    RESPONSE_TIMEOUT,
+    UnansweredError,
+    accept,
+    get_from_member,
+    response_timeout,
+)
 from federation.errors import UnreachableError, WrongInputError
 from federation.host.fleet import Fleet
 from federation.host.kinds import find_kind, served
@@ -25,6 +31,8 @@ class Query:
     namespace: str = "default"
     all_namespaces: bool = False
     selector: str = ""
+    seconds: float = RESPONSE_TIMEOUT
+    """The response timeout for a member that is Ready."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +50,7 @@ async def get(fleet: Fleet, query: Query, *, as_table: bool) -> QueryResult:
 
     Raises WrongInputError for an unknown kind or a name that no member has, and UnreachableError if no member responds.
     """
-    resource = await _resource(fleet, query.kind)
+    resource = await _resource(fleet, query.kind, query.seconds)
     namespace = "" if query.all_namespaces and not query.name else query.namespace
     path = resource.path(namespace, query.name)
     params = {"labelSelector": query.selector} if query.selector else {}
@@ -52,8 +60,9 @@ async def get(fleet: Fleet, query: Query, *, as_table: bool) -> QueryResult:
     absent: list[str] = []
 
     async def one(member: Member) -> tuple[str, Object] | None:
+        seconds = response_timeout(fleet.clusters[member.name], query.seconds)
         try:
-            return member.name, await get_from_member(member, path, params, form)
+            return member.name, await get_from_member(member, path, params, form, seconds)
         except NotFound as error:
             absent.append(member.name)
             if not query.name:
@@ -71,14 +80,14 @@ async def get(fleet: Fleet, query: Query, *, as_table: bool) -> QueryResult:
     return QueryResult((), (), tuple(_items(resource, responses)), tuple(warnings))
 
 
-async def _resource(fleet: Fleet, kind: str) -> Resource:
+async def _resource(fleet: Fleet, kind: str, ready_timeout: float) -> Resource:
     """Resolve a kind at the federation, or else at the first member that serves it, since not all are federated."""
     try:
         return find_kind(kind, await served(fleet.federation))
     except WrongInputError:
         for member in fleet.members.values():
             try:
-                async with asyncio.timeout(5):
+                async with asyncio.timeout(response_timeout(fleet.clusters[member.name], ready_timeout)):
                     return find_kind(kind, await served(member.client))
             except (WrongInputError, ApiError, TimeoutError):
                 continue

@@ -20,7 +20,7 @@ from cluster.apiserver.router import Route
 from cluster.machinery.status_errors import ApiError, method_not_allowed
 from cluster.net.connection_errors import why
 from federation.apiserver.prometheus import queries
-from federation.apiserver.views.member_request import BROKEN, UnansweredError
+from federation.apiserver.views.member_request import BROKEN, NOT_READY_TIMEOUT, UnansweredError
 from federation.membership.member_clients import Member
 
 _API = f"{PREFIX}/api/v1/"
@@ -29,8 +29,6 @@ _OF_A_LABEL = re.compile(r"label/[A-Za-z_][A-Za-z0-9_]*/values")
 _QUERIES = frozenset({"query", "match[]"})
 READY_SECONDS = 30.0
 """Timeout for a ready member. A query over a month can be slow."""
-LOST_SECONDS = 0.9
-"""Timeout for a member known to be down, so that it does not stall a dashboard with many panels."""
 Refusal = tuple[int, bytes]
 
 
@@ -85,7 +83,7 @@ class MemberPrometheus:
         foreign = "label/__name__/values" if page == f"label/{queries.LABEL}/values" else page
         try:
             async with (
-                asyncio.timeout(LOST_SECONDS if self._lost(member.name) else READY_SECONDS),
+                asyncio.timeout(NOT_READY_TIMEOUT if self._lost(member.name) else READY_SECONDS),
                 member.client.stream("GET", f"{_API}{foreign}?{urlencode(requested)}") as response,
             ):
                 status, body = response.status, await response.read()

@@ -6,7 +6,7 @@ response is labelled and re-encoded immediately, because decoded items would use
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 import orjson
@@ -28,6 +28,13 @@ class ListRequest:
     path: str
     params: Mapping[str, str]
     view: View
+    timeout_for: Callable[[str], float]
+    """Returns the current response timeout for a member."""
+
+    async def send(self, member: Member, params: Mapping[str, str]) -> Object:
+        """Return the member's list. Raises ApiError or UnansweredError."""
+        form = accept(self.view, many=True)
+        return await get_from_member(member, self.path, params, form, self.timeout_for(member.name))
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +110,7 @@ async def _gather(
     async def one(member: Member, token: str) -> _Part | UnansweredError | ApiError:
         params = {**wanted.params, **share, **({"continue": token} if token else {})}
         try:
-            response = await get_from_member(member, wanted.path, params, accept(wanted.view, many=True))
+            response = await wanted.send(member, params)
         except (UnansweredError, ApiError) as error:
             return error
         return _part(wanted, member.name, response)

@@ -1,4 +1,4 @@
-"""Sends one request to one member. A member that does not start responding within a second counts as unreachable."""
+"""Sends one request to one member. A member that does not start responding in time counts as unreachable."""
 
 import asyncio
 from collections.abc import Mapping
@@ -13,8 +13,10 @@ from cluster.machinery.status_errors import ApiError, from_status
 from cluster.net.connection_errors import why
 from federation.membership.member_clients import Member
 
-RESPONSE_TIMEOUT = 0.9
-"""Timeout for the response headers, so that a dead member delays a client by less than a second."""
+RESPONSE_TIMEOUT = 10
+"""Default timeout in seconds for the response headers. A distant or busy member can need several seconds."""
+NOT_READY_TIMEOUT = 0.9
+"""The timeout for a member that is not Ready, so that a dead member delays a client by less than a second."""
 BODY_SECONDS = 30.0
 BROKEN = (aiohttp.ClientError, OSError, TimeoutError)
 
@@ -26,6 +28,17 @@ class UnansweredError(Exception):
         super().__init__(f"cluster {cluster} is omitted: {why}")
 
 
+def is_not_ready(cluster: Object) -> bool:
+    """Return whether the Cluster has a Ready condition that is not True."""
+    conditions = (cluster.get("status") or {}).get("conditions") or ()
+    return any(condition["type"] == "Ready" and condition["status"] != "True" for condition in conditions)
+
+
+def response_timeout(cluster: Object, ready_timeout: float) -> float:
+    """Return the seconds to wait for the member's response headers."""
+    return min(NOT_READY_TIMEOUT, ready_timeout) if is_not_ready(cluster) else ready_timeout
+
+
 def accept(view: View, *, many: bool) -> str:
     """Return the Accept header for a view."""
     if view.shape == OBJECT:
@@ -34,10 +47,14 @@ def accept(view: View, *, many: bool) -> str:
     return f"application/json;as={shape};v={view.version};g=meta.k8s.io"
 
 
-async def get_from_member(member: Member, path: str, params: Mapping[str, str], form: str) -> Object:
-    """Send a GET. Raises ApiError if the member rejects it, and UnansweredError for any other failure."""
+async def get_from_member(member: Member, path: str, params: Mapping[str, str], form: str, seconds: float) -> Object:
+    """
+    Send a GET, and wait `seconds` for the response to start.
+
+    Raises ApiError if the member rejects it, and UnansweredError for any other failure.
+    """
     try:
-        async with asyncio.timeout(RESPONSE_TIMEOUT) as limit:
+        async with asyncio.timeout(seconds) as limit:
             async with member.client.stream("GET", path, params=params, headers={"Accept": form}) as response:
                 limit.reschedule(asyncio.get_running_loop().time() + BODY_SECONDS)
                 body = await response.read()
@@ -53,16 +70,16 @@ async def get_from_member(member: Member, path: str, params: Mapping[str, str], 
 
 def _decode_response(name: str, path: str, status: int, body: bytes) -> Object:
     try:
-        found = orjson.loads(body)
+        document = orjson.loads(body)
     except orjson.JSONDecodeError:
         if status == HTTPStatus.NOT_FOUND:  # a plain-text 404 means that the path is not served
             raise UnansweredError(name, _not_served_message(path)) from None
         raise UnansweredError(name, f"it returned status {status} with a body that is not JSON") from None
     if status >= 400:
-        raise from_status(found, status)
-    if not isinstance(found, dict):
+        raise from_status(document, status)
+    if not isinstance(document, dict):
         raise UnansweredError(name, "its response is not a JSON object")
-    return found
+    return document
 
 
 def _not_served_message(path: str) -> str:

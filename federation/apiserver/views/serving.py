@@ -47,7 +47,13 @@ from federation.apiserver.prometheus.pages import MemberPrometheus
 from federation.apiserver.tunnels import Tunnels
 from federation.apiserver.views import cluster_label, versions
 from federation.apiserver.views.lists import ListRequest, listed
-from federation.apiserver.views.member_request import UnansweredError, accept, get_from_member
+from federation.apiserver.views.member_request import (
+    UnansweredError,
+    accept,
+    get_from_member,
+    is_not_ready,
+    response_timeout,
+)
 from federation.apiserver.views.pod_writes import PodWrites, is_pod_write
 from federation.apiserver.views.streams import forward_stream
 from federation.apiserver.views.view_request import CLUSTER_LABEL, CLUSTER_PARAMETER, ViewRequest, parse_view_request
@@ -78,8 +84,11 @@ _STREAMS = frozenset({"log", "exec", "attach", "portforward", "proxy"})
 class MemberViews:
     """Implements `cluster.apiserver.profile.Views`."""
 
-    def __init__(self, registry: Registry, authorizer: Authorizer, kubelets: Kubelets, verbs: Verbs) -> None:
-        """`kubelets` is unused, because a federation has none."""
+    def __init__(
+        self, registry: Registry, authorizer: Authorizer, kubelets: Kubelets, verbs: Verbs, *, ready_timeout: float
+    ) -> None:
+        """`kubelets` is unused, because a federation has none. `ready_timeout` limits the wait for a Ready member."""
+        self._ready_timeout = ready_timeout
         self._budgets = WatchBudgets()
         self._registry = registry
         self._authorizer = authorizer
@@ -173,8 +182,10 @@ class MemberViews:
         return self._registry.list(kind.resource) if kind is not None else ()
 
     def _is_lost(self, name: str) -> bool:
-        conditions = ((self._cluster(name) or {}).get("status") or {}).get("conditions") or ()
-        return any(one["type"] == "Ready" and one["status"] != "True" for one in conditions)
+        return is_not_ready(self._cluster(name) or {})
+
+    def _timeout_for(self, name: str) -> float:
+        return response_timeout(self._cluster(name) or {}, self._ready_timeout)
 
     def _names(self) -> frozenset[str]:
         return frozenset(cluster["metadata"]["name"] for cluster in self._clusters())
@@ -236,7 +247,7 @@ class MemberViews:
 
         async def one(member: Member) -> Object | None:
             try:
-                return await get_from_member(member, path, params, form)
+                return await get_from_member(member, path, params, form, self._timeout_for(member.name))
             except NotFound:
                 return None
             except UnansweredError as error:
@@ -272,7 +283,8 @@ class MemberViews:
         if fields:
             params["fieldSelector"] = fields
         view = View() if _is_metrics(call) else call.view()
-        return ListRequest(call.kind.resource, call.kind.resource.path(call.route.namespace), params, view)
+        resource = call.kind.resource
+        return ListRequest(resource, resource.path(call.route.namespace), params, view, self._timeout_for)
 
     async def _list(self, call: Call, request: ViewRequest) -> web.Response:
         wanted = self._list_request(call, request)

@@ -20,11 +20,13 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Gone
 from federation.apiserver.views import cluster_label, versions
 from federation.apiserver.views.lists import ListRequest
-from federation.apiserver.views.member_request import BROKEN, RESPONSE_TIMEOUT, UnansweredError, accept, get_from_member
+from federation.apiserver.views.member_request import BROKEN, UnansweredError, accept
 from federation.membership.member_clients import Member
 
 RETRY_SECONDS = 2.0
 """Seconds between retries for an unreachable member."""
+MIN_OPEN_SECONDS = 4.5
+"""The minimum timeout for opening a member's stream. A failure makes the client list all members again."""
 _LINE_LIMIT = 16 << 20
 _INITIAL_END = "k8s.io/initial-events-end"
 
@@ -98,7 +100,7 @@ class MergedWatch:
     async def _state(self, member: Member) -> None:
         """Send the member's existing objects as ADDED events. Raises UnansweredError or ApiError."""
         wanted = self.wanted
-        found = await get_from_member(member, wanted.path, wanted.params, accept(wanted.view, many=True))
+        found = await wanted.send(member, wanted.params)
         version = str((found.get("metadata") or {}).get("resourceVersion") or "")
         if wanted.view.shape == TABLE:
             rows = found.pop("rows", None) or []
@@ -139,7 +141,7 @@ class MergedWatch:
             "resourceVersion": self.seen[member.name],
         }
         head = {"Accept": accept(wanted.view, many=False)}
-        async with asyncio.timeout(RESPONSE_TIMEOUT * 5) as limit:
+        async with asyncio.timeout(max(MIN_OPEN_SECONDS, wanted.timeout_for(member.name))) as limit:
             async with member.client.stream("GET", wanted.path, params=params, headers=head) as response:
                 limit.reschedule(None)
                 if response.status >= 400:
