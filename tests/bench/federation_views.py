@@ -47,6 +47,7 @@ async def merged_lists(figures: Figures) -> None:
             figures.add("federation 23: memory of the apiserver per Pod", grown, "KiB")
             figures.add("federation 23: CPU of the apiserver", process_cpu_seconds(pid) - cpu, "s")
             federation.to_members["m4"].turn(SWALLOW)
+            await federation.wait_phase("m4", phase="Unreachable")
             began = time.perf_counter()
             await query(f"{path}?limit=100")
             figures.add("federation 23: LIST of 100 with a silent member", (time.perf_counter() - began) * 1000, "ms")

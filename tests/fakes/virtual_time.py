@@ -1,7 +1,7 @@
 """
 Virtual time: an event loop whose clock, and the wall clock, jump to the next timer whenever it is idle.
 
-For code that does no I/O and calls `datetime.datetime.now` and `time` through their modules.
+For code whose only I/O is on loopback sockets within the process, and that reads the time through `cluster.clock`.
 """
 
 import asyncio
@@ -18,12 +18,17 @@ from cluster.machinery.timestamps import format_time
 T = TypeVar("T")
 
 
-class _Leaping(selectors.SelectSelector):
+class _Leaping(selectors.DefaultSelector):
     """A selector that advances the clock instead of waiting."""
 
-    now = 0.0
+    def __init__(self) -> None:
+        super().__init__()
+        self.now = 0.0
+        self.in_threads: set[asyncio.Future[Any]] = set()
 
     def select(self, timeout: float | None = None) -> Any:
+        if self.in_threads and timeout != 0:
+            return super().select(None)
         ready = super().select(0)
         if not ready and timeout is None:
             raise RuntimeError("deadlock: all tasks are waiting and no timer is scheduled")
@@ -33,20 +38,43 @@ class _Leaping(selectors.SelectSelector):
 
 
 class VirtualTimeLoop(asyncio.SelectorEventLoop):
-    def __init__(self) -> None:
+    """Controls `time.time` and `time.monotonic` until it is closed."""
+
+    def __init__(self, start: float | None = None) -> None:
+        """`start` is the Unix time at which the wall clock starts. The default is the current time."""
         self._leaping = _Leaping()
         super().__init__(self._leaping)
+        started = (start or time.time()) // 60 * 60.0  # a full minute, so that schedules fire at the same offsets
+        self._clocks = mock.patch.multiple(time, time=lambda: started + self.time(), monotonic=self.time)
+        self._clocks.start()
+
+    def close(self) -> None:
+        self._clocks.stop()
+        super().close()
 
     def time(self) -> float:
         return self._leaping.now
 
+    def call_later(self, delay: float, callback: Any, *args: Any, context: Any = None) -> asyncio.TimerHandle:
+        """Let every positive delay advance the clock. Otherwise a wait for a rounding error would repeat forever."""
+        return super().call_later(max(delay, 1e-6) if delay > 0 else delay, callback, *args, context=context)
+
+    def stop_clock_until(self, future: "asyncio.Future[T]") -> "asyncio.Future[T]":
+        """Let no virtual time pass until another thread has completed the future. Return the future."""
+        self._leaping.in_threads.add(future)
+        future.add_done_callback(self._leaping.in_threads.discard)
+        return future
+
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
-        """Work in a thread pool of its own is pure computation, which takes no virtual time."""
+        """Work in a thread takes no virtual time. A thread pool of its own only computes, so the loop can block."""
         if executor is None:
-            return super().run_in_executor(executor, func, *args)
+            return self.stop_clock_until(super().run_in_executor(executor, func, *args))
         future = executor.submit(func, *args)
         concurrent.futures.wait([future])
         return asyncio.wrap_future(future, loop=self)
+
+    async def shutdown_default_executor(self, *timeout: float) -> None:
+        await self.stop_clock_until(self.create_task(super().shutdown_default_executor(*timeout)))
 
 
 class _VirtualDatetime(datetime.datetime):
@@ -57,19 +85,11 @@ class _VirtualDatetime(datetime.datetime):
 
 def run(main: Coroutine[Any, Any, T], start: float | None = None) -> T:
     """`start` is the Unix time at which the wall clock starts. The default is the current time."""
-    started = (start or time.time()) // 60 * 60.0  # a full minute, so that schedules fire at the same offsets
-    with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
-        clock = runner.get_loop().time
-
-        def time_of_day() -> float:
-            return started + clock()
-
-        with (
-            mock.patch.object(time, "time", time_of_day),
-            mock.patch.object(time, "monotonic", clock),
-            mock.patch.object(datetime, "datetime", _VirtualDatetime),
-        ):
-            return runner.run(main)
+    with (
+        asyncio.Runner(loop_factory=lambda: VirtualTimeLoop(start)) as runner,
+        mock.patch.object(datetime, "datetime", _VirtualDatetime),
+    ):
+        return runner.run(main)
 
 
 def stamp() -> str:

@@ -5,7 +5,7 @@ import contextlib
 import sys
 import time
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -19,8 +19,10 @@ from cluster.api import resources
 from cluster.machinery.objects import Object
 from cluster.process.cancellation import propagate_cancellation
 from federation.api.resources import CLUSTERS, DNS_POLICIES
+from federation.dns_server.service import DnsServerSettings, serve
 from tests.fakes.member.peculiarities import Peculiarities
-from tests.federations.world import World, stop, world
+from tests.federations.simulated.stack import background, running_federation
+from tests.federations.world import FakeFleet, stop, world
 from tests.histories.servers import Server
 from tests.integration.federation.members import deployment
 from tests.ports import free_port
@@ -28,6 +30,7 @@ from tests.waiting import TIMEOUT
 
 ZONE = "example.com"
 WEB = f"web.shop.fed.svc.{ZONE}"
+_MANAGER_FLAGS = ("--federation-name=fed", f"--dns-zone={ZONE}")
 
 
 def address(at: int) -> str:
@@ -37,7 +40,7 @@ def address(at: int) -> str:
 
 @dataclass
 class Names:
-    world: World
+    world: FakeFleet
     port: int
 
     async def ask(self, name: str = WEB, rtype: str = "A", *, client: str = "") -> list[str]:
@@ -114,17 +117,37 @@ def _ready(obj: Object, *, ready: bool) -> Object:
     return obj
 
 
+def _members(count: int, behaves: dict[str, Peculiarities]) -> dict[str, Peculiarities]:
+    names = [f"m{at}" for at in range(count)]
+    return {
+        name: replace(behaves.get(name, Peculiarities()), load_balancer=address(at)) for at, name in enumerate(names)
+    }
+
+
+async def _published(federation: FakeFleet, port: int) -> Names:
+    count, names = len(federation.members), Names(federation, port)
+    await federation.wait_phase(*federation.members)
+    await _make_application(federation, count)
+    await names.until([address(at) for at in range(count)])
+    return names
+
+
 @contextlib.asynccontextmanager
-async def named_world(
-    home: Path, members: int, *, behaves: dict[str, Peculiarities] | None = None
-) -> AsyncIterator[Names]:
+async def simulated_names(home: Path, members: int, **behaves: Peculiarities) -> AsyncIterator[Names]:
+    """Yield the same as `named_world`, in this process and in virtual time."""
+    settings = DnsServerSettings("127.0.0.1", free_port(), ZONE, {f"ns1.{ZONE}": ["127.0.0.1"]}, rate_limit=0)
+    async with (
+        running_federation(home, _members(members, behaves), *_MANAGER_FLAGS) as stack,
+        background(serve(settings, stack.api)),
+    ):
+        yield await _published(stack, settings.port)
+
+
+@contextlib.asynccontextmanager
+async def named_world(home: Path, members: int) -> AsyncIterator[Names]:
     """Yield a federation whose members m0, m1, … are Ready and are all published for Service shop/web."""
-    odd = behaves or {}
-    wanted = {f"m{at}": odd.get(f"m{at}", Peculiarities()) for at in range(members)}
-    for at, one in enumerate(wanted.values()):
-        one.load_balancer = address(at)
     port = free_port()
-    async with world(home, behaves=wanted, flags=("--federation-name=fed", f"--dns-zone={ZONE}")) as federation:
+    async with world(home, behaves=_members(members, {}), flags=_MANAGER_FLAGS) as federation:
         server = Server(
             "federation-dns",
             "",
@@ -141,16 +164,12 @@ async def named_world(
         )
         await server.start()
         try:
-            await federation.wait_phase(*wanted)
-            names = Names(federation, port)
-            await _make_application(federation, members)
-            await names.until([address(at) for at in range(members)])
-            yield names
+            yield await _published(federation, port)
         finally:
             await stop(server)
 
 
-async def _make_application(federation: World, members: int) -> None:
+async def _make_application(federation: FakeFleet, members: int) -> None:
     namespace: Object = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}
     spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
     service: Object = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web", "namespace": "shop"}}

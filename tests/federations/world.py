@@ -1,8 +1,7 @@
 """
 A test federation: the API server and controller manager as subprocesses, and fake members in this process.
 
-All connections go through proxies that can be cut. Used by the benchmark, the chaos tests and the tests of non-Hanse
-members.
+All connections go through proxies that can be cut. Used by the benchmarks and the chaos tests.
 """
 
 import asyncio
@@ -33,25 +32,22 @@ from tests.ports import free_ports
 START_SECONDS = 90.0
 
 
-@dataclass
-class World:
-    home: Path
+@dataclass(kw_only=True)
+class FakeFleet:
+    """The fake members of a federation, which may run as processes or in virtual time."""
+
     api: ApiClient
     """An administrator's client that bypasses the proxies."""
-    apiserver: Server
-    manager: Server
-    to_api: Proxy
-    """Between the controller manager and the apiserver."""
     members: dict[str, FakeMember] = field(default_factory=dict)
     to_members: dict[str, Proxy] = field(default_factory=dict)
-    _stack: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack)
+    exits: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack)
 
     async def add(
         self, name: str, behaves: Peculiarities | None = None, *, loss: float = 0.0, **labels: str
     ) -> FakeMember:
         """Add a member behind a proxy. It is registered with a static token instead of a federation ServiceAccount."""
-        member = await self._stack.enter_async_context(FakeMember(name, behaves))
-        proxy = await self._stack.enter_async_context(Proxy(_port(member.url), loss=loss))
+        member = await self.exits.enter_async_context(FakeMember(name, behaves))
+        proxy = await self.exits.enter_async_context(Proxy(_port(member.url), loss=loss))
         self.members[name], self.to_members[name] = member, proxy
         await register(self.api, name, f"http://127.0.0.1:{proxy.port}", labels)
         return member
@@ -70,6 +66,15 @@ class World:
                     return
                 # A hundred Clusters are a megabyte, so back off to keep polling from dominating the load.
                 await asyncio.sleep(max(0.05, 10 * (time.perf_counter() - began)))
+
+
+@dataclass
+class World(FakeFleet):
+    home: Path
+    apiserver: Server
+    manager: Server
+    to_api: Proxy
+    """Between the controller manager and the apiserver."""
 
     async def start_manager(self) -> None:
         await self.manager.start()
@@ -171,7 +176,7 @@ async def world(
             await asyncio.sleep(0.02)
         api = await stack.enter_async_context(ApiClient(config, user_agent="kubectl"))
         await wait_ready(api, apiserver)
-        found = World(home, api, apiserver, manager, to_api, _stack=stack)
+        found = World(home, apiserver, manager, to_api, api=api, exits=stack)
         await _make_system_namespace(api)
         wanted = {**{f"m{at}": Peculiarities() for at in range(members)}, **(behaves or {})}
         for name, one in wanted.items():

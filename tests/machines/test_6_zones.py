@@ -20,10 +20,9 @@ import pytest
 from cluster.testing import control_plane
 from federation.dns.key_files import read_key_file
 from tests.integration.control_plane_processes import process
-from tests.integration.federation.name_servers import SECRET, ZONE, missing, name_server
+from tests.integration.federation.name_servers import SECRET, ZONE, key_file, missing, name_server
 from tests.integration.federation.processes import Endpoint
-from tests.integration.federation.test_names import World, balance, serve, template
-from tests.integration.federation.test_zone_elsewhere import key_file
+from tests.integration.federation.published_services import World, balance, serve, template
 from tests.machines.conftest import BIN, KEEP, NAME, Operator, long_run, run
 from tests.waiting import eventually
 

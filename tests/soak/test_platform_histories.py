@@ -4,11 +4,11 @@ import os
 
 import pytest
 
-from tests.federations.simulated.platform_process import run_platform_history
+from tests.federations.simulated.platform_history import run_platform_history
 
 HISTORIES = int(os.environ.get("HANSE_PLATFORM_HISTORIES", "300"))
-FIRST = 2
-"""The integration tests cover the earlier histories."""
+FIRST = 1
+"""The unit tests run history 0."""
 
 
 @pytest.mark.parametrize("number", range(FIRST, FIRST + HISTORIES))

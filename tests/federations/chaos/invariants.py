@@ -20,12 +20,12 @@ from tests.fakes.member.store import DELETED, Change
 from tests.federations.chaos.schedule import NAMESPACE, TAKEN, TAKEN_IN
 from tests.federations.chaos.user import GROUP_LABEL, RESOURCES, value_of
 from tests.federations.chaos.workloads import SCALED
-from tests.federations.world import World
+from tests.federations.world import FakeFleet
 
 
 @dataclass
 class InvariantChecker:
-    world: World
+    world: FakeFleet
     foreign: dict[tuple[str, str, str], Object] = field(default_factory=dict)
     """Unmanaged objects by member, plural and name, in the state that they must keep."""
     deleted: list[tuple[str, str, str]] = field(default_factory=list)

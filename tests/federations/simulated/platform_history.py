@@ -2,7 +2,7 @@
 Random histories of a platform team's work: claims, bad revisions, restores and a tenant who tries everything.
 
 They run the real API server, admission, controllers and member syncs (stack.py), and hold the properties in
-properties.py. platform_process.py starts them.
+properties.py.
 """
 
 import asyncio
@@ -10,6 +10,7 @@ import contextlib
 import logging.handlers
 import random
 import sys
+import tempfile
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,6 +24,7 @@ from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS, PR
 from federation.migration.recovery.run import adopt, overwrite
 from federation.migration.recovery.survey import survey
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED_CLUSTERS
+from tests.fakes import virtual_time
 from tests.federations.simulated.pods import BAD, QUOTAS, image_of
 from tests.federations.simulated.properties import (
     ALLOWED,
@@ -63,19 +65,28 @@ class History:
         return self.serial
 
     async def change_web(self, spec: Object) -> None:
-        changed = await self.stack.admin.patch(
+        changed = await self.stack.api.patch(
             DEPLOYMENTS, WEB.name, {"spec": spec}, namespace=SHOP, patch_type="strategic"
         )
         self.holds.asked_for(changed)
+
+
+def run_platform_history(seed: int) -> None:
+    """Raises AssertionError with the event log if the history breaks a property."""
+    random.seed(seed)  # for the jitter of retries
+    with tempfile.TemporaryDirectory() as home:
+        properties = virtual_time.run(live_through(seed, Path(home)))
+    assert not properties.wrong, "\n".join([f"platform history {seed}", *properties.story])
 
 
 async def live_through(seed: int, home: Path) -> Properties:
     """Run one history. An error that a component logs counts as a violation too."""
     errors = logging.handlers.BufferingHandler(capacity=sys.maxsize)
     errors.addFilter(lambda record: record.levelno >= logging.ERROR and record.name != "asyncio")
-    logging.getLogger().addHandler(errors)
     chance = random.Random(seed)
     async with running_stack(home, NAMES) as stack:
+        logging.getLogger().addHandler(errors)
+        stack.exits.callback(logging.getLogger().removeHandler, errors)
         history = History(chance, stack, Properties(stack.members, random.Random(seed)))
         await asyncio.sleep(5)
         await _set_up(history)
@@ -108,11 +119,11 @@ def _binding(role: str) -> Object:
 
 async def _put_claim(history: History, name: str) -> None:
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    await _put(history.stack.admin, CLAIMS, SHOP, name, spec=spec)
+    await _put(history.stack.api, CLAIMS, SHOP, name, spec=spec)
 
 
 async def _set_up(history: History) -> None:
-    admin, chance = history.stack.admin, history.chance
+    admin, chance = history.stack.api, history.chance
     await _put(admin, resources.NAMESPACES, "", SHOP)
     fenced = {"name": TEAM, "annotations": {ALLOWED_CLUSTERS: ",".join(ALLOWED)}}
     await _put(admin, resources.NAMESPACES, "", TEAM, metadata=fenced)
@@ -136,18 +147,18 @@ async def _calm_down(history: History) -> None:
     holds, stack = history.holds, history.stack
     for name in NAMES:
         await _reconnect(history, name)
-        await stack.admin.patch(CLUSTERS, name, {"spec": {"taints": None}})
-    if (hard := (await stack.admin.get(QUOTAS, "budget", namespace=TEAM))["spec"]["hard"]) != {"pods": str(POD_QUOTA)}:
+        await stack.api.patch(CLUSTERS, name, {"spec": {"taints": None}})
+    if (hard := (await stack.api.get(QUOTAS, "budget", namespace=TEAM))["spec"]["hard"]) != {"pods": str(POD_QUOTA)}:
         holds.fail(f"the tenant's quota has become {hard}")
     holds.tell(f"* calm, with {await _good_image(history)}")
-    web = await stack.admin.get(DEPLOYMENTS, WEB.name, namespace=SHOP)
+    web = await stack.api.get(DEPLOYMENTS, WEB.name, namespace=SHOP)
     wanted = [(image_of(web), True)] * web["spec"]["replicas"]
     for _ in range(int(CALM / 5)):
         await asyncio.sleep(5)
         running = [(pod.image, pod.ready) for one in holds.pods.values() for pod in one.pods.get(WEB, ())]
         if running == wanted:
             return
-    placement = await stack.admin.get(PLACEMENTS, f"deployment.apps-{WEB.name}", namespace=SHOP)
+    placement = await stack.api.get(PLACEMENTS, f"deployment.apps-{WEB.name}", namespace=SHOP)
     holds.fail(f"in the end {running} run instead of {wanted}: {placement['spec']} {placement.get('status')}")
 
 
@@ -190,14 +201,14 @@ async def _move(history: History) -> str:
         "resourceSelectors": [_selector(DEPLOYMENTS), _selector(CLAIMS)],
         "placement": {"clusterAffinity": {"clusterNames": clusters}},
     }
-    await _put(history.stack.admin, PROPAGATION_POLICIES, SHOP, "web", spec=spec)
+    await _put(history.stack.api, PROPAGATION_POLICIES, SHOP, "web", spec=spec)
     return f"placed in {clusters}"
 
 
 async def _taint(history: History) -> str:
-    cluster = await history.stack.admin.get(CLUSTERS, name := history.chance.choice(NAMES))
+    cluster = await history.stack.api.get(CLUSTERS, name := history.chance.choice(NAMES))
     taints = None if cluster["spec"].get("taints") else [{"key": "maintenance", "effect": "NoExecute"}]
-    await history.stack.admin.patch(CLUSTERS, name, {"spec": {"taints": taints}})
+    await history.stack.api.patch(CLUSTERS, name, {"spec": {"taints": taints}})
     return f"{name} has taints {taints}"
 
 
@@ -222,7 +233,7 @@ async def _scratch_claim(history: History) -> str:
     await _put_claim(history, name := f"scratch-{history.next_number()}")
     await asyncio.sleep(3)
     history.holds.deleted_claims.add(name)
-    await history.stack.admin.delete(CLAIMS, name, namespace=SHOP)
+    await history.stack.api.delete(CLAIMS, name, namespace=SHOP)
     return f"claim {name} was created and deleted"
 
 
@@ -246,13 +257,13 @@ async def _restore(history: History) -> str:
     await asyncio.sleep(history.chance.uniform(20, 40))
     holds.frozen = False
     if (choice := history.chance.choice(("adopt", "overwrite"))) == "overwrite":
-        holds.asked_for(await stack.admin.get(DEPLOYMENTS, WEB.name, namespace=SHOP))
+        holds.asked_for(await stack.api.get(DEPLOYMENTS, WEB.name, namespace=SHOP))
     holds.tell(f"* the operator chooses {choice}")
     async with contextlib.AsyncExitStack() as exits:
         clients = {name: await exits.enter_async_context(ApiClient(one.config)) for name, one in stack.members.items()}
-        found = await survey(stack.admin, clients)
+        found = await survey(stack.api, clients)
         # Members contradict each other in the middle of a rollout. The operator then names one to prefer.
-        await (adopt(stack.admin, found, prefer=NAMES) if choice == "adopt" else overwrite(stack.admin, found))
+        await (adopt(stack.api, found, prefer=NAMES) if choice == "adopt" else overwrite(stack.api, found))
     return "recovered"
 
 

@@ -1,5 +1,5 @@
 """
-A whole federation in one process and in virtual time: the real API server and controllers, and fake members.
+A whole federation in one process and in virtual time: the real API server and controllers, and fake or real members.
 
 All connections use loopback sockets, which deliver data before the clock can advance.
 """
@@ -7,23 +7,27 @@ All connections use loopback sockets, which deliver data before the clock can ad
 import asyncio
 import contextlib
 import shutil
-import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags import options
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
+from cluster.single_process import control_plane
 from cluster.store.embedded.writer import Writer
 from federation.apiserver.profile import profile
 from federation.controller_manager import __main__ as manager
-from federation.membership.join import join
+from federation.membership.join import join, wait_ready
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities
+from tests.federations.simulated.settling import tracking
+from tests.federations.world import FakeFleet
 from tests.ports import free_port
+from tests.waiting import TIMEOUT
 
 TENANT = "tenant"
 _TOKENS = f'admin,admin,1,"system:masters"\n{TENANT},{TENANT},2\n'
@@ -31,15 +35,8 @@ _TOKENS = f'admin,admin,1,"system:masters"\n{TENANT},{TENANT},2\n'
 
 @contextlib.contextmanager
 def _store_takes_no_time() -> Iterator[None]:
-    """Keep the event loop busy while the store's thread works, so that the clock does not jump."""
-    submit, close = Writer.submit, Writer.close
-
-    def hold(future: asyncio.Future) -> asyncio.Future:
-        if not future.done():
-            time.sleep(0.0001)
-            future.get_loop().call_soon(hold, future)
-        return future
-
+    """Stop the clock while the store's thread works."""
+    submit, close, hold = Writer.submit, Writer.close, asyncio.get_running_loop().stop_clock_until
     with (
         mock.patch.object(Writer, "submit", lambda self, work: hold(submit(self, work))),
         mock.patch.object(Writer, "close", lambda self: hold(asyncio.ensure_future(close(self)))),
@@ -47,19 +44,30 @@ def _store_takes_no_time() -> Iterator[None]:
         yield
 
 
-class Stack:
-    """`admin` and `tenant` are clients of the federation. They survive restarts."""
+def _without_tls() -> contextlib.AbstractContextManager:
+    """Skip TLS at both ends of every connection. Handshakes for the watches would take most of the CPU time."""
+    loop = asyncio.get_running_loop()
 
-    def __init__(self, home: Path) -> None:
-        self._home, self._port = home, free_port()
-        self._running = contextlib.AsyncExitStack()
-        self._config = ClientConfig(servers=(f"https://127.0.0.1:{self._port}",), token="admin", insecure=True)
-        self.admin, self.tenant = ApiClient(self._config), ApiClient(replace(self._config, token=TENANT))
-        self.members: dict[str, FakeMember] = {}
+    def plain_transport(sock, protocol, _context, waiter=None, *, extra=None, server=None, **_tls):
+        return loop._make_socket_transport(sock, protocol, waiter, extra=extra, server=server)
+
+    return mock.patch.object(loop, "_make_ssl_transport", plain_transport)
+
+
+class Stack(FakeFleet):
+    """`api` and `tenant` are clients of the federation. They survive restarts."""
+
+    def __init__(self, home: Path, member_timeout: float | None) -> None:
+        self._home, self._port, self._member_timeout = home, free_port(), member_timeout
+        self._apiserver, self._manager = contextlib.AsyncExitStack(), contextlib.AsyncExitStack()
+        self._manager_flags: tuple[str, ...] = ()
+        self.config = ClientConfig(servers=(f"https://127.0.0.1:{self._port}",), token="admin", insecure=True)
+        super().__init__(api=ApiClient(self.config))
+        self.tenant = ApiClient(replace(self.config, token=TENANT))
         (home / "data").mkdir()
         (home / "tokens.csv").write_text(_TOKENS)
 
-    async def start(self) -> None:
+    async def start_apiserver(self) -> None:
         flags = [
             f"--etcd-servers=embedded://{self._home}/data/store.db?synchronous=normal",
             f"--secure-port={self._port}",
@@ -68,13 +76,37 @@ class Stack:
             f"--token-auth-file={self._home}/tokens.csv",
             "--authorization-mode=RBAC",
         ]
-        await self._running.enter_async_context(Apiserver(options.parse(flags, "federation"), profile("prod")).run())
-        client = await self._running.enter_async_context(ApiClient(self._config))
-        settings = manager.parse(["--kubeconfig=unused", "--multicluster-services=false"])
-        self._running.push_async_callback(_cancel, asyncio.create_task(manager.run_controllers(client, settings, None)))
+        server = Apiserver(options.parse(flags, "federation"), profile("prod", self._member_timeout))
+        await self._apiserver.enter_async_context(own_task(server.run()))
+
+    async def start_manager(self, *flags: str) -> None:
+        """Start the controller manager. Without flags, it gets those of its last start."""
+        self._manager_flags = flags or self._manager_flags
+        client = await self._manager.enter_async_context(ApiClient(self.config))
+        settings = manager.parse(["--kubeconfig=unused", *self._manager_flags])
+        await self._manager.enter_async_context(background(manager.run_controllers(client, settings, None)))
+
+    async def stop_manager(self) -> None:
+        await self._manager.aclose()
 
     async def stop(self) -> None:
-        await self._running.aclose()
+        async with self._apiserver:
+            await self.stop_manager()
+
+    async def add_real_members(self, *names: str, **settings: Any) -> dict[str, ApiClient]:
+        """Start the controller manager and a `real_member` for each name, join them, and return their clients."""
+        members = {name: await self.exits.enter_async_context(real_member(**settings)) for name in names}
+        await self.start_manager()
+        await self.join(members)
+        return members
+
+    async def join(self, members: Mapping[str, ApiClient]) -> None:
+        """Join real members, and wait until they are Ready."""
+        for name, member in members.items():
+            await join(self.api, name, member.config)
+        for name in members:
+            cluster = await wait_ready(self.api, name, TIMEOUT)
+            assert cluster["status"]["phase"] == "Ready", cluster
 
     async def back_up(self) -> None:
         await self._copy("data", "backup")
@@ -86,30 +118,81 @@ class Stack:
         await self.stop()
         shutil.rmtree(self._home / target, ignore_errors=True)
         shutil.copytree(self._home / source, self._home / target)
-        await self.start()
+        await self.start_apiserver()
+        await self.start_manager()
 
 
-async def _cancel(task: asyncio.Task) -> None:
-    """Stop the controllers, and raise their exception if they have failed."""
-    task.cancel()
-    with contextlib.suppress(asyncio.CancelledError):
+@contextlib.asynccontextmanager
+async def background(work: Any) -> AsyncIterator[None]:
+    """Run a coroutine during the block, and then raise its exception if it has failed."""
+    task = asyncio.create_task(work)
+    try:
+        yield
+    finally:
+        task.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await task
+
+
+@contextlib.asynccontextmanager
+async def own_task(context: contextlib.AbstractAsyncContextManager) -> AsyncIterator[Any]:
+    """Enter and exit a context in one task, as task groups require. pytest uses two tasks for a fixture."""
+    entered, finished = asyncio.get_running_loop().create_future(), asyncio.Event()
+
+    async def hold() -> None:
+        async with context as value:
+            entered.set_result(value)
+            await finished.wait()
+
+    task = asyncio.create_task(hold())
+    try:
+        await asyncio.wait([entered, task], return_when=asyncio.FIRST_COMPLETED)
+        yield entered.result() if entered.done() else task.result()
+    finally:
+        finished.set()
         await task
 
 
 @contextlib.asynccontextmanager
-async def running_stack(home: Path, names: tuple[str, ...]) -> AsyncIterator[Stack]:
-    """Yield a federation with registered members, whose Deployments have no controller yet."""
-    async with contextlib.AsyncExitStack() as exits:
-        exits.enter_context(_store_takes_no_time())
+async def running_apiserver(home: Path, member_timeout: float | None = None) -> AsyncIterator[Stack]:
+    """Yield a federation without members, whose controller manager has not been started."""
+    with _store_takes_no_time(), _without_tls(), tracking():
         await asyncio.sleep(1)  # informers take the time 0 for "never"
-        stack = Stack(home)
+        stack = Stack(home, member_timeout)
+        async with stack.exits, contextlib.AsyncExitStack() as exits:
+            exits.push_async_callback(stack.stop)
+            await stack.start_apiserver()
+            for client in (stack.api, stack.tenant):
+                await exits.enter_async_context(client)
+            yield stack
+
+
+@contextlib.asynccontextmanager
+async def running_federation(home: Path, members: Mapping[str, Peculiarities], *flags: str) -> AsyncIterator[Stack]:
+    """Yield a federation whose fake members are Ready. `flags` are for the controller manager."""
+    async with running_apiserver(home) as stack:
+        for name, behaves in members.items():
+            await stack.add(name, behaves)
+        await stack.start_manager(*flags)
+        await stack.wait_phase(*members)
+        yield stack
+
+
+@contextlib.asynccontextmanager
+async def running_stack(home: Path, names: tuple[str, ...]) -> AsyncIterator[Stack]:
+    """Yield a federation with joined members, whose Deployments have no controller yet."""
+    async with running_apiserver(home) as stack:
+        await stack.start_manager("--multicluster-services=false")
         for name in names:
             member = FakeMember(name, Peculiarities(ready=False, nodes=1))
-            stack.members[name] = await exits.enter_async_context(member)
-        exits.push_async_callback(stack.stop)
-        await stack.start()
-        for client in (stack.admin, stack.tenant):
-            await exits.enter_async_context(client)
-        for name, member in stack.members.items():
-            await join(stack.admin, name, member.config)
+            stack.members[name] = await stack.exits.enter_async_context(member)
+            await join(stack.api, name, member.config)
         yield stack
+
+
+@contextlib.asynccontextmanager
+async def real_member(**settings: Any) -> AsyncIterator[ApiClient]:
+    """Run a whole control plane with these `control_plane.Settings` next to a stack, and yield a client for it."""
+    running = control_plane.running(control_plane.Settings(secure_port=0, **settings), with_parts=True)
+    async with own_task(running) as plane, ApiClient.from_kubeconfig(plane.kubeconfig) as client:
+        yield client

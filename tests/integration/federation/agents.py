@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 import pytest
 
+from cluster.api import resources
 from cluster.api.resources import NAMESPACES
 from cluster.client.kubeconfig import ClientConfig, load_kubeconfig
 from cluster.client.rest import ApiClient
@@ -28,6 +29,8 @@ from tests.ports import free_ports
 from tests.waiting import eventually
 
 T = TypeVar("T")
+LEASES = resources.named("leases.coordination.k8s.io")
+LEASE = "federation-controller-manager"
 
 
 def call(login: ClientConfig, query: Callable[[ApiClient], Awaitable[T]]) -> T:

@@ -8,12 +8,14 @@ import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+import dns.asyncquery
 import dns.exception
 import dns.message
 import dns.query
+import dns.rcode
 
 from tests.ports import free_port
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until_equal
 
 ZONE = "example.com"
 SECRET = b"0123456789abcdef0123456789abcdef"
@@ -99,6 +101,7 @@ zone:
     zonefile-sync: -1
     journal-content: all
 """
+KEY = 'key "{name}" {{ algorithm hmac-sha256; secret "{secret}"; }};'
 
 
 def missing(server: str) -> str:
@@ -175,3 +178,20 @@ def _wait_for(port: int, log: Path) -> None:
         except (OSError, dns.exception.DNSException):
             time.sleep(0.1)
     raise RuntimeError(f"no answer on port {port}: {log.read_text()[-2000:]}")
+
+
+def key_file(path: Path, name: str, secret: bytes = SECRET) -> Path:
+    path.write_text(KEY.format(name=name, secret=base64.b64encode(secret).decode()))
+    return path
+
+
+async def ask(port: int, name: str) -> tuple[int, list[str]]:
+    try:
+        answer = await dns.asyncquery.udp(dns.message.make_query(name, "A"), "127.0.0.1", port=port, timeout=0.3)
+    except (OSError, dns.exception.DNSException):
+        return -1, []
+    return answer.rcode(), sorted(one.to_text() for rrset in answer.answer if rrset.rdtype == 1 for one in rrset)
+
+
+async def until_resolves(port: int, name: str, wanted: list[str], rcode: int = dns.rcode.NOERROR) -> None:
+    await until_equal(lambda: ask(port, name), (rcode, wanted))

@@ -2,10 +2,13 @@
 
 import contextlib
 import json
+import os
 import pathlib
 import subprocess
 import sys
 from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
 
 import yaml
 
@@ -101,3 +104,16 @@ def operated(home, name="prod", python=sys.executable):
     finally:
         if operator.folder.exists():
             Operator(home, name).run("stop", name)
+
+
+def federate(home: Path, *arguments: str, code: int = 0) -> Any:
+    environment = {**os.environ, "HANSE_HOME": str(home)}
+    argv = [sys.executable, "-m", "federation", *arguments, "--json"]
+    done = subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=90, check=False)
+    assert done.returncode == code, (arguments, done.stdout, done.stderr)
+    return json.loads(done.stdout.splitlines()[-1])
+
+
+def cluster(home: Path, name: str) -> dict[str, Any]:
+    found = federate(home, "status", "world")["clusters"]
+    return next((one for one in found if one["name"] == name), {})

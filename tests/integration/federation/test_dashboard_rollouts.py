@@ -3,8 +3,7 @@
 from cluster.client.rest import ApiClient
 from federation.api.resources import PLACEMENTS
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
-from tests.integration.federation.processes import Endpoint
-from tests.integration.federation.test_dashboard import (
+from tests.integration.federation.dashboard import (
     HOSTILE,
     LIVE,
     add_cluster,
@@ -15,6 +14,7 @@ from tests.integration.federation.test_dashboard import (
     sign_in,
     text,
 )
+from tests.integration.federation.processes import Endpoint
 from tests.integration.web_page import browser as browser
 
 pytestmark = NEEDS_CHROMIUM

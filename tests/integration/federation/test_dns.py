@@ -32,9 +32,9 @@ from federation.controllers.dns.record_set_publisher import (
 from federation.dns.addresses import ServiceFacts
 from federation.dns.routes import record_key
 from tests.integration.control_plane_processes import process
+from tests.integration.federation.name_servers import until_resolves
 from tests.integration.federation.processes import federation_apiserver
 from tests.ports import free_port
-from tests.waiting import until_equal
 
 WEB = "web.shop.fed.svc.example.com"
 KEY = Key("shop", "web")
@@ -68,18 +68,6 @@ class Members:
         for call in self.calls:
             call(KEY)
             call(record_key("Ingress", KEY))
-
-
-async def ask(port: int, name: str) -> tuple[int, list[str]]:
-    try:
-        answer = await dns.asyncquery.udp(dns.message.make_query(name, "A"), "127.0.0.1", port=port, timeout=0.3)
-    except (OSError, dns.exception.DNSException):
-        return -1, []
-    return answer.rcode(), sorted(one.to_text() for rrset in answer.answer if rrset.rdtype == 1 for one in rrset)
-
-
-async def until_resolves(port: int, name: str, wanted: list[str], rcode: int = dns.rcode.NOERROR) -> None:
-    await until_equal(lambda: ask(port, name), (rcode, wanted))
 
 
 @contextlib.asynccontextmanager

@@ -16,9 +16,8 @@ from cluster.machinery.status_errors import NotFound
 from federation.api.resources import DNS_RECORD_SETS
 from federation.dns.recordsets import RecordSet, Target, to_spec
 from tests.integration.control_plane_processes import process
-from tests.integration.federation.name_servers import SECRET, ZONE, missing, secondary_server
+from tests.integration.federation.name_servers import SECRET, ZONE, missing, secondary_server, until_resolves
 from tests.integration.federation.processes import Endpoint, federation_apiserver
-from tests.integration.federation.test_dns import until_resolves
 from tests.ports import free_port
 from tests.waiting import TIMEOUT
 

@@ -18,7 +18,7 @@ from federation.membership import facts, tokens
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.certificates import MemberCertificates
 from tests.fakes.member.peculiarities import Peculiarities, old_cluster
-from tests.waiting import until_equal
+from tests.waiting import until, until_equal
 
 
 @pytest.fixture
@@ -154,7 +154,7 @@ async def test_write_can_succeed_while_its_response_is_lost(member: FakeMember, 
 async def test_hang_delays_responses_and_crash_keeps_state(member: FakeMember, client: ApiClient) -> None:
     member.hang()
     requested = asyncio.create_task(apply(client, config_map()))
-    await asyncio.sleep(0.1)
+    await until(lambda: member.held, "the request to arrive")
     assert not requested.done()
     assert member.get(CONFIG_MAPS, "a", "default") is None
     member.resume()

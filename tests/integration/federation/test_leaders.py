@@ -1,6 +1,5 @@
 """Only one controller manager is active, and another takes over when it is killed."""
 
-import asyncio
 import contextlib
 import subprocess
 import sys
@@ -13,14 +12,13 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient
 from federation.api.refs import placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS
+from tests.federations.simulated.placement import cluster, config_map, config_map_ref
 from tests.integration.control_plane_processes import process
+from tests.integration.federation.agents import LEASE, LEASES
 from tests.integration.federation.members import get
-from tests.integration.federation.placement import cluster, config_map, config_map_ref
 from tests.integration.federation.processes import federation_apiserver
-from tests.waiting import until_passes
+from tests.waiting import until, until_passes
 
-LEASES = resources.named("leases.coordination.k8s.io")
-LEASE = "federation-controller-manager"
 BRIEF = ("--leader-elect-lease-duration=6s", "--leader-elect-renew-deadline=5s", "--leader-elect-retry-period=0.5s")
 
 
@@ -50,7 +48,8 @@ async def test_standby_takes_over_when_the_leader_is_killed(federation: ApiClien
         await until_passes(lambda: is_placed("before"), "the first one works", timeout=60)
         leader = await holder()
         stack.enter_context(_manager(tmp_path, "second"))
-        await asyncio.sleep(2)
+        standby_log = tmp_path / "second.log"
+        await until(lambda: f"is held by {leader}" in standby_log.read_text(), "the second one to find the leader")
         assert await holder() == leader
         first.kill()
         await federation.create(resources.CONFIG_MAPS, config_map("after"))

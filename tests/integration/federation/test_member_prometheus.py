@@ -22,7 +22,7 @@ from tests.federations.proxy import PASS, REFUSE, Proxy
 from tests.integration.conftest import release_program
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
-from tests.integration.federation.test_views import Federated
+from tests.integration.federation.views import Federated
 from tests.long_runs import long_run
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT, until_passes

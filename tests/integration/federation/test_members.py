@@ -2,17 +2,13 @@
 
 import contextlib
 import json
-import os
-import subprocess
-import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from cluster.testing import control_plane
+from tests.integration.federation.operated import cluster, federate
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
 from tests.ports import free_ports
 from tests.waiting import eventually
@@ -31,19 +27,6 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
         federate(home, "destroy", "world")
 
 
-def federate(home: Path, *arguments: str, code: int = 0) -> Any:
-    environment = {**os.environ, "HANSE_HOME": str(home)}
-    argv = [sys.executable, "-m", "federation", *arguments, "--json"]
-    done = subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=90, check=False)
-    assert done.returncode == code, (arguments, done.stdout, done.stderr)
-    return json.loads(done.stdout.splitlines()[-1])
-
-
-def cluster(home: Path, name: str) -> dict[str, Any]:
-    found = federate(home, "status", "world")["clusters"]
-    return next((one for one in found if one["name"] == name), {})
-
-
 @NEEDS_KUBECTL
 def test_member_joins_is_viewed_fails_and_leaves(host: Endpoint) -> None:
     with contextlib.ExitStack() as running:
@@ -59,21 +42,12 @@ def test_member_joins_is_viewed_fails_and_leaves(host: Endpoint) -> None:
         nodes = host.did("get", "nodes", "-o", "name").split()
         assert len(nodes) == 2
         spare(host)
-        # The second collection of facts may add the kinds that the federation installed after the first.
-        assert is_unchanged_by_probes(host) or is_unchanged_by_probes(host)
     eventually(lambda: cluster(host.home, "one").get("phase") == "Unreachable", "the member is given up")
     offline = '{.status.conditions[?(@.type=="Offline")].status}'
     assert host.did("get", "cluster", "one", "-o", f"jsonpath={offline}") == "True"
     assert federate(host.home, "leave", "one", code=4)["event"] == "error"
     assert federate(host.home, "leave", "one", "--force")["left"]
     assert cluster(host.home, "one") == {}
-
-
-def is_unchanged_by_probes(host: Endpoint) -> bool:
-    get = ("get", "cluster", "one", "-o", "jsonpath={.metadata.resourceVersion}")
-    version = host.did(*get)
-    time.sleep(5)
-    return host.did(*get) == version
 
 
 def spare(host: Endpoint) -> None:

@@ -10,7 +10,7 @@ import pytest
 from cluster.apiserver.metrics_api.kinds import GROUP, definitions
 from cluster.testing import control_plane
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
-from tests.integration.federation.test_views import LABEL, POD, Federated, wait_for_account
+from tests.integration.federation.views import LABEL, POD, Federated, wait_for_account
 
 pytestmark = NEEDS_KUBECTL
 

@@ -10,46 +10,17 @@ import pytest
 
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SECRETS
 from cluster.testing import control_plane
-from federation.api.resources import CLUSTERS, PLACEMENTS
+from federation.api.resources import CLUSTERS
 from federation.membership.ownership.mark import hold_of
 from tests import waiting
 from tests.integration.federation.agents import agent
 from tests.integration.federation.members import config_map, deployment
 from tests.integration.federation.operated import CLAIMS, Api, operated
+from tests.integration.federation.recovery import WIKI, is_settled, secret
 from tests.long_runs import long_run
 
 pytestmark = pytest.mark.timeout(900)
 eventually = functools.partial(waiting.eventually, timeout=180)
-
-WIKI = """
-apiVersion: v1
-kind: Namespace
-metadata: {name: wiki}
----
-apiVersion: federation.hanse.io/v1beta1
-kind: PropagationPolicy
-metadata: {name: east-else-west, namespace: wiki}
-spec:
-  resourceSelectors: [{apiVersion: apps/v1, kind: Deployment}, {apiVersion: v1, kind: PersistentVolumeClaim}]
-  placement:
-    clusterAffinities: [{affinityName: home, clusterNames: [east]}, {affinityName: spare, clusterNames: [west]}]
----
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {name: pages, namespace: wiki}
-spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
----
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: wiki, namespace: wiki}
-spec:
-  selector: {matchLabels: {app: wiki}}
-  template:
-    metadata: {labels: {app: wiki}}
-    spec:
-      containers: [{name: wiki, image: registry.test/wiki:1, volumeMounts: [{name: pages, mountPath: /data}]}]
-      volumes: [{name: pages, persistentVolumeClaim: {claimName: pages}}]
-"""
 
 
 @pytest.fixture
@@ -70,11 +41,6 @@ def prod(tmp_path):
         yield operator
 
 
-def secret(word):
-    metadata = {"name": "password", "namespace": "default"}
-    return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {"word": word}}
-
-
 def word_in(api):
     return base64.b64decode(api.get(SECRETS, "password")["data"]["word"]).decode()
 
@@ -91,17 +57,6 @@ def runs(*members):
         image = one["spec"]["template"]["spec"]["containers"][0]["image"][-1] if is_done else "?"
         found[one["metadata"]["name"]] = (images | {image}, total + wanted)
     return {name: ("".join(sorted(images)), total) for name, (images, total) in found.items()}
-
-
-def is_settled(api):
-    """Return whether every member has applied the current generation of every Placement."""
-    for one in api.items(PLACEMENTS):
-        status = one.get("status") or {}
-        if one["spec"].get("tombstones") or one["spec"].get("evicting"):
-            return False
-        if not any(each["type"] == "Applied" and each["status"] == "True" for each in status.get("conditions") or ()):
-            return False
-    return True
 
 
 def deploy(api, *members):

@@ -1,4 +1,4 @@
-"""Run the commands of docs/register-clusters.md, with single-process clusters as the members."""
+"""Run the commands of docs/federation/register-clusters.md, with single-process clusters as the members."""
 
 import os
 import pathlib
@@ -6,8 +6,8 @@ import pathlib
 import pytest
 
 from tests.docs.guides import Terminal, guide
-from tests.integration.federation.processes import LATE_MEMBER, NEEDS_KUBECTL, Endpoint
-from tests.integration.federation.test_runbooks import member, operator as operator
+from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.terminal import member, operator as operator
 from tests.waiting import eventually
 
 pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(240)]
@@ -25,12 +25,7 @@ def test_two_clusters_are_registered_and_share_a_deployment(operator: Endpoint, 
 
         deploy, show = guide(PAGE)["Deploy to both clusters"]
         terminal.run(deploy)
-
-        def listed() -> str:
-            output = terminal.run(f"{show.rstrip()} || echo failed\n")
-            return "" if LATE_MEMBER.search(output) else output
-
-        rows = [line.split()[:3] for line in eventually(listed, "the members respond in time").splitlines()[-2:]]
+        rows = [line.split()[:3] for line in terminal.run(show).splitlines()[-2:]]
         assert rows == [["web", "east", "2/2"], ["web", "west", "2/2"]]
         eventually(lambda: "4 applied" in terminal.follow(PAGE, "Check the federation"), "both objects are applied")
 

@@ -6,10 +6,10 @@ from cluster.api import resources
 from cluster.client.discovery import preferred_resources
 from cluster.testing import control_plane
 from federation.api.resources import CLUSTERS, PLACEMENTS
+from tests.federations.templates import stateful_set
 from tests.integration.federation.members import config_map, deployment
 from tests.integration.federation.operated import CLAIMS, Api, Operator, operated
-from tests.integration.federation.test_recovery import WIKI, is_settled, secret
-from tests.integration.federation.test_retained_data import stateful_set
+from tests.integration.federation.recovery import WIKI, is_settled, secret
 from tests.long_runs import long_run
 from tests.packages import ROOT, call, installed
 from tests.waiting import eventually

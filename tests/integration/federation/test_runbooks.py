@@ -1,16 +1,10 @@
 """Runs the federation's runbooks in sequence against the situations that they cover."""
 
-import contextlib
 import io
 import json
-import os
 import pathlib
 import signal
 import subprocess
-import sys
-import time
-from collections.abc import Collection, Iterator
-from dataclasses import dataclass
 
 import psutil
 import pytest
@@ -19,62 +13,13 @@ from provisioner.errors import InventoryError
 from provisioner.progress import PlainProgress
 from provisioner.runbooks.execute import execute_runbook
 from provisioner.runbooks.library import runbook
-from tests.integration.control_plane_processes import ROOT, process
-from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL, Endpoint, answered
-from tests.ports import free_ports
+from tests.integration.control_plane_processes import ROOT
+from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.terminal import member, operator as operator
 from tests.waiting import eventually
 
 pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(240)]
 FEDERATION = {"FEDERATION": "prod"}
-# A `federate` wrapper that creates the federation on free ports.
-FEDERATE = """#!/bin/bash
-if [ "$1" = init ]; then
-  set -- "$@" --secure-port={port} --dns-port={dns}
-fi
-PYTHONPATH={root} exec {python} -m federation "$@"
-"""
-
-
-@dataclass(frozen=True, slots=True)
-class Member:
-    endpoint: Endpoint
-    running: "subprocess.Popen[bytes]"
-
-
-@contextlib.contextmanager
-def member(home: pathlib.Path) -> Iterator[Member]:
-    """Run a single-process cluster with two hollow nodes."""
-    home.mkdir()
-    kubeconfig = home / "kubeconfig"
-    flags = ("--secure-port=0", f"--kubeconfig-out={kubeconfig}", "--hollow-nodes=2")
-    with process(home / "log", sys.executable, "-P", "-m", "cluster", *flags) as running:
-        deadline = time.monotonic() + 60
-        while not kubeconfig.exists():
-            assert time.monotonic() < deadline, (home / "log").read_text()
-            time.sleep(0.05)
-        url = json.loads(kubeconfig.read_text())["clusters"][0]["cluster"]["server"]
-        try:
-            yield Member(Endpoint(home, url, kubeconfig), running)
-        finally:
-            running.send_signal(signal.SIGCONT)
-
-
-@pytest.fixture
-def operator(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Endpoint]:
-    """Put `federate` and `kubectl` on the PATH with a private home, and yield the federation's endpoint."""
-    programs = tmp_path / "bin"
-    programs.mkdir()
-    federate = programs / "federate"
-    port, dns = free_ports(2)
-    federate.write_text(FEDERATE.format(port=port, dns=dns, root=ROOT, python=sys.executable))
-    federate.chmod(0o755)
-    (programs / "kubectl").symlink_to(str(KUBECTL))
-    monkeypatch.setenv("PATH", f"{programs}{os.pathsep}{os.environ['PATH']}")
-    monkeypatch.setenv("HANSE_HOME", str(tmp_path / "hanse"))
-    try:
-        yield Endpoint(tmp_path, "", tmp_path / "hanse" / "federations" / "prod" / "kubeconfig")
-    finally:
-        subprocess.run([str(federate), "stop", "prod"], timeout=60, capture_output=True, check=False)
 
 
 async def run_runbook_to_end(name: str, **variables: str) -> str:
@@ -88,10 +33,10 @@ def wait_for_output(endpoint: Endpoint, expected: str, *arguments: str) -> None:
     eventually(lambda: endpoint.kubectl(*arguments).stdout.strip() == expected, f"{arguments} prints {expected!r}")
 
 
-def run(*arguments: str, code: int = 0, silent: Collection[str] = ()) -> str:
-    """Run a `federate` command that only reads, and return its output. The `silent` members need not respond."""
+def run(*arguments: str, code: int = 0) -> str:
+    """Run a `federate` command that only reads, and return its output."""
     argv = ["federate", *arguments]
-    done = answered(lambda: subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False), silent)
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == code, (arguments, done.stdout, done.stderr)
     return done.stdout or done.stderr
 
@@ -149,7 +94,7 @@ async def test_federation_lifecycle_from_init_to_member_removal(operator: Endpoi
             await run_runbook_to_end("federation_region_lost", CLUSTER="east")
         east.running.send_signal(signal.SIGSTOP)
         wait_for_output(operator, "Unreachable", "get", "clusters.federation", "east", "-o", "jsonpath={.status.phase}")
-        part = json.loads(run("get", "deployments", "-A", "--json", silent=["east"]))
+        part = json.loads(run("get", "deployments", "-A", "--json"))
         found = {one["metadata"]["labels"]["federation.hanse.io/cluster"] for one in part["items"]}
         assert "west" in found
         assert "east" not in found

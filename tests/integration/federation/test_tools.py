@@ -13,7 +13,7 @@ from cluster.client.rest import ApiClient
 from cluster.testing import control_plane
 from tests.helm_programs import PINS, helm_program
 from tests.integration.federation.members import controllers, join_members
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, answered, federation_apiserver
+from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
 from tests.waiting import TIMEOUT
 
 CHART = Path(__file__).parents[2] / "charts" / "shop"
@@ -45,7 +45,7 @@ def test_rollout_status_wait_and_delete_complete(endpoint: Endpoint) -> None:
     assert "4/4" in endpoint.did("get", "deployment", "web")
     endpoint.did("set", "image", "deployment/web", "web=registry.test/web:2")
     endpoint.did("rollout", "status", "deployment/web", WAIT)
-    pods = json.loads(answered(lambda: endpoint.kubectl("get", "pods", "-l", "app=web", "-o", "json")).stdout)["items"]
+    pods = json.loads(endpoint.did("get", "pods", "-l", "app=web", "-o", "json"))["items"]
     staying = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
     assert [pod["spec"]["containers"][0]["image"] for pod in staying] == ["registry.test/web:2"] * 4
     endpoint.did("create", "job", "once", "--image=registry.test/once:1")

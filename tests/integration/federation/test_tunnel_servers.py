@@ -13,7 +13,7 @@ from cluster.testing import ControlPlane
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership import agents
 from tests.integration.federation.agents import Federation, Server, agent, federation_of_servers
-from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL, answered
+from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL
 from tests.integration.federation.working_member import LINES, working_member
 from tests.waiting import eventually
 
@@ -55,7 +55,7 @@ def test_every_server_reaches_the_member_and_survives_the_loss_of_other_servers(
             eventually(lambda: world.cluster("edge").get("phase") == "Ready", "the member is ready")
             for server in servers:
                 eventually(functools.partial(shows, world, server), f"its Pods are seen at {server.url}")
-                assert answered(functools.partial(kubectl, world, server, "logs", "web")).stdout.encode() == LINES
+                assert kubectl(world, server, "logs", "web").stdout.encode() == LINES
                 whole = kubectl(world, server, "get", "--raw", f"{PROXY}/version")
                 assert json.loads(whole.stdout)["major"] == "1", whole.stderr
             # the agent joined through the first

@@ -22,7 +22,7 @@ from federation.agent.credentials import load
 from federation.api.resources import DNS_RECORD_SETS
 from federation.multicluster.kinds import EXPORTS
 from tests.integration.federation.agents import Federation, agent, call, federation
-from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL, answered
+from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL
 from tests.integration.federation.working_member import LINES, working_member
 from tests.waiting import TIMEOUT, eventually
 
@@ -59,7 +59,7 @@ def edge(world: Federation, member: ControlPlane, tmp_path_factory: pytest.TempP
 
 def kubectl(world: Federation, *arguments: str) -> "subprocess.CompletedProcess[str]":
     argv = [str(KUBECTL), f"--kubeconfig={world.kubeconfig}", *arguments]
-    return answered(lambda: subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False))
+    return subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
 
 
 def refused(login: ClientConfig, path: str, method: str = "GET", **headers: str) -> int:
@@ -156,7 +156,7 @@ def test_proxy_serves_the_full_api_of_a_member(edge: Federation, member: Control
         lambda it: it.get(resources.CONFIG_MAPS, "by-proxy", namespace="default"),
     )
     assert got["data"] == {"color": "blue"}
-    assert json.loads(answered(lambda: edge.run("get", "configmaps")).stdout)["items"]
+    assert json.loads(edge.run("get", "configmaps").stdout)["items"]
     assert kubectl(edge, server, "delete", "configmap", "by-proxy").returncode == 0
     login = load_kubeconfig(edge.kubeconfig)
     assert refused(login, "/apis/federation/v1beta1/clusters/missing/proxy/api") == 404

@@ -5,12 +5,9 @@ import http.server
 import json
 import socket
 import ssl
-import subprocess
 import threading
-import time
 import urllib.request
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any
 
@@ -19,60 +16,12 @@ import pytest
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.tls import TlsFiles
 from cluster.single_process.identity import ensure_identity
-from cluster.testing import ControlPlane, control_plane
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, answered, federation_apiserver
+from cluster.testing import control_plane
+from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
+from tests.integration.federation.views import LABEL, POD, Federated, wait_for_account
 from tests.waiting import TIMEOUT, eventually
 
 pytestmark = NEEDS_KUBECTL
-
-POD: dict[str, Any] = {
-    "apiVersion": "v1",
-    "kind": "Pod",
-    "metadata": {"name": "", "labels": {"app": "web"}},
-    "spec": {"containers": [{"name": "main", "image": "nginx"}]},
-}
-LABEL = "federation.hanse.io/cluster"
-
-
-class Views(Endpoint):
-    """A federation API server for which kubectl is repeated if a working member responds too late."""
-
-    def kubectl(self, *arguments: str, stdin: str = "") -> "subprocess.CompletedProcess[str]":
-        return answered(lambda: Endpoint.kubectl(self, *arguments, stdin=stdin), silent=["hole"])
-
-
-@dataclass(frozen=True, slots=True)
-class Federated:
-    api: Endpoint
-    members: dict[str, Endpoint]
-
-    def join(self, name: str, plane: ControlPlane | str) -> None:
-        """Create a Cluster and its Secret. If `plane` is only an address, the Secret points to that address."""
-        if isinstance(plane, str):
-            described = {
-                "current-context": "m",
-                "contexts": [{"name": "m", "context": {"cluster": "m", "user": "m"}}],
-                "clusters": [{"name": "m", "cluster": {"server": plane, "insecure-skip-tls-verify": True}}],
-                "users": [{"name": "m", "user": {"token": "x"}}],
-            }
-            url, text = plane, json.dumps(described).encode()
-        else:
-            url, text = plane.url, plane.kubeconfig.read_bytes()
-        secret = {
-            "apiVersion": "v1",
-            "kind": "Secret",
-            "metadata": {"name": name, "namespace": "federation-system"},
-            "data": {"kubeconfig": base64.b64encode(text).decode()},
-        }
-        address = {"clientCIDR": "0.0.0.0/0", "serverAddress": url}
-        cluster = {
-            "apiVersion": "federation/v1beta1",
-            "kind": "Cluster",
-            "metadata": {"name": name},
-            "spec": {"serverAddressByClientCIDRs": [address], "secretRef": {"name": name}},
-        }
-        for obj in (secret, cluster):
-            self.api.did("apply", "-f", "-", stdin=json.dumps(obj))
 
 
 @pytest.fixture(scope="module")
@@ -85,7 +34,7 @@ def federated(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federated]:
     ):
         planes = {"east": east, "west": west}
         members = {name: Endpoint(home, plane.url, plane.kubeconfig) for name, plane in planes.items()}
-        found = Federated(Views(api.home, api.url, api.kubeconfig), members)
+        found = Federated(api, members)
         for name, plane in planes.items():
             found.join(name, plane)
         for name, member in members.items():
@@ -97,15 +46,9 @@ def federated(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federated]:
         yield found
 
 
-def wait_for_account(member: Endpoint) -> None:
-    deadline = time.monotonic() + TIMEOUT
-    while member.kubectl("get", "serviceaccount", "default").returncode and time.monotonic() < deadline:
-        time.sleep(0.2)
-
-
 @pytest.fixture
 def black_hole(federated: Federated) -> Iterator[str]:
-    """A member that accepts connections and never responds."""
+    """A member that is not Ready, accepts connections and never responds."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         held: list[socket.socket] = []
 
@@ -119,6 +62,8 @@ def black_hole(federated: Federated) -> Iterator[str]:
         thread = threading.Thread(target=take, daemon=True)
         thread.start()
         federated.join("hole", f"https://127.0.0.1:{listener.getsockname()[1]}")
+        not_ready = json.dumps({"status": {"conditions": [{"type": "Ready", "status": "False"}]}})
+        federated.api.did("patch", "cluster", "hole", "--subresource=status", "--type=merge", "-p", not_ready)
         try:
             yield "hole"
         finally:

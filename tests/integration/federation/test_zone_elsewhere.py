@@ -16,24 +16,18 @@ import pytest
 
 from cluster.testing import control_plane
 from federation.controllers.dns.record_sets import FINALIZER
-from tests.integration.federation.name_servers import SECRET, ZONE, missing, name_server
+from tests.integration.federation.name_servers import SECRET, ZONE, key_file, missing, name_server
+from tests.integration.federation.operated import federate
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
-from tests.integration.federation.test_members import federate
-from tests.integration.federation.test_names import World, apply, balance, obj, serve, template
+from tests.integration.federation.published_services import World, apply, balance, obj, serve, template
 from tests.long_runs import long_run
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT, eventually
 
-KEY = 'key "{name}" {{ algorithm hmac-sha256; secret "{secret}"; }};'
 SERVERS = [
     pytest.param(name, marks=[pytest.mark.skipif(bool(missing(name)), reason=missing(name) or "installed"), *marks])
     for name, marks in (("bind", ()), ("knot", (long_run,)))  # test_dns_updates.py covers both servers
 ]
-
-
-def key_file(path: Path, name: str, secret: bytes = SECRET) -> Path:
-    path.write_text(KEY.format(name=name, secret=base64.b64encode(secret).decode()))
-    return path
 
 
 async def answer(port: int, name: str, rtype: str = "A") -> list[str]:

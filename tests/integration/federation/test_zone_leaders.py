@@ -10,12 +10,10 @@ import pytest
 
 from cluster.testing import control_plane
 from federation.dns.ownership import EPOCH_SIZE, owner_name, read_owner
-from tests.integration.federation.agents import federation_with_managers
-from tests.integration.federation.name_servers import ZONE, missing, name_server
+from tests.integration.federation.agents import LEASE, LEASES, federation_with_managers
+from tests.integration.federation.name_servers import ZONE, key_file, missing, name_server
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
-from tests.integration.federation.test_leaders import LEASE, LEASES
-from tests.integration.federation.test_names import World, balance, serve, template
-from tests.integration.federation.test_zone_elsewhere import key_file
+from tests.integration.federation.published_services import World, balance, serve, template
 from tests.waiting import TIMEOUT, eventually
 
 LEADING = ("--leader-elect-lease-duration=20s", "--leader-elect-renew-deadline=15s", "--leader-elect-retry-period=1s")

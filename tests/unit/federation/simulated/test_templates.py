@@ -1,7 +1,7 @@
 """The template cache sees objects as soon as they are stored, and custom resources as soon as their CRD is."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 
 import pytest
 
@@ -11,8 +11,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
 from federation.controllers.templates import Change, Templates
-from tests.integration.federation.placement import TLS_FAREWELL
-from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.federations.simulated.stack import background
 from tests.waiting import TIMEOUT, until
 
 DEFINITIONS = Resource("apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition", False)
@@ -20,27 +19,18 @@ WIDGETS = Resource("example.com", "v1", "widgets", "Widget", True)
 WIDGET = Ref("example.com", "Widget", "default", "one")
 
 
-@pytest.fixture(scope="module")
-def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
-    with federation_apiserver(tmp_path_factory.mktemp("federation")) as running:
-        yield running
-
-
 @pytest.fixture
-async def client(endpoint: Endpoint) -> AsyncIterator[ApiClient]:
-    async with ApiClient.from_kubeconfig(endpoint.kubeconfig, connections=0) as made:
-        yield made
-    await asyncio.sleep(TLS_FAREWELL)
+async def client(stack) -> AsyncIterator[ApiClient]:
+    async with ApiClient(stack.config, connections=0) as unlimited:
+        yield unlimited
 
 
 @pytest.fixture
 async def templates(client: ApiClient) -> AsyncIterator[Templates]:
-    made = Templates(client)
-    task = asyncio.create_task(made.run())
-    await asyncio.wait_for(made.wait_synced(), TIMEOUT)
-    yield made
-    task.cancel()
-    await asyncio.wait({task})
+    cache = Templates(client)
+    async with background(cache.run()):
+        await asyncio.wait_for(cache.wait_synced(), TIMEOUT)
+        yield cache
 
 
 def definition(*versions: str) -> Object:

@@ -2,7 +2,7 @@
 
 from cluster.api import resources
 from federation.api.resources import DNS_POLICIES, DNS_RECORD_SETS, PROPAGATION_POLICIES
-from tests.federations.names import WEB, ZONE, address, named_world
+from tests.federations.names import WEB, ZONE, address, simulated_names
 from tests.integration.federation.members import deployment
 from tests.waiting import until
 
@@ -11,7 +11,7 @@ WWW = f"www.{ZONE}"
 
 
 async def test_name_stays_with_its_first_owner_until_that_gives_it_up(tmp_path):
-    async with named_world(tmp_path, 2) as names:
+    async with simulated_names(tmp_path, 2) as names:
         api = names.world.api
 
         async def create(resource, spec):

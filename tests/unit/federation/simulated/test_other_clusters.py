@@ -20,7 +20,8 @@ from federation.api.resources import DNS_RECORD_SETS, PLACEMENTS, placement_name
 from federation.placement.rendering.render import MANAGED
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities, old_cluster
-from tests.federations.world import World, world
+from tests.federations.simulated.settling import settle
+from tests.federations.simulated.stack import Stack, running_federation
 from tests.waiting import until
 
 BUDGETS = named("poddisruptionbudgets.policy")
@@ -29,16 +30,15 @@ FLAGS = ("--federation-name=world", "--dns-zone=world.example")
 
 
 @pytest.fixture
-async def federation(tmp_path: Path) -> AsyncIterator[World]:
+async def federation(tmp_path: Path) -> AsyncIterator[Stack]:
     behaves = {
         "new": Peculiarities(load_balancer="192.0.2.1"),
         "old": old_cluster(),
         "odd": Peculiarities(sidecar=SIDECAR, clock_skew=86400.0, aggregated_discovery=False, watch_list=False),
     }
     behaves["old"].load_balancer = "192.0.2.2"
-    async with world(tmp_path, behaves=behaves, flags=FLAGS) as found:
-        await found.wait_phase(*found.members)
-        yield found
+    async with running_federation(tmp_path, behaves, *FLAGS) as stack:
+        yield stack
 
 
 def obj(kind: str, name: str, version: str = "v1", **content: Any) -> Object:
@@ -63,7 +63,7 @@ def there(member: FakeMember, resource: Resource, name: str = "web") -> Object:
     return found
 
 
-def everywhere(federation: World, resource: Resource, name: str, holds: Callable[[Object], bool]) -> bool:
+def everywhere(federation: Stack, resource: Resource, name: str, holds: Callable[[Object], bool]) -> bool:
     copies = [member.get(resource, name, "default") for member in federation.members.values()]
     return all(copy is not None and holds(copy) for copy in copies)
 
@@ -72,7 +72,7 @@ def is_managed(copy: Object) -> bool:
     return (copy["metadata"].get("labels") or {}).get(MANAGED) == "true"
 
 
-def nowhere(federation: World, resource: Resource, name: str) -> bool:
+def nowhere(federation: Stack, resource: Resource, name: str) -> bool:
     return all(member.get(resource, name, "default") is None for member in federation.members.values())
 
 
@@ -84,7 +84,7 @@ async def placed(api: ApiClient, group: str, kind: str, name: str) -> dict[str, 
     return {}
 
 
-async def test_objects_are_created_updated_and_deleted_in_old_and_unusual_members(federation: World) -> None:
+async def test_objects_are_created_updated_and_deleted_in_old_and_unusual_members(federation: Stack) -> None:
     api = federation.api
     await api.create(DEPLOYMENTS, deployment())
     await api.create(CONFIG_MAPS, obj("ConfigMap", "web", data={"a": "1"}))
@@ -126,7 +126,7 @@ async def test_objects_are_created_updated_and_deleted_in_old_and_unusual_member
     )
 
 
-async def test_member_that_does_not_serve_a_kind_is_skipped(federation: World) -> None:
+async def test_member_that_does_not_serve_a_kind_is_skipped(federation: Stack) -> None:
     budget = obj(
         "PodDisruptionBudget", "web", "policy/v1", spec={"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}}
     )
@@ -148,7 +148,7 @@ async def test_member_that_does_not_serve_a_kind_is_skipped(federation: World) -
     assert federation.members["old"].get(BUDGETS, "web", "default") is None
 
 
-async def test_an_equal_object_is_adopted_and_another_is_left_alone(federation: World) -> None:
+async def test_an_equal_object_is_adopted_and_another_is_left_alone(federation: Stack) -> None:
     for name, member in federation.members.items():
         member.put(CONFIG_MAPS, obj("ConfigMap", "equal", data={"a": "1"}))
         member.put(CONFIG_MAPS, obj("ConfigMap", "other", data={"a": f"of {name}"}))
@@ -166,11 +166,11 @@ async def test_an_equal_object_is_adopted_and_another_is_left_alone(federation: 
         assert there(member, CONFIG_MAPS, "equal")["metadata"]["uid"] == uids[name]
         assert there(member, CONFIG_MAPS, "other") == before[name]
     await federation.api.delete(CONFIG_MAPS, "other", namespace="default")
-    await asyncio.sleep(1)
+    await settle()
     assert {name: there(member, CONFIG_MAPS, "other") for name, member in federation.members.items()} == before
 
 
-async def test_drift_is_reverted_and_writes_then_stop(federation: World) -> None:
+async def test_drift_is_reverted_and_writes_then_stop(federation: Stack) -> None:
     await federation.api.create(DEPLOYMENTS, deployment())
     await federation.api.create(SERVICES, service())
     await until(
@@ -197,9 +197,10 @@ async def test_drift_is_reverted_and_writes_then_stop(federation: World) -> None
         ),
         "the image is ours again",
     )
-    await asyncio.sleep(2)
+    await settle()
     before = {name: Counter(member.writes) for name, member in federation.members.items()}
     await asyncio.sleep(3)
+    await settle()
     assert {name: Counter(member.writes) for name, member in federation.members.items()} == before
     for name, member in federation.members.items():
         kept = there(member, SERVICES)
@@ -207,19 +208,19 @@ async def test_drift_is_reverted_and_writes_then_stop(federation: World) -> None
         assert kept["metadata"]["annotations"]["cloud.example/id"] == "lb-7"
 
 
-async def test_dns_targets_old_clusters_too(federation: World) -> None:
+async def test_dns_targets_old_clusters_too(federation: Stack) -> None:
     """Old clusters have Endpoints but no EndpointSlices."""
     await federation.api.create(DEPLOYMENTS, deployment())
     await federation.api.create(SERVICES, service())
 
-    async def answered(*addresses: str) -> bool:
+    async def is_published(*addresses: str) -> bool:
         with contextlib.suppress(ApiError):
             found = await federation.api.get(DNS_RECORD_SETS, "web", namespace="default")
             text = str(found["spec"])
             return all((one in text) is (one in addresses) for one in ("192.0.2.1", "192.0.2.2"))
         return not addresses
 
-    await until(lambda: answered("192.0.2.1", "192.0.2.2"), "both addresses are published")
+    await until(lambda: is_published("192.0.2.1", "192.0.2.2"), "both addresses are published")
     old = federation.members["old"]
     old.behaves.ready_share = 0.0
     old.put(
@@ -232,10 +233,10 @@ async def test_dns_targets_old_clusters_too(federation: World) -> None:
             },
         },
     )
-    await until(lambda: answered("192.0.2.1"), "the old cluster without ready Pods is left out")
+    await until(lambda: is_published("192.0.2.1"), "the old cluster without ready Pods is left out")
 
 
-async def test_deletions_during_an_old_clusters_outage_apply_after_recovery(federation: World) -> None:
+async def test_deletions_during_an_old_clusters_outage_apply_after_recovery(federation: Stack) -> None:
     for name in ("gone", "kept"):
         await federation.api.create(CONFIG_MAPS, obj("ConfigMap", name, data={"a": "1"}))
         await until(

@@ -1,23 +1,18 @@
 """Every supported kind is propagated to real members, reports status, is restored there, and is deleted."""
 
-import asyncio
-import contextlib
 import dataclasses
-from collections.abc import AsyncIterator, Iterator
+import math
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, Resource, by_kind
-from cluster.client.kubeconfig import ClientConfig, load_kubeconfig
+from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
-from cluster.testing import control_plane
-from tests.integration.federation.members import config_map, controllers, deployment, join_members
-from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.integration.federation.members import config_map, deployment
 from tests.waiting import until_passes
 
 SPACE = "shop"
@@ -72,44 +67,15 @@ STATUSES: dict[str, dict[str, Any]] = {
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class World:
-    endpoint: Endpoint
-    kubeconfigs: dict[str, Path]
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
 class Clients:
     federation: ApiClient
     members: dict[str, ApiClient]
 
 
-@pytest.fixture(scope="module")
-def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
-    with (
-        control_plane(hollow_nodes=1, job_seconds="forever") as east,
-        control_plane(hollow_nodes=1, job_seconds="forever") as west,
-        federation_apiserver(tmp_path_factory.mktemp("federation")) as endpoint,
-        controllers(endpoint),
-    ):
-        members = {"east": east.kubeconfig, "west": west.kubeconfig}
-        asyncio.run(_join(endpoint, members))
-        yield World(endpoint, members)
-
-
-async def _join(endpoint: Endpoint, members: dict[str, Path]) -> None:
-    async with ApiClient.from_kubeconfig(endpoint.kubeconfig) as federation:
-        await join_members(federation, members)
-
-
 @pytest.fixture
-async def clients(world: World) -> AsyncIterator[Clients]:
-    async with contextlib.AsyncExitStack() as stack:
-
-        async def client(kubeconfig: Path) -> ApiClient:
-            return await stack.enter_async_context(ApiClient.from_kubeconfig(kubeconfig))
-
-        members = {name: await client(path) for name, path in world.kubeconfigs.items()}
-        yield Clients(await client(world.endpoint.kubeconfig), members)
+async def clients(stack) -> Clients:
+    members = await stack.add_real_members("east", "west", hollow_nodes=1, hollow_job_seconds=math.inf)
+    return Clients(stack.api, members)
 
 
 def resource_of(api_version: str, kind: str) -> Resource:
@@ -216,8 +182,8 @@ async def test_copy_is_restored_after_label_removal_or_deletion(clients: Clients
     await until_passes(is_marked, "it is there again")
 
 
-async def test_missing_or_invalid_credentials_are_rejected(world: World) -> None:
-    known = load_kubeconfig(world.endpoint.kubeconfig)
+async def test_missing_or_invalid_credentials_are_rejected(stack) -> None:
+    known = stack.config
 
     async def code(config: ClientConfig) -> int:
         async with ApiClient(config) as client:

@@ -7,27 +7,19 @@ from cluster.client.rest import ApiClient
 from federation.membership.retention.marks import REASON, is_managed, is_retained
 from federation.membership.retention.protect import remove_copy
 from tests.fakes.fake_member import FakeMember
-from tests.integration.federation.member_syncs import fresh_name, linked
-from tests.integration.federation.members import config_map, deployment
-from tests.integration.federation.processes import federation_apiserver
-from tests.integration.federation.test_member_sync import WIDGET, namespace, widget_definition
+from tests.federations.simulated.member_syncs import fresh_name, linked
+from tests.federations.templates import STORAGE, WIDGET, namespace, stateful_set, widget_definition
+from tests.integration.federation.members import config_map
 from tests.waiting import until
 
 CLAIMS, VOLUMES = resources.named("persistentvolumeclaims"), resources.named("persistentvolumes")
 SETS = resources.named("statefulsets.apps")
 DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")
-STORAGE = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-
-
-@pytest.fixture(scope="module")
-def endpoint(tmp_path_factory):
-    with federation_apiserver(tmp_path_factory.mktemp("federation")) as running:
-        yield running
 
 
 @pytest.fixture
 async def east():
-    return FakeMember(fresh_name("east"))
+    return FakeMember("east")
 
 
 def claim(name, space="default", **metadata):
@@ -45,10 +37,10 @@ async def removed(links, member, template, why):
     await links.reported(template, member.name, "Gone")
 
 
-async def test_claims_and_volumes_survive_everything_but_a_deletion(endpoint, east):
+async def test_claims_and_volumes_survive_everything_but_a_deletion(stack, east):
     spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}}
     volume = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "disk"}, "spec": spec}
-    async with linked(endpoint, east) as links:
+    async with linked(stack, east) as links:
         for resource, wanted, space in ((CLAIMS, claim("pages"), "default"), (VOLUMES, volume, "")):
             template, name = await links.federation.create(resource, wanted), wanted["metadata"]["name"]
             await placed(links, east, template)
@@ -68,8 +60,8 @@ async def test_claims_and_volumes_survive_everything_but_a_deletion(endpoint, ea
     ("content", "why", "stays"),
     [("own", "Deleted", True), ("data", "NotSelected", True), ("data", "Deleted", False), ("", "Evicted", False)],
 )
-async def test_namespace_stays_for_what_is_in_it(endpoint, east, content, why, stays):
-    async with linked(endpoint, east) as links:
+async def test_namespace_stays_for_what_is_in_it(stack, east, content, why, stays):
+    async with linked(stack, east) as links:
         name = fresh_name("team")
         template = await links.federation.create(resources.NAMESPACES, namespace(name))
         await placed(links, east, template)
@@ -87,9 +79,9 @@ async def test_namespace_stays_for_what_is_in_it(endpoint, east, content, why, s
             assert not is_retained(east.get(resources.NAMESPACES, name))
 
 
-async def test_definition_stays_while_the_member_has_objects_of_its_own(endpoint, east):
+async def test_definition_stays_while_the_member_has_objects_of_its_own(stack, east):
     widgets = resources.Resource("own.test", "v1", "widgets", "Widget", True)
-    async with linked(endpoint, east) as links, ApiClient(east.config) as member:
+    async with linked(stack, east) as links, ApiClient(east.config) as member:
         template = await links.federation.create(DEFINITIONS, widget_definition("own.test"))
         await placed(links, east, template)
         await member.create(widgets, {**WIDGET, "apiVersion": "own.test/v1"}, namespace="default")
@@ -101,20 +93,11 @@ async def test_definition_stays_while_the_member_has_objects_of_its_own(endpoint
         assert east.get(DEFINITIONS, "widgets.own.test") is None
 
 
-def stateful_set(name, replicas):
-    found = {**deployment(name, replicas=replicas), "kind": "StatefulSet"}
-    found["spec"] |= {
-        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": STORAGE}],
-        "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete", "whenDeleted": "Delete"},
-    }
-    return found
-
-
-async def test_retention_policy_applies_to_the_users_changes_and_not_to_moves(endpoint, east):
+async def test_retention_policy_applies_to_the_users_changes_and_not_to_moves(stack, east):
     def claims():
         return {one["metadata"]["name"][-1]: is_retained(one) for one in east.objects(CLAIMS)}
 
-    async with linked(endpoint, east) as links:
+    async with linked(stack, east) as links:
         template = await links.federation.create(SETS, stateful_set("db", 4))
         await placed(links, east, template, replicas=4, ordinalStart=0)
         policy = east.get(SETS, "db", "default")["spec"]["persistentVolumeClaimRetentionPolicy"]

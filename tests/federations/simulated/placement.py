@@ -1,8 +1,7 @@
 """Runs a placement controller against a federation API server, with members that exist only as Cluster objects."""
 
 import asyncio
-import contextlib
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -11,7 +10,6 @@ import pytest
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
-from cluster.client.namespace_deletion import EmptyNamespaces
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import NotFound
@@ -20,7 +18,6 @@ from federation.api.resources import (
     CLUSTER_OVERRIDE_POLICIES,
     CLUSTER_PLACEMENTS,
     CLUSTER_PROPAGATION_POLICIES,
-    CLUSTER_REMEDIES,
     CLUSTERS,
     KIND_RULES,
     OVERRIDE_POLICIES,
@@ -38,12 +35,9 @@ from federation.controllers.scale_on_schedule import ScalingScheduleController
 from federation.controllers.status.controller import StatusController
 from federation.controllers.status.kind_rules import KindRuleStatuses
 from federation.controllers.templates import Templates
-from tests.integration.federation.processes import Endpoint, federation_apiserver
-from tests.waiting import until
+from tests.federations.simulated.stack import Stack
+from tests.waiting import until, until_equal
 
-SECONDS = 50
-TLS_FAREWELL = 0.25
-"""Seconds for dozens of TLS connections to close before their event loop ends."""
 APIS = [
     {"groupVersion": "v1", "kinds": ["ConfigMap", "Namespace", "ResourceQuota", "Secret", "Service", "ServiceAccount"]},
     {"groupVersion": "apps/v1", "kinds": ["DaemonSet", "Deployment", "StatefulSet"]},
@@ -129,9 +123,9 @@ class Federation:
     _clusters: Informer | None = None
     _tasks: list[asyncio.Task[None]] = field(default_factory=list)
 
-    async def start(self, **options: Any) -> None:
+    async def start(self) -> None:
         """Start the placement controller with empty state."""
-        made = {
+        informers = {
             name: Informer(self.client, resource)
             for name, resource in {
                 "placements": PLACEMENTS,
@@ -144,18 +138,28 @@ class Federation:
                 "rules": KIND_RULES,
             }.items()
         }
-        policies = PolicyInformers(*[made[name] for name in list(made)[3:7]])
-        rules = KindRuleIndex(made["rules"])
-        self.templates, self._clusters = Templates(self.client), made["clusters"]
+        policies = PolicyInformers(*[informers[name] for name in list(informers)[3:7]])
+        rules = KindRuleIndex(informers["rules"])
+        self.templates, self._clusters = Templates(self.client), informers["clusters"]
         sources = PlacerSources(
-            self.templates, made["placements"], made["cluster_placements"], made["clusters"], policies, rules
+            self.templates,
+            informers["placements"],
+            informers["cluster_placements"],
+            informers["clusters"],
+            policies,
+            rules,
         )
-        self.placer = PlacementController(self.client, sources, isolated=lambda: self.isolated, **options)
+        self.placer = PlacementController(self.client, sources, isolated=lambda: self.isolated)
         namespaces = Informer(self.client, resources.NAMESPACES)
         schedules = Informer(self.client, SCALING_SCHEDULES)
         ending = NamespaceDeletionController(self.client, namespaces)
         statuses = StatusController(
-            self.client, self.templates, made["placements"], made["cluster_placements"], made["clusters"], rules
+            self.client,
+            self.templates,
+            informers["placements"],
+            informers["cluster_placements"],
+            informers["clusters"],
+            rules,
         )
         expiring = JobTtlController(self.client, self.templates, statuses.template)
         statuses.listen(expiring.changed)
@@ -163,16 +167,16 @@ class Federation:
             self.templates.run(),
             namespaces.run(),
             ending.run(),
-            *(one.run() for one in made.values()),
+            *(informer.run() for informer in informers.values()),
             self.placer.run(),
             schedules.run(),
             ScalingScheduleController(self.client, self.templates, schedules).run(),
             statuses.run(),
             expiring.run(),
-            KindRuleStatuses(self.client, made["rules"], rules).run(),
-            ClusterRemedyController(self.client, made["clusters"], isolated=lambda: self.isolated).run(),
+            KindRuleStatuses(self.client, informers["rules"], rules).run(),
+            ClusterRemedyController(self.client, informers["clusters"], isolated=lambda: self.isolated).run(),
         ]
-        self._tasks = [asyncio.create_task(one) for one in runs]
+        self._tasks = [asyncio.create_task(run) for run in runs]
 
     async def stop(self) -> None:
         """Stop the placement controller as if it were killed."""
@@ -214,26 +218,22 @@ class Federation:
 
     async def placed(self, ref: Ref, right: Callable[[Object], bool] = lambda _: True) -> Object:
         """Wait until the Placement satisfies the predicate, and return it."""
-        found: Object | None = None
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(SECONDS):
-                while found is None or not right(found):
-                    await asyncio.sleep(0.02)
-                    found = await self.placement(ref)
-                return found
-        raise AssertionError(f"{ref} is not placed as it should be: {found and found.get('spec')}")
+
+        async def check() -> Object:
+            placement = await self.placement(ref)
+            assert placement is not None, "it has no Placement"
+            assert right(placement), placement["spec"]
+            return placement
+
+        return await until(check, f"{ref} to be placed as expected", ignore=(AssertionError,))
 
     async def gone(self, ref: Ref) -> None:
-        async with asyncio.timeout(SECONDS):
-            while await self.placement(ref) is not None:  # noqa: ASYNC110 - polls the server
-                await asyncio.sleep(0.02)
+        await until_equal(lambda: self.placement(ref), None)
 
     async def report(self, ref: Ref, entries: Mapping[str, Object]) -> None:
         """Report member statuses as member syncs do, once the Placement exists."""
-        async with asyncio.timeout(SECONDS):
-            while (found := await self.placement(ref)) is None:  # noqa: ASYNC110 - polls the server
-                await asyncio.sleep(0.02)
-        clusters = {one["name"]: one for one in (found.get("status") or {}).get("clusters") or ()}
+        status = (await self.placed(ref)).get("status") or {}
+        clusters = {entry["name"]: entry for entry in status.get("clusters") or ()}
         for name, entry in entries.items():
             clusters[name] = {"name": name, **entry}
         key = placement_key(ref)
@@ -249,52 +249,19 @@ class Federation:
         """Return the store's resource version."""
         return int((await self.client.list(CLUSTERS, limit=1))["metadata"]["resourceVersion"])
 
-    async def quiet(self, seconds: float = SECONDS) -> None:
-        """Wait until the placement controller is idle."""
-        placer = self.placer
-        assert placer is not None
-        async with asyncio.timeout(seconds):
-            while not placer.idle:  # noqa: ASYNC110 - there is no event to wait for
-                await asyncio.sleep(0.05)
-
     async def create(self, resource: Resource, *objects: Object) -> None:
-        """Create objects and wait until any policies are indexed, so that later objects use them from the start."""
+        """Create objects. Policies are indexed on return, so that later objects use them from the start."""
         for obj in objects:
             await self.client.create(resource, obj)
-        if self._tasks and self.placer is not None and resource in (PROPAGATION_POLICIES, CLUSTER_PROPAGATION_POLICIES):
+        if resource in (PROPAGATION_POLICIES, CLUSTER_PROPAGATION_POLICIES) and self._tasks:
             names = ["/".join(filter(None, key_of(obj))) for obj in objects]
-            async with asyncio.timeout(SECONDS):
-                # there is no event to wait for
-                while any(self.placer.index.get(name) is None for name in names):  # noqa: ASYNC110
-                    await asyncio.sleep(0.01)
-
-
-@pytest.fixture(scope="module")
-def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
-    with federation_apiserver(tmp_path_factory.mktemp("federation")) as running:
-        yield running
+            await until(lambda: all(map(self.placer.index.get, names)), "the policies to be indexed")
 
 
 @pytest.fixture
-async def federation(endpoint: Endpoint) -> AsyncIterator[Federation]:
-    """Yield a federation that is empty at the start of each test."""
-    async with ApiClient.from_kubeconfig(endpoint.kubeconfig, connections=0) as client:
-        made = Federation(client)
-        yield made
-        await made.stop()
-        await _clear(client)
-    await asyncio.sleep(TLS_FAREWELL)
-
-
-async def _clear(client: ApiClient) -> None:
-    emptying = EmptyNamespaces(client, lambda _: 0)
-    await emptying.empty("default")
-    for resource in (CLUSTERS, CLUSTER_PROPAGATION_POLICIES, CLUSTER_PLACEMENTS, CLUSTER_REMEDIES, KIND_RULES):
-        await client.delete_collection(resource)
-    for one in (await client.list(resources.NAMESPACES))["items"]:
-        name = one["metadata"]["name"]
-        if name == "default" or name.startswith(("kube-", "federation-")):
-            continue
-        await emptying.empty(name)
-        await client.delete(resources.NAMESPACES, name)
-        await emptying.let_go(await client.get(resources.NAMESPACES, name))
+async def federation(stack: Stack) -> AsyncIterator[Federation]:
+    """Yield an empty federation whose controllers have not been started."""
+    async with ApiClient(stack.config, connections=0) as client:
+        driver = Federation(client)
+        yield driver
+        await driver.stop()

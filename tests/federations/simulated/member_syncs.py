@@ -20,15 +20,15 @@ from federation.controllers.member_sync.status_reporter import StatusReporter
 from federation.controllers.status.controller import StatusController
 from federation.controllers.templates import Templates
 from tests.fakes.fake_member import FakeMember
+from tests.federations.simulated.stack import Stack
 from tests.integration.federation.members import entries, placement_for
-from tests.integration.federation.processes import Endpoint
 from tests.waiting import TIMEOUT, until_passes
 
 _NUMBERS = itertools.count()
 
 
 def fresh_name(prefix: str) -> str:
-    """Return a unique name, because tests share a federation."""
+    """Return a name that no other object has."""
     return f"{prefix}-{next(_NUMBERS)}"
 
 
@@ -149,12 +149,12 @@ def _at(obj: Any, path: str) -> Any:
 
 
 @contextlib.asynccontextmanager
-async def linked(endpoint: Endpoint, *members: FakeMember, start: bool = True) -> AsyncIterator[Links]:
-    """A link to each of these, started, for the length of the block."""
-    async with contextlib.AsyncExitStack() as stack:
-        federation = await stack.enter_async_context(ApiClient.from_kubeconfig(endpoint.kubeconfig))
+async def linked(stack: Stack, *members: FakeMember, start: bool = True) -> AsyncIterator[Links]:
+    """Register the members, and run a member sync for each of them during the block."""
+    federation = stack.api
+    async with contextlib.AsyncExitStack() as exits:
         for member in members:
-            await stack.enter_async_context(member)
+            await exits.enter_async_context(member)
             spec = {"serverAddressByClientCIDRs": [{"clientCIDR": "0.0.0.0/0", "serverAddress": member.url}]}
             cluster = {"apiVersion": CLUSTERS.api_version, "kind": "Cluster", "spec": spec}
             await federation.create(CLUSTERS, {**cluster, "metadata": {"name": member.name}})

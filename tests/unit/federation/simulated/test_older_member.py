@@ -3,15 +3,14 @@
 from cluster.api.resources import DEPLOYMENTS
 from federation.api.resources import PLACEMENTS
 from tests.fakes.member.peculiarities import Peculiarities
-from tests.federations.world import world
+from tests.federations.simulated.stack import running_federation
 from tests.integration.federation.members import deployment
 from tests.waiting import until_passes
 
 
 async def test_member_that_drops_a_field_gets_no_replicas(tmp_path):
     old = Peculiarities(version="v1.34.3", nodes=2, dropped_pod_fields=("hostnameOverride",))
-    async with world(tmp_path, behaves={"new": Peculiarities(nodes=2), "old": old}) as running:
-        await running.wait_phase("new", "old")
+    async with running_federation(tmp_path, {"new": Peculiarities(nodes=2), "old": old}) as running:
         wanted = deployment("db", replicas=4)
         wanted["spec"]["template"]["spec"]["hostnameOverride"] = "db.example.com"
         await running.api.create(DEPLOYMENTS, wanted)

@@ -1,30 +1,24 @@
 """Custom resources with a KindRule are divided, propagated with dependencies and aggregated like built-in kinds."""
 
-import asyncio
 from pathlib import Path
 from typing import Any
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.refs import Ref
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, KIND_RULES
-from tests.integration.federation.placement import (
+from tests.federations.simulated.placement import (
     APIS,
-    SECONDS,
     Federation,
     config_map,
     config_map_ref,
-    endpoint,
-    federation,
+    federation as federation,
     parts,
 )
+from tests.federations.simulated.settling import settle
 from tests.scenario_files import read_yaml
-from tests.waiting import until
 
-__all__ = ["endpoint", "federation"]
-
-EXAMPLE = Path(__file__).parents[3] / "federation" / "examples" / "kind_rules.yaml"
+EXAMPLE = Path(__file__).parents[4] / "federation" / "examples" / "kind_rules.yaml"
 DEFINITIONS = Resource(
     "apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition", namespaced=False
 )
@@ -87,13 +81,14 @@ async def test_kind_with_a_rule_is_divided_and_aggregated(federation: Federation
     await federation.create(CLUSTER_PROPAGATION_POLICIES, FOLLOW)
     await federation.create(resources.CONFIG_MAPS, config_map("maps"))
     await federation.create(DEFINITIONS, DEFINITION)
-    await _create_fleet(federation)
-    copied = await federation.placed(ARENA, lambda found: parts(found) == {"east": None, "west": None})
+    await settle()
+    await federation.create(FLEETS, FLEET)
+    copied = await federation.placed(ARENA, lambda placement: parts(placement) == {"east": None, "west": None})
     assert "rule" not in copied["spec"]
 
     rule = read_yaml(EXAMPLE)
     await federation.create(KIND_RULES, rule)
-    divided = await federation.placed(ARENA, lambda found: sum(filter(None, parts(found).values())) == 5)
+    divided = await federation.placed(ARENA, lambda placement: sum(filter(None, parts(placement).values())) == 5)
     assert sorted(parts(divided).values()) == [2, 3]
     assert divided["spec"]["rule"] == {"replicas": ".spec.size", "memberOwned": [".spec.ports[*].nodePort"]}
     assert await _condition(federation, rule["metadata"]["name"]) == ("True", "")
@@ -101,20 +96,21 @@ async def test_kind_with_a_rule_is_divided_and_aggregated(federation: Federation
     uid = divided["spec"]["template"]["uid"]
     running = {"east": {"running": 3}, "west": {"running": 0}}
     await federation.report(ARENA, {name: _applied(uid, status) for name, status in running.items()})
-    await _status(federation, {"running": 3, "regions": ["east"]})
+    await settle()
+    arena = await federation.client.get(FLEETS, "arena", namespace="default")
+    assert arena["status"] == {"running": 3, "regions": ["east"]}
 
     late = {**rule, "metadata": {"name": "late"}}
     await federation.create(KIND_RULES, late)
     status, why = await _condition(federation, "late")
     assert (status, "fleets.games.example.com is older" in why) == ("False", True)
     await federation.client.delete(KIND_RULES, rule["metadata"]["name"])
-    assert await _condition(federation, "late", "True") == ("True", "")
+    assert await _condition(federation, "late") == ("True", "")
     broken = {**late["spec"], "health": "status.running >="}
     await federation.client.patch(KIND_RULES, "late", {"spec": broken})
-    status, why = await _condition(federation, "late", "False")
+    status, why = await _condition(federation, "late")
     assert (status, "health is not a valid expression" in why) == ("False", True)
-    await federation.placed(ARENA, lambda found: parts(found) == {"east": None, "west": None})
-    await federation.client.delete(DEFINITIONS, DEFINITION["metadata"]["name"])
+    await federation.placed(ARENA, lambda placement: parts(placement) == {"east": None, "west": None})
 
 
 async def test_rule_dependencies_follow_and_copy_stays_until_replacement_is_healthy(
@@ -131,51 +127,28 @@ async def test_rule_dependencies_follow_and_copy_stays_until_replacement_is_heal
     await federation.create(CLUSTER_PROPAGATION_POLICIES, FOLLOW, only_maps)
     await federation.create(KIND_RULES, read_yaml(EXAMPLE))
     await federation.create(resources.CONFIG_MAPS, config_map("maps"))
-    # The server may still be deleting the CRD of the previous test.
-    await until(lambda: federation.client.create(DEFINITIONS, DEFINITION), "a new CRD", ignore=(AlreadyExists,))
-    await _create_fleet(federation)
-    placed = await federation.placed(ARENA, lambda found: sum(filter(None, parts(found).values())) == 5)
-    await federation.placed(config_map_ref("maps"), lambda found: set(parts(found)) == {"east", "west"})
+    await federation.create(DEFINITIONS, DEFINITION)
+    await settle()
+    await federation.create(FLEETS, FLEET)
+    placed = await federation.placed(ARENA, lambda placement: sum(filter(None, parts(placement).values())) == 5)
+    await federation.placed(config_map_ref("maps"), lambda placement: set(parts(placement)) == {"east", "west"})
 
     uid, shares = placed["spec"]["template"]["uid"], parts(placed)
     await federation.report(ARENA, {name: _applied(uid, {"running": count}) for name, count in shares.items()})
     await federation.lose("west", "2026-01-01T00:00:00Z")
-    moved = await federation.placed(ARENA, lambda found: parts(found) == {"east": 5})
+    moved = await federation.placed(ARENA, lambda placement: parts(placement) == {"east": 5})
     assert set(parts(moved, "evicting")) == {"west"}
     await federation.report(ARENA, {"east": _applied(uid, {"running": 5})})
-    gone = await federation.placed(ARENA, lambda found: not parts(found, "evicting"))
+    gone = await federation.placed(ARENA, lambda placement: not parts(placement, "evicting"))
     assert parts(gone, "tombstones") == {"west": "Evicted"}
-    await federation.client.delete(DEFINITIONS, DEFINITION["metadata"]["name"])
 
 
 def _applied(uid: str, status: dict[str, Any]) -> dict[str, Any]:
     return {"state": "Applied", "uid": uid, "generation": 1, "observed": 1, "status": status}
 
 
-async def _create_fleet(federation: Federation) -> None:
-    async with asyncio.timeout(SECONDS):
-        while True:
-            try:
-                await federation.create(FLEETS, FLEET)
-                return
-            except NotFound:
-                await asyncio.sleep(0.05)
-
-
-async def _status(federation: Federation, wanted: dict[str, Any]) -> None:
-    found: Any = None
-    async with asyncio.timeout(SECONDS):
-        while found != wanted:
-            await asyncio.sleep(0.05)
-            found = (await federation.client.get(FLEETS, "arena", namespace="default")).get("status")
-
-
-async def _condition(federation: Federation, name: str, status: str = "") -> tuple[str, str]:
-    """Wait for the Accepted condition, optionally with a given status, and return its status and message."""
-    async with asyncio.timeout(SECONDS):
-        while True:
-            rule = await federation.client.get(KIND_RULES, name)
-            for one in (rule.get("status") or {}).get("conditions") or ():
-                if status in ("", one["status"]):
-                    return one["status"], one.get("message") or ""
-            await asyncio.sleep(0.05)
+async def _condition(federation: Federation, name: str) -> tuple[str, str]:
+    """Return the status and message of the rule's Accepted condition."""
+    await settle()
+    [accepted] = (await federation.client.get(KIND_RULES, name))["status"]["conditions"]
+    return accepted["status"], accepted.get("message") or ""

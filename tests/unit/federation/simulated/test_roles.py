@@ -6,16 +6,16 @@ from cluster.api import resources
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.controllers.placement.effective_policy import REBALANCE
-from tests.integration.federation.placement import (
+from tests.federations.simulated.placement import (
     Federation,
     deployment,
     deployment_ref,
-    endpoint as endpoint,
     federation as federation,
     only,
     parts,
     policy,
 )
+from tests.federations.simulated.settling import settle
 
 WEBHOOKS = resources.named("validatingwebhookconfigurations.admissionregistration.k8s.io")
 CRON_JOBS = resources.named("cronjobs.batch")
@@ -46,12 +46,12 @@ async def create_webhook(federation: Federation, name: str) -> Ref:
 async def test_operator_runs_in_each_cluster_and_its_webhook_only_there(federation: Federation) -> None:
     await federation.create(PROPAGATION_POLICIES, policy("two", "Deployment", "apps/v1", only("east", "west")))
     await federation.create(resources.DEPLOYMENTS, deployment("operator", 1))
-    await federation.placed(deployment_ref("operator"), lambda one: len(parts(one)) == 1)
+    await federation.placed(deployment_ref("operator"), lambda placement: len(parts(placement)) == 1)
 
     webhook = await create_webhook(federation, "operator")
 
-    await federation.placed(deployment_ref("operator"), lambda one: parts(one) == {"east": 1, "west": 1})
-    found = await federation.placed(webhook, lambda one: parts(one).keys() == {"east", "west"})
+    await federation.placed(deployment_ref("operator"), lambda placement: parts(placement) == {"east": 1, "west": 1})
+    found = await federation.placed(webhook, lambda placement: parts(placement).keys() == {"east", "west"})
     assert found["spec"]["passedOver"] == [{"cluster": "north", "why": "its Service has no Pods there"}]
 
 
@@ -63,7 +63,7 @@ async def test_replica_scheduling_overrides_the_role(federation: Federation) -> 
     operator = await federation.placed(deployment_ref("single"))
 
     assert len(parts(operator)) == 1
-    await federation.placed(webhook, lambda one: parts(one).keys() == parts(operator).keys())
+    await federation.placed(webhook, lambda placement: parts(placement).keys() == parts(operator).keys())
 
 
 async def test_object_of_an_earlier_release_stays_until_it_is_rebalanced(federation: Federation) -> None:
@@ -77,12 +77,12 @@ async def test_object_of_an_earlier_release_stays_until_it_is_rebalanced(federat
 
     await federation.start()
     await federation.placed(webhook)
-    await federation.quiet()
+    await settle()
     assert parts(await federation.placed(ref)) == before
 
     request = {"metadata": {"annotations": {REBALANCE: "1"}}}
     await federation.client.patch(resources.DEPLOYMENTS, "old", request, namespace="default")
-    await federation.placed(ref, lambda one: parts(one) == dict.fromkeys(MEMBERS, 1))
+    await federation.placed(ref, lambda placement: parts(placement) == dict.fromkeys(MEMBERS, 1))
 
 
 async def test_claim_and_job_go_where_the_workload_of_the_claim_is(federation: Federation) -> None:
@@ -92,7 +92,7 @@ async def test_claim_and_job_go_where_the_workload_of_the_claim_is(federation: F
     await federation.client.create(claims, {"metadata": {"name": "data"}, "spec": spec}, namespace="default")
     await federation.create(resources.DEPLOYMENTS, deployment("db", 1, volumes=volumes))
     home = parts(await federation.placed(deployment_ref("db"))).keys()
-    await federation.placed(Ref("", claims.kind, "default", "data"), lambda one: parts(one).keys() == home)
+    await federation.placed(Ref("", claims.kind, "default", "data"), lambda placement: parts(placement).keys() == home)
 
     for name in ("backup", "export", "repair"):
         pod = deployment(name, volumes=volumes, restartPolicy="Never")["spec"]["template"]
@@ -124,7 +124,7 @@ async def test_cron_job_runs_once_or_in_each_cluster(
 
     if copies == 1:
         await federation.lose(next(iter(clusters)), "2020-01-01T00:00:00Z")
-        await federation.placed(ref, lambda one: len(parts(one)) == 1 and parts(one) != clusters)
+        await federation.placed(ref, lambda placement: len(parts(placement)) == 1 and parts(placement) != clusters)
 
 
 async def test_member_that_drops_a_field_gets_no_replicas(federation: Federation) -> None:
@@ -135,7 +135,7 @@ async def test_member_that_drops_a_field_gets_no_replicas(federation: Federation
 
     await federation.report(ref, {"north": {"state": "Failed", "uid": template["uid"], "dropped": dropped}})
 
-    found = await federation.placed(ref, lambda one: parts(one) == {"east": 3, "west": 3})
+    found = await federation.placed(ref, lambda placement: parts(placement) == {"east": 3, "west": 3})
     assert "does not support spec.template.spec.hostnameOverride" in found["spec"]["passedOver"][0]["why"]
     await federation.set_status("north", kubernetesVersion="v1.36.2")
-    await federation.placed(ref, lambda one: "does not support" not in str(one["spec"]))
+    await federation.placed(ref, lambda placement: "does not support" not in str(placement["spec"]))

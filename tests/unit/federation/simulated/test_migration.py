@@ -3,9 +3,8 @@
 import asyncio
 import contextlib
 import json
-from collections.abc import AsyncIterator, Coroutine, Iterator
+from collections.abc import Coroutine
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -14,13 +13,11 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
-from cluster.testing import control_plane
 from federation.api.resources import PROPAGATION_POLICIES
 from federation.migration.move import Mover
 from federation.migration.promote import Promoter, Refused
 from federation.placement.rendering.render import MANAGED
-from tests.integration.federation.members import clients, config_map, controllers, deployment, get, join_members
-from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.integration.federation.members import config_map, deployment, get
 from tests.waiting import until_passes
 
 WEB: list[tuple[Resource, str]] = [(resources.DEPLOYMENTS, "web")]
@@ -38,29 +35,9 @@ class World:
         return Promoter(self.federation, "east", self.east, self.said.append)
 
 
-@pytest.fixture(scope="module")
-def kubeconfigs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Path]]:
-    home = tmp_path_factory.mktemp("federation")
-    with (
-        control_plane(hollow_nodes=2) as east,
-        control_plane(hollow_nodes=2) as west,
-        federation_apiserver(home) as api,
-        controllers(api),
-    ):
-        members = {"east": east.kubeconfig, "west": west.kubeconfig}
-        asyncio.run(_join(api, members))
-        yield {"federation": api.kubeconfig, **members}
-
-
-async def _join(api: Endpoint, members: dict[str, Path]) -> None:
-    async with ApiClient.from_kubeconfig(api.kubeconfig) as client:
-        await join_members(client, members)
-
-
 @pytest.fixture
-async def world(kubeconfigs: dict[str, Path]) -> AsyncIterator[World]:
-    async with clients(kubeconfigs["federation"], kubeconfigs["east"], kubeconfigs["west"]) as [one, two, three]:
-        yield World(one, two, three)
+async def world(stack) -> World:
+    return World(stack.api, **await stack.add_real_members("east", "west", hollow_nodes=2))
 
 
 async def shop(world: World, namespace: str) -> Object:

@@ -1,8 +1,5 @@
 """Real members leave: their workloads are kept or deleted as requested, and Placements drop them."""
 
-import asyncio
-from collections.abc import AsyncIterator, Iterator
-from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -10,11 +7,11 @@ import pytest
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
-from cluster.testing import ControlPlane, control_plane
 from federation.api.resources import CLUSTER_PLACEMENTS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.membership.leave import leave
-from tests.integration.federation.members import clients, config_map, controllers, deployment, get, join_members
-from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.federations.simulated.settling import settle
+from tests.federations.simulated.stack import real_member
+from tests.integration.federation.members import config_map, deployment, get
 from tests.waiting import until_passes
 
 
@@ -22,27 +19,11 @@ class World(NamedTuple):
     federation: ApiClient
     east: ApiClient
     west: ApiClient
-    planes: tuple[ControlPlane, ControlPlane]
-
-
-@pytest.fixture(scope="module")
-def members() -> Iterator[tuple[ControlPlane, ControlPlane]]:
-    with control_plane(hollow_nodes=1) as east, control_plane(hollow_nodes=1) as west:
-        yield east, west
-
-
-@pytest.fixture(scope="module")
-def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
-    with federation_apiserver(tmp_path_factory.mktemp("federation")) as running, controllers(running):
-        yield running
 
 
 @pytest.fixture
-async def world(endpoint: Endpoint, members: tuple[ControlPlane, ControlPlane]) -> AsyncIterator[World]:
-    paths: dict[str, Path] = {"east": members[0].kubeconfig, "west": members[1].kubeconfig}
-    async with clients(endpoint.kubeconfig, *paths.values()) as [federation, east, west]:
-        await join_members(federation, paths)
-        yield World(federation, east, west, members)
+async def world(stack) -> World:
+    return World(stack.api, **await stack.add_real_members("east", "west", hollow_nodes=1))
 
 
 async def named(federation: ApiClient, cluster: str) -> list[str]:
@@ -51,7 +32,7 @@ async def named(federation: ApiClient, cluster: str) -> list[str]:
     return [one["metadata"]["name"] for one in placements if f"'{cluster}'" in str(one["spec"])]
 
 
-async def test_member_leaves_with_or_without_its_workloads_and_replicas_move(world: World) -> None:
+async def test_member_leaves_with_or_without_its_workloads_and_replicas_move(stack, world: World) -> None:
     await world.federation.create(DEPLOYMENTS, deployment("web", replicas=2))
     await world.federation.create(CONFIG_MAPS, config_map("settings"))
 
@@ -75,7 +56,7 @@ async def test_member_leaves_with_or_without_its_workloads_and_replicas_move(wor
         return await get(world.west, NAMESPACES, "federation-system") is None
 
     await until_passes(is_clean, "what joining made is gone")
-    await join_members(world.federation, {"west": world.planes[1].kubeconfig})
+    await stack.join({"west": world.west})
     await world.federation.create(CONFIG_MAPS, config_map("other"))
 
     async def back() -> bool:
@@ -83,7 +64,7 @@ async def test_member_leaves_with_or_without_its_workloads_and_replicas_move(wor
 
     await until_passes(back, "west takes part again")
     assert await leave(world.federation, "west", delete_workloads=True) == []
-    await asyncio.sleep(1.0)
+    await settle()
     for resource, name in ((DEPLOYMENTS, "web"), (CONFIG_MAPS, "settings"), (CONFIG_MAPS, "other")):
         assert await get(world.west, resource, name) is None
     await until_passes(moved, "east still has all of it")
@@ -115,9 +96,9 @@ async def test_scheduled_condition_reports_unplaced_and_placed_objects(world: Wo
     await until_passes(is_placed, "it has one")
 
 
-async def test_dead_member_is_removed_within_ten_seconds(world: World) -> None:
-    with control_plane() as plane:
-        await join_members(world.federation, {"dead": plane.kubeconfig})
+async def test_dead_member_is_removed_within_ten_seconds(stack, world: World) -> None:
+    async with real_member() as dead:
+        await stack.join({"dead": dead})
 
         async def placed() -> bool:
             return bool(await named(world.federation, "dead"))
@@ -129,4 +110,4 @@ async def test_dead_member_is_removed_within_ten_seconds(world: World) -> None:
     async def forgotten() -> bool:
         return not await named(world.federation, "dead")
 
-    await until_passes(forgotten, "no Placement names it")
+    await until_passes(forgotten, "no Placement names it", timeout=10)

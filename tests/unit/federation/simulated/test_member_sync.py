@@ -1,55 +1,43 @@
 """Member sync against fake members: propagation, drift correction, deletion and status reporting."""
 
 import asyncio
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SERVICES, Resource, by_kind
+from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SERVICES, Resource
 from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
 from federation.api.refs import placement_key, ref_of
 from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS
 from federation.controllers.member_sync.copies import FIELD_MANAGER
+from federation.controllers.member_sync.sources import PRIORITY_SECONDS
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities, old_cluster
-from tests.integration.federation.member_syncs import fresh_name, linked
+from tests.federations.simulated.member_syncs import fresh_name, linked
+from tests.federations.simulated.settling import settle
+from tests.federations.simulated.stack import Stack
+from tests.federations.templates import DEFINITIONS, WIDGET, kind, namespace, widget_definition
 from tests.integration.federation.members import config_map, deployment, entries
-from tests.integration.federation.processes import Endpoint, federation_apiserver
 from tests.waiting import until, until_passes
 
-
-def kind(api_version: str, name: str) -> Resource:
-    found = by_kind(api_version, name)
-    assert found is not None
-    return found
-
-
-DEFINITIONS = kind("apiextensions.k8s.io/v1", "CustomResourceDefinition")
 SCALERS = kind("autoscaling/v2", "HorizontalPodAutoscaler")
-
-
-@pytest.fixture(scope="module")
-def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
-    with federation_apiserver(tmp_path_factory.mktemp("federation")) as running:
-        yield running
 
 
 @pytest.fixture
 async def east() -> FakeMember:
-    return FakeMember(fresh_name("east"))
+    return FakeMember("east")
 
 
 @pytest.fixture
 async def west() -> FakeMember:
-    return FakeMember(fresh_name("west"))
+    return FakeMember("west")
 
 
 async def test_deployment_is_divided_and_its_status_is_aggregated(
-    endpoint: Endpoint, east: FakeMember, west: FakeMember
+    stack: Stack, east: FakeMember, west: FakeMember
 ) -> None:
-    async with linked(endpoint, east, west) as links:
+    async with linked(stack, east, west) as links:
         template = await links.federation.create(DEPLOYMENTS, deployment(fresh_name("web"), replicas=3))
         await links.place(template, {"name": east.name, "replicas": 2}, {"name": west.name, "replicas": 1})
         copy = await links.there(east.name, DEPLOYMENTS, template, spec__replicas=2)
@@ -67,8 +55,8 @@ async def test_deployment_is_divided_and_its_status_is_aggregated(
         await until_passes(rolled_out, "the template says that all replicas run")
 
 
-async def test_changes_and_deletions_arrive_and_are_confirmed(endpoint: Endpoint, east: FakeMember) -> None:
-    async with linked(endpoint, east) as links:
+async def test_changes_and_deletions_arrive_and_are_confirmed(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings"), a="1", b="2"))
         await links.place(template, east.name)
         await links.reported(template, east.name, "Applied")
@@ -80,8 +68,8 @@ async def test_changes_and_deletions_arrive_and_are_confirmed(endpoint: Endpoint
         assert east.get(CONFIG_MAPS, template["metadata"]["name"], "default") is None
 
 
-async def test_orphaned_copy_loses_federation_metadata(endpoint: Endpoint, east: FakeMember) -> None:
-    async with linked(endpoint, east) as links:
+async def test_orphaned_copy_loses_federation_metadata(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(template, east.name)
         await links.reported(template, east.name, "Applied")
@@ -93,9 +81,9 @@ async def test_orphaned_copy_loses_federation_metadata(endpoint: Endpoint, east:
         assert all(one["manager"] != FIELD_MANAGER for one in copy["metadata"].get("managedFields") or ())
 
 
-async def test_a_restart_writes_nothing_where_nothing_changed(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_a_restart_writes_nothing_where_nothing_changed(stack: Stack, east: FakeMember) -> None:
     east.behaves.sidecar = {"name": "proxy", "image": "registry.test/proxy:1"}
-    async with linked(endpoint, east) as links:
+    async with linked(stack, east) as links:
         templates = [
             await links.federation.create(DEPLOYMENTS, deployment(fresh_name("web"))),
             await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings"))),
@@ -111,12 +99,12 @@ async def test_a_restart_writes_nothing_where_nothing_changed(endpoint: Endpoint
         await links.start()
         await links.place(template, east.name)
         await links.reported(template, east.name, "Applied")
-        await asyncio.sleep(0.5)
+        await settle()
         assert east.writes - before == {("apply", "configmaps"): 1}
 
 
-async def test_changes_during_an_outage_are_synced_after_recovery(endpoint: Endpoint, east: FakeMember) -> None:
-    async with linked(endpoint, east) as links:
+async def test_changes_during_an_outage_are_synced_after_recovery(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         kept = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("kept")))
         dropped = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("dropped")))
         for template in (kept, dropped):
@@ -135,10 +123,10 @@ async def test_changes_during_an_outage_are_synced_after_recovery(endpoint: Endp
 
 
 async def test_member_is_probed_immediately_when_it_becomes_ready(
-    endpoint: Endpoint, east: FakeMember, monkeypatch: pytest.MonkeyPatch
+    stack: Stack, east: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("federation.controllers.member_sync.reachability.FIRST_PAUSE", 3600.0)
-    async with linked(endpoint, east) as links:
+    async with linked(stack, east) as links:
         name = fresh_name("settings")
         template = await links.federation.create(CONFIG_MAPS, config_map(name))
         await links.place(template, east.name)
@@ -152,8 +140,8 @@ async def test_member_is_probed_immediately_when_it_becomes_ready(
         await links.there(east.name, CONFIG_MAPS, template, data={"a": "2"})
 
 
-async def test_drift_is_reverted_and_member_owned_fields_are_kept(endpoint: Endpoint, east: FakeMember) -> None:
-    async with linked(endpoint, east) as links:
+async def test_drift_is_reverted_and_member_owned_fields_are_kept(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         template = await links.federation.create(DEPLOYMENTS, deployment(fresh_name("web")))
         await links.place(template, east.name)  # no replica count, so the member's autoscaler decides
         await links.reported(template, east.name, "Applied")
@@ -162,7 +150,7 @@ async def test_drift_is_reverted_and_member_owned_fields_are_kept(endpoint: Endp
         copy["spec"]["replicas"] = 7
         copy["metadata"]["labels"]["theirs"] = "1"
         east.put(DEPLOYMENTS, copy)
-        await asyncio.sleep(0.4)
+        await settle()
         assert east.writes == before
         copy = await links.there(east.name, DEPLOYMENTS, template, spec__replicas=7)
         copy["spec"]["template"]["spec"]["containers"][0]["image"] = "registry.test/other:1"
@@ -175,9 +163,9 @@ async def test_drift_is_reverted_and_member_owned_fields_are_kept(endpoint: Endp
 
 
 @pytest.mark.parametrize("applies", [True, False], ids=["server-side apply", "merges"])
-async def test_replicas_stay_as_they_are_when_an_autoscaler_takes_them_over(endpoint: Endpoint, applies: bool) -> None:
+async def test_replicas_stay_as_they_are_when_an_autoscaler_takes_them_over(stack: Stack, applies: bool) -> None:
     member = FakeMember(fresh_name("scaled"), Peculiarities(server_side_apply=applies))
-    async with linked(endpoint, member) as links:
+    async with linked(stack, member) as links:
 
         async def label(template: dict[str, Any], text: str) -> dict[str, Any]:
             change, name = {"metadata": {"labels": {"round": text}}}, template["metadata"]["name"]
@@ -207,8 +195,8 @@ async def test_replicas_stay_as_they_are_when_an_autoscaler_takes_them_over(endp
             await links.there(member.name, DEPLOYMENTS, fresh, spec__replicas=count, **marks)
 
 
-async def test_repeated_drift_backs_off(endpoint: Endpoint, east: FakeMember) -> None:
-    async with linked(endpoint, east) as links:
+async def test_repeated_drift_backs_off(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(template, east.name)
         await links.reported(template, east.name, "Applied")
@@ -229,10 +217,8 @@ def service(name: str) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "default"}, "spec": spec}
 
 
-async def test_existing_object_is_adopted_if_equal_and_otherwise_conflicts(
-    endpoint: Endpoint, east: FakeMember
-) -> None:
-    async with linked(endpoint, east) as links:
+async def test_existing_object_is_adopted_if_equal_and_otherwise_conflicts(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         equal, other, forced = (fresh_name("theirs") for _ in range(3))
         for name, value in ((equal, "1"), (other, "2"), (forced, "2")):
             east.put(CONFIG_MAPS, config_map(name, a=value))
@@ -250,8 +236,8 @@ async def test_existing_object_is_adopted_if_equal_and_otherwise_conflicts(
         await links.there(east.name, CONFIG_MAPS, template, data={"a": "1"})
 
 
-async def test_adopted_namespace_is_never_deleted(endpoint: Endpoint, east: FakeMember) -> None:
-    async with linked(endpoint, east) as links:
+async def test_adopted_namespace_is_never_deleted(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         foreign, own = fresh_name("theirs"), fresh_name("ours")
         east.put(NAMESPACES, namespace(foreign))
         for name in (foreign, own):
@@ -264,12 +250,8 @@ async def test_adopted_namespace_is_never_deleted(endpoint: Endpoint, east: Fake
         assert "annotations" not in east.get(NAMESPACES, foreign)["metadata"]  # type: ignore[index]
 
 
-def namespace(name: str) -> dict[str, Any]:
-    return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
-
-
-async def test_overrides_differ_between_members(endpoint: Endpoint, east: FakeMember, west: FakeMember) -> None:
-    async with linked(endpoint, east, west) as links:
+async def test_overrides_differ_between_members(stack: Stack, east: FakeMember, west: FakeMember) -> None:
+    async with linked(stack, east, west) as links:
         name = fresh_name("web")
         rule = {
             "targetCluster": {"clusterNames": [west.name]},
@@ -295,8 +277,8 @@ async def test_overrides_differ_between_members(endpoint: Endpoint, east: FakeMe
         await links.there(west.name, DEPLOYMENTS, template, **{image: "registry.test/web:2"})
 
 
-async def test_dependencies_are_created_before_dependents(endpoint: Endpoint, east: FakeMember) -> None:
-    async with linked(endpoint, east) as links:
+async def test_dependencies_are_created_before_dependents(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         team = fresh_name("team")
         space = await links.federation.create(NAMESPACES, namespace(team))
         settings = await links.federation.create(CONFIG_MAPS, config_map("settings", team))
@@ -338,24 +320,9 @@ async def served(federation: ApiClient, group: str) -> Resource:
     return widgets
 
 
-WIDGET = {"kind": "Widget", "metadata": {"name": "one"}, "spec": {"size": 3}}
-
-
-def widget_definition(group: str) -> dict[str, Any]:
-    schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
-    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
-    names = {"plural": "widgets", "singular": "widget", "kind": "Widget", "listKind": "WidgetList"}
-    return {
-        "apiVersion": DEFINITIONS.api_version,
-        "kind": "CustomResourceDefinition",
-        "metadata": {"name": f"widgets.{group}"},
-        "spec": {"group": group, "scope": "Namespaced", "names": names, "versions": [version]},
-    }
-
-
-async def test_a_member_without_server_side_apply_gets_merges(endpoint: Endpoint) -> None:
-    east = FakeMember(fresh_name("east"), old_cluster())
-    async with linked(endpoint, east) as links:
+async def test_a_member_without_server_side_apply_gets_merges(stack: Stack) -> None:
+    east = FakeMember("east", old_cluster())
+    async with linked(stack, east) as links:
         wanted = deployment(fresh_name("web"))
         containers = wanted["spec"]["template"]["spec"]["containers"]
         containers[0]["env"] = [{"name": "A", "value": "1"}, {"name": "B", "value": "2"}]
@@ -378,14 +345,14 @@ async def test_a_member_without_server_side_apply_gets_merges(endpoint: Endpoint
         before = east.writes.copy()
         await links.stop()
         await links.start()
-        await asyncio.sleep(1.0)
+        await settle()
         assert east.writes == before
         await links.add_tombstones(template, east.name)
         await links.reported(template, east.name, "Gone")
 
 
-async def test_unrequested_deletions_above_a_tenth_wait_for_confirmation(endpoint: Endpoint, east: FakeMember) -> None:
-    async with linked(endpoint, east) as links:
+async def test_unrequested_deletions_above_a_tenth_wait_for_confirmation(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         prefix = fresh_name("many")
         names = [f"{prefix}-{number}" for number in range(30)]
         templates = [await links.federation.create(CONFIG_MAPS, config_map(name)) for name in names]
@@ -411,8 +378,8 @@ async def test_unrequested_deletions_above_a_tenth_wait_for_confirmation(endpoin
         assert links.links[east.name].conditions == []
 
 
-async def test_stale_store_blocks_deletions_until_confirmed(endpoint: Endpoint, east: FakeMember) -> None:
-    async with linked(endpoint, east) as links:
+async def test_stale_store_blocks_deletions_until_confirmed(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         known, forgotten = [
             await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings"))) for _ in range(2)
         ]
@@ -432,8 +399,8 @@ async def test_stale_store_blocks_deletions_until_confirmed(endpoint: Endpoint, 
         assert east.get(CONFIG_MAPS, forgotten["metadata"]["name"], "default")
 
 
-async def test_stale_store_is_detected_for_kinds_without_placements(endpoint: Endpoint, east: FakeMember) -> None:
-    async with linked(endpoint, east) as links:
+async def test_stale_store_is_detected_for_kinds_without_placements(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         known = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         forgotten = await links.federation.create(DEPLOYMENTS, deployment(fresh_name("web")))
         for template in (known, forgotten):
@@ -451,7 +418,7 @@ async def test_stale_store_is_detected_for_kinds_without_placements(endpoint: En
 
 
 async def test_hung_member_does_not_delay_others(
-    endpoint: Endpoint, east: FakeMember, west: FakeMember, monkeypatch: pytest.MonkeyPatch
+    stack: Stack, east: FakeMember, west: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Checks order instead of timing: one member gets everything while the other's first request is still open."""
     monkeypatch.setattr("federation.controllers.member_sync.member_api.REQUEST_TIMEOUT", 600.0)
@@ -459,7 +426,7 @@ async def test_hung_member_does_not_delay_others(
     async def unanswered() -> list[object]:
         return [one for one in east.held if "/configmaps/" in one.path]
 
-    async with linked(endpoint, east, west) as links:
+    async with linked(stack, east, west) as links:
         first = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(first, east.name, west.name)
         for name in (east.name, west.name):
@@ -481,18 +448,17 @@ async def test_hung_member_does_not_delay_others(
 
 
 async def test_user_edit_does_not_wait_behind_a_new_members_backlog(
-    endpoint: Endpoint, east: FakeMember, west: FakeMember, monkeypatch: pytest.MonkeyPatch
+    stack: Stack, east: FakeMember, west: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("federation.controllers.member_sync.sources.PRIORITY_SECONDS", 0.5)
     monkeypatch.setattr("federation.controllers.member_sync.member_api.REQUEST_TIMEOUT", 600.0)
-    async with linked(endpoint, east, west) as links:
+    async with linked(stack, east, west) as links:
         made = [await links.federation.create(CONFIG_MAPS, config_map(fresh_name("many"))) for _ in range(150)]
         await asyncio.gather(*(links.place(one, west.name) for one in made))
         await links.reported(made[-1], west.name, "Applied")
         first = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("first")))
         await links.place(first, east.name)  # starts the informer for this kind
         await links.reported(first, east.name, "Applied")
-        await asyncio.sleep(0.5)
+        await asyncio.sleep(PRIORITY_SECONDS)
         east.hang()  # keeps the backlog, however long it takes to create
         await asyncio.gather(*(links.place(one, west.name, east.name) for one in made[:-1]))
         await links.place(made[-1], west.name, east.name)
@@ -509,10 +475,8 @@ async def test_user_edit_does_not_wait_behind_a_new_members_backlog(
 UNLUCKY = 80.0  # seconds; losing one response in five can lose five in a row, and the backoff grows
 
 
-async def test_sync_converges_despite_throttling_errors_and_lost_responses(
-    endpoint: Endpoint, east: FakeMember
-) -> None:
-    async with linked(endpoint, east) as links:
+async def test_sync_converges_despite_throttling_errors_and_lost_responses(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east) as links:
         east.behaves.throttled, east.behaves.losing_answers, east.behaves.error_burst = 0.05, 0.2, 5
         templates = [await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings"))) for _ in range(30)]
         for template in templates:
@@ -526,18 +490,18 @@ async def test_sync_converges_despite_throttling_errors_and_lost_responses(
         assert not [one for one in east.objects(CONFIG_MAPS) if one["metadata"]["name"].startswith("settings-")]
 
 
-async def test_member_rejection_is_reported_with_its_message(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_member_rejection_is_reported_with_its_message(stack: Stack, east: FakeMember) -> None:
     east.behaves.refused = {"ConfigMap": "no settings here"}
-    async with linked(endpoint, east) as links:
+    async with linked(stack, east) as links:
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(template, east.name)
         await links.reported(template, east.name, "Failed", message="no settings here")
 
 
-async def test_workload_is_not_written_to_a_member_that_drops_its_fields(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_workload_is_not_written_to_a_member_that_drops_its_fields(stack: Stack, east: FakeMember) -> None:
     east.behaves.dropped_pod_fields = ("hostnameOverride",)
     field = "spec.template.spec.hostnameOverride"
-    async with linked(endpoint, east) as links:
+    async with linked(stack, east) as links:
         name = fresh_name("db")
 
         async def change(patch: dict[str, Any]) -> dict[str, Any]:
@@ -557,11 +521,8 @@ async def test_workload_is_not_written_to_a_member_that_drops_its_fields(endpoin
         assert "dropped" not in await links.reported(template, east.name, "Applied", message=field)
 
 
-async def test_member_that_never_responds_is_reported(
-    endpoint: Endpoint, east: FakeMember, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("federation.controllers.member_sync.served_kinds.SLOW", 0.3)
-    async with linked(endpoint, east, start=False) as links:
+async def test_member_that_never_responds_is_reported(stack: Stack, east: FakeMember) -> None:
+    async with linked(stack, east, start=False) as links:
         east.hang()
         await links.start()
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
@@ -571,9 +532,9 @@ async def test_member_that_never_responds_is_reported(
         await links.reported(template, east.name, "Applied")
 
 
-async def test_object_waits_until_the_member_serves_its_api_version(endpoint: Endpoint, east: FakeMember) -> None:
+async def test_object_waits_until_the_member_serves_its_api_version(stack: Stack, east: FakeMember) -> None:
     east.behaves.without_groups = ("autoscaling/v2",)
-    async with linked(endpoint, east) as links:
+    async with linked(stack, east) as links:
         name = fresh_name("web")
         target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}
         scaler = {

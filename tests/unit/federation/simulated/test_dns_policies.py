@@ -8,29 +8,33 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from tests.fakes.member.peculiarities import Peculiarities
-from tests.federations.names import ZONE, Names, address, named_world
+from tests.federations.names import ZONE, Names, address, simulated_names
 from tests.federations.proxy import PASS, REFUSE, SWALLOW
-from tests.waiting import TIMEOUT, until
+from tests.federations.simulated.settling import settle
+from tests.waiting import until
 
 A, B, C = (address(at) for at in range(3))
 GEO = [{"cluster": "m0", "networks": ["198.51.100.0/24"]}, {"cluster": "m1", "networks": ["203.0.113.0/24"]}]
 
 
 async def test_each_strategy_resolves_according_to_its_policy(tmp_path: Path) -> None:
-    async with named_world(tmp_path, 3) as names:
+    async with simulated_names(tmp_path, 3) as names:
         await names.policy(strategy="RoundRobin", ttl=7)
-        await eventually_ttl(names, 7)
+        await settle()
+        assert (await names.reply())[1] == 7
         assert await names.ask() == [A, B, C]
 
         weights = [{"cluster": "m0", "weight": 3}, {"cluster": "m1", "weight": 1}, {"cluster": "m2", "weight": 0}]
         await names.policy(strategy="Weighted", weights=weights)
-        await eventually_one(names)
+        await settle()
+        assert len(await names.ask()) == 1
         counted = Counter([(await names.ask())[0] for _ in range(400)])
         assert set(counted) == {A, B}
         assert 240 <= counted[A] <= 360  # three quarters, within five standard deviations
 
         await names.policy(strategy="Failover", order=["m1", "m0", "m2"], failbackSeconds=2, ttl=8)
-        await eventually_ttl(names, 8)  # with weights, B may be returned too
+        await settle()
+        assert (await names.reply())[1] == 8
         assert await names.ask() == [B]
         names.endpoints("m1", ready=False)
         await names.until([A])
@@ -59,18 +63,6 @@ async def test_each_strategy_resolves_according_to_its_policy(tmp_path: Path) ->
         await names.until([C], f"www.{ZONE}")
 
 
-async def eventually_ttl(names: Names, ttl: int) -> None:
-    async with asyncio.timeout(TIMEOUT):
-        while (await names.reply())[1] != ttl:  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
-
-
-async def eventually_one(names: Names) -> None:
-    async with asyncio.timeout(TIMEOUT):
-        while len(await names.ask()) != 1:  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
-
-
 @contextlib.asynccontextmanager
 async def watched(names: Names) -> AsyncIterator[list[list[str]]]:
     """Record every change in the response, and assert that none is empty."""
@@ -94,7 +86,7 @@ async def watched(names: Names) -> AsyncIterator[list[list[str]]]:
 
 async def test_lost_members_are_removed_and_the_record_is_never_empty(tmp_path: Path) -> None:
     old = Peculiarities(without_groups=("discovery.k8s.io",))  # serves Endpoints but not EndpointSlices
-    async with named_world(tmp_path, 3, behaves={"m2": old}) as names:
+    async with simulated_names(tmp_path, 3, m2=old) as names:
         federation = names.world
         await names.policy(failbackSeconds=4)
         async with watched(names) as seen:
@@ -132,12 +124,12 @@ async def test_lost_members_are_removed_and_the_record_is_never_empty(tmp_path: 
             for proxy in federation.to_members.values():
                 proxy.turn(REFUSE)
             await asyncio.sleep(3)
-            await federation.manager.kill()
+            await federation.stop_manager()
             await federation.start_manager()
             await asyncio.sleep(10)
             for proxy in federation.to_members.values():
                 proxy.turn(PASS)
             await federation.wait_phase("m0", "m1", "m2")
-            await asyncio.sleep(1)
+            await settle()
             assert len(seen) == changes, seen[changes:]
             assert await names.ask() == [A, B, C]

@@ -1,0 +1,88 @@
+"""Fixtures and helpers for the tests of the dashboard."""
+
+import json
+import pathlib
+from collections.abc import AsyncIterator, Iterator
+from typing import Any
+
+import pytest
+
+from cluster.client.rest import ApiClient
+from federation.api.kinds import VERSION
+from federation.api.resources import CLUSTERS, PLACEMENTS
+from tests.integration.control_plane_processes import TOKEN
+from tests.integration.federation import chromium
+from tests.integration.federation.chromium import Page
+from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.integration.web_page import browser as browser
+
+HOSTILE = '<img src=x onerror="window.ran=1"><script>window.ran=1</script>"\'&\u202e'
+VIEWER = "token-of-a-viewer"
+LIVE = "document.getElementById('live').textContent === 'Live'"
+
+
+@pytest.fixture
+async def page(browser: str) -> AsyncIterator[Page]:
+    async with chromium.page(browser) as found:
+        await found.size(1440, 900)
+        yield found
+        assert found.complaints == []
+
+
+@pytest.fixture
+def federation(tmp_path: pathlib.Path) -> Iterator[Endpoint]:
+    tokens = tmp_path / "all-tokens.csv"
+    tokens.write_text(f'{TOKEN},admin,1,"system:masters"\n{VIEWER},viewer,2\n')
+    with federation_apiserver(tmp_path, f"--token-auth-file={tokens}", "--federation-name=demo") as running:
+        yield running
+
+
+@pytest.fixture
+async def api(federation: Endpoint) -> AsyncIterator[ApiClient]:
+    async with ApiClient.from_kubeconfig(federation.kubeconfig) as client:
+        yield client
+
+
+async def add_cluster(api: ApiClient, name: str, region: str, phase: str = "Ready", **more: Any) -> None:
+    address = {"clientCIDR": "0.0.0.0/0", "serverAddress": "https://192.0.2.1"}
+    cluster = {"apiVersion": "federation/v1beta1", "kind": "Cluster", "metadata": {"name": name}}
+    await api.create(CLUSTERS, {**cluster, "spec": {"serverAddressByClientCIDRs": [address]}})
+    status = {
+        "phase": phase,
+        "region": region,
+        "zones": [f"{region[:60]}-a"],
+        "kubernetesVersion": "v1.36.2",
+        "nodes": {"total": 3, "ready": 2},
+        "resources": {"allocatable": {"cpu": "8", "memory": "32Gi"}, "requested": {"cpu": "6800m", "memory": "8Gi"}},
+    }
+    await set_status(api, name, {**status, **more})
+
+
+async def set_status(api: ApiClient, name: str, status: dict[str, Any]) -> None:
+    await api.patch(CLUSTERS, name, {"status": status}, subresource="status", patch_type="merge")
+
+
+async def place(
+    api: ApiClient, namespace: str, name: str, clusters: dict[str, dict[str, Any]], job: bool = False, **spec: Any
+) -> None:
+    """Create a Placement. `clusters` has each member's status and its `wanted` replicas or completions."""
+    version, kind, counted = ("batch/v1", "Job", "completions") if job else ("apps/v1", "Deployment", "replicas")
+    template = {"apiVersion": version, "kind": kind, "namespace": namespace, "name": name, "uid": "1"}
+    wanted = [{"name": cluster, counted: message.pop("wanted", 1)} for cluster, message in clusters.items()]
+    placement = {"apiVersion": VERSION, "kind": "Placement", "metadata": {"name": name, "namespace": namespace}}
+    await api.create(PLACEMENTS, {**placement, "spec": {"template": template, "clusters": wanted, **spec}})
+    status = {"clusters": [{"name": cluster, **message} for cluster, message in clusters.items()]}
+    await api.patch(PLACEMENTS, name, {"status": status}, namespace=namespace, subresource="status", patch_type="merge")
+
+
+async def sign_in(page: Page, url: str, token: str = TOKEN) -> None:
+    await page.open(f"{url}/board/")
+    await page.until("!document.getElementById('sign-in').hidden")
+    await page.run("document.getElementById('token').focus()")
+    await page.type(token)
+    await page.press("Enter")
+
+
+async def text(page: Page, selector: str) -> str:
+    found: str = await page.run(f"document.querySelector({json.dumps(selector)}).innerText")
+    return found
