@@ -210,9 +210,6 @@ class SimulatedTemplates:
     async def wait_synced(self) -> None:
         return
 
-    def knows(self, group: str, kind: str) -> bool:
-        return (group, kind) in self._kinds
-
     def get(self, ref: Ref) -> Object | None:
         found = self._kinds.get((ref.group, ref.kind))
         return found.get(Key(ref.namespace, ref.name)) if found is not None else None

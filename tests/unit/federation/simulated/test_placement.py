@@ -472,7 +472,7 @@ async def test_scaling_schedules_scale_workloads_and_autoscalers(federation: Fed
             "metadata": {"name": name, "namespace": "default"},
             "spec": {
                 "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name},
-                "rules": [{"name": "up", "schedule": "@every 1s", "replicas": 6, **more}],
+                "rules": [{"name": "up", "schedule": "@every 5s", "replicas": 6, **more}],
             },
         }
         await federation.create(SCALING_SCHEDULES, schedule)

@@ -51,9 +51,9 @@ def settings(name: str, **metadata: object) -> Object:
 
 async def test_fresh_server_has_no_templates(templates: Templates) -> None:
     assert list(templates.list()) == []
-    assert templates.knows("apps", "Deployment")
-    assert not templates.knows("", "Pod")
-    assert not templates.knows("federation.hanse.io", "Placement")
+    assert templates.resource_of(Ref("apps", "Deployment", "default", "web"))
+    assert not templates.resource_of(Ref("", "Pod", "default", "web"))
+    assert not templates.resource_of(Ref("federation.hanse.io", "Placement", "default", "web"))
 
 
 async def test_listener_receives_user_changes_but_not_status_updates(templates: Templates, client: ApiClient) -> None:
@@ -91,7 +91,7 @@ async def test_custom_resources_follow_their_crd_and_its_versions(templates: Tem
     events: list[tuple[Ref, Change]] = []
     templates.listen(lambda ref, change: events.append((ref, change)))
     await client.create(DEFINITIONS, definition("v1alpha1"))
-    await until(lambda: templates.knows("example.com", "Widget"))
+    await until(lambda: templates.resource_of(WIDGET))
     assert [one["metadata"]["name"] for one in templates.list_kind("apiextensions.k8s.io", "CustomResourceDefinition")]
     old = Resource("example.com", "v1alpha1", "widgets", "Widget", True)
     body = {"apiVersion": "example.com/v1alpha1", "kind": "Widget", "metadata": {"name": "one", "namespace": "default"}}
@@ -107,7 +107,7 @@ async def test_custom_resources_follow_their_crd_and_its_versions(templates: Tem
     assert found.version == "v1"
 
     await client.delete(DEFINITIONS, "widgets.example.com")
-    await until(lambda: not templates.knows("example.com", "Widget"))
+    await until(lambda: not templates.resource_of(WIDGET))
     assert templates.get(WIDGET) is None
     assert [change for ref, change in events if ref == WIDGET][-1] in (Change.DELETED, Change.MISSING)
 
