@@ -6,6 +6,7 @@ import os
 from collections.abc import AsyncIterator
 from unittest import mock
 
+from cluster.api import resources
 from cluster.client.caching import mutation_detector
 from cluster.controller_manager import manager
 from cluster.controller_manager.context import ManagerSettings
@@ -58,10 +59,15 @@ class _Credentials:
         await asyncio.Event().wait()
 
 
-async def settle(api: MemoryApi, limit: float = 86400.0) -> None:
-    """Wait until there have been no writes for QUIET seconds. Fails after `limit`."""
+async def settle(api: MemoryApi, limit: float = 86400.0, quiet: float = QUIET) -> None:
+    """
+    Wait until there have been no writes for `quiet` seconds. Fails after `limit`.
+
+    Events do not count, because a controller that retries a lasting failure keeps reporting it.
+    """
     async with asyncio.timeout(limit):
-        seen = -1
-        while seen != api.store.revision:
-            seen = api.store.revision
-            await asyncio.sleep(QUIET)
+        while True:
+            seen = len(api.store.log)
+            await asyncio.sleep(quiet)
+            if all(change.place == resources.EVENTS.qualified for change in api.store.log[seen:]):
+                return

@@ -15,7 +15,6 @@ import multiprocessing
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 
-from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.machinery.objects import Object
 from tests.compare.control_plane import ApiServer, running_api_server
@@ -23,6 +22,7 @@ from tests.compare.controllers.player import OBSERVED, Cluster, Player
 from tests.compare.controllers.steps import resource_of
 from tests.compare.suite import Observations, Scenario
 from tests.fakes import virtual_time
+from tests.fakes.controller_world import settle
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 
 Components = Callable[[MemoryApi], contextlib.AbstractAsyncContextManager]
@@ -45,16 +45,10 @@ def _play_all(components: Components, histories: Sequence[Scenario]) -> Observat
 
 async def _play(components: Components, history: Scenario) -> Object:
     api = MemoryApi(admission=True)
-
-    async def settle() -> None:
-        while True:
-            seen = len(api.store.log)
-            await asyncio.sleep(_QUIET_SECONDS)
-            if all(change.place == resources.EVENTS.qualified for change in api.store.log[seen:]):
-                return
-
     async with components(api):
-        return await Player(Cluster(MemoryClient(api), api.list, settle), history).play()
+        return await Player(
+            Cluster(MemoryClient(api), api.list, lambda: settle(api, quiet=_QUIET_SECONDS)), history
+        ).play()
 
 
 @contextlib.asynccontextmanager
