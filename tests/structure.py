@@ -1,7 +1,8 @@
 """
-Check for import cycles and overfull folders: `python -m tests.structure`, run by `make lint`.
+Check for import cycles, overfull folders and imports from test modules.
 
-Imports inside functions and under TYPE_CHECKING count too, because a reader has to follow them as well.
+`make lint` runs `python -m tests.structure`. Imports inside functions and under TYPE_CHECKING count too, because a
+reader has to follow them as well.
 """
 
 import ast
@@ -47,8 +48,18 @@ def cycles(graph: Mapping[str, set[str]]) -> list[list[str]]:
     return [[name, *sorted(to)] for name, to in sorted(left.items())]
 
 
+def imports_from_test_modules(root: Path) -> Iterator[str]:
+    """Yield a message for each file in tests/ that imports a test module, which pytest would then load twice."""
+    paths = [path.relative_to(root) for path in sorted((root / "tests").rglob("*.py"))]
+    test_modules = {".".join(path.with_suffix("").parts) for path in paths if path.name.startswith("test_")}
+    for path in paths:
+        for name in sorted(set(imports((root / path).read_text(), test_modules))):
+            yield f"{path} imports the test module {name}; move what they share to a helper module or a conftest.py"
+
+
 def main() -> int:
-    paths = modules(Path(__file__).parents[1])
+    root = Path(__file__).parents[1]
+    paths = modules(root)
     graph = {name: set(imports(path.read_text(), paths.keys())) - {name} for name, path in paths.items()}
     problems = [f"{name} is on an import cycle through {', '.join(to)}" for name, *to in cycles(graph)]
     sizes = Counter(path.parent for path in paths.values() if path.name != "__init__.py")
@@ -57,6 +68,7 @@ def main() -> int:
         for folder, size in sorted(sizes.items())
         if size > MAX_MODULES
     ]
+    problems += imports_from_test_modules(root)
     print(*problems, sep="\n", end="\n" if problems else "")
     return 1 if problems else 0
 
