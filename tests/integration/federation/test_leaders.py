@@ -6,6 +6,7 @@ import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from cluster.api import resources
@@ -41,15 +42,22 @@ async def test_standby_takes_over_when_the_leader_is_killed(federation: ApiClien
         lease = await federation.get(LEASES, LEASE, namespace="federation-system")
         return str(lease["spec"].get("holderIdentity") or "")
 
+    async def renew_time() -> str:
+        return (await federation.get(LEASES, LEASE, namespace="federation-system"))["spec"]["renewTime"]
+
+    async def is_renewed_after(earlier: str) -> bool:
+        return await renew_time() > earlier
+
     await federation.create(CLUSTERS, cluster("east"))
     await federation.create(resources.CONFIG_MAPS, config_map("before"))
     with contextlib.ExitStack() as stack:
         first = stack.enter_context(_manager(tmp_path, "first"))
         await until_passes(lambda: is_placed("before"), "the first one works", timeout=60)
         leader = await holder()
-        stack.enter_context(_manager(tmp_path, "second"))
-        standby_log = tmp_path / "second.log"
-        await until(lambda: f"is held by {leader}" in standby_log.read_text(), "the second one to find the leader")
+        standby = psutil.Process(stack.enter_context(_manager(tmp_path, "second")).pid)
+        await until(lambda: any(tcp.raddr for tcp in standby.net_connections("tcp")), "the second one to connect")
+        renewed = await renew_time()
+        await until(lambda: is_renewed_after(renewed), "the lease to be renewed")
         assert await holder() == leader
         first.kill()
         await federation.create(resources.CONFIG_MAPS, config_map("after"))
