@@ -95,8 +95,8 @@ FEDERATION = Format("a federation's configuration")
 class NewerFormatError(Exception):
     """The file is valid but was written by a newer version of Hanse, which is needed to read it."""
 
-    def __init__(self, where: str, why: str, writer: str) -> None:
-        self.what = f"a newer version of Hanse wrote {where}"
+    def __init__(self, location: str, why: str, writer: str) -> None:
+        self.what = f"a newer version of Hanse wrote {location}"
         self.why = why
         self.next_step = f"Use Hanse {writer} or newer." if writer else "Use the version that wrote it, or a newer one."
         super().__init__(f"{self.what}: {self.why}. {self.next_step}")
@@ -107,11 +107,11 @@ def with_version_header(format_: Format, content: Mapping[str, Any]) -> Content:
     return {"format": format_.number, "hanse": VERSION, **content}
 
 
-def migrate_to_current(format_: Format, reported: Any, where: str) -> Content:
+def migrate_to_current(format_: Format, reported: Any, location: str) -> Content:
     """
     Migrate decoded JSON to the current format and strip the version keys.
 
-    `where` names the file in errors. Raises NewerFormatError, or TypeError if the data is not a JSON object.
+    `location` names the file in errors. Raises NewerFormatError, or TypeError if the data is not a JSON object.
     """
     if not isinstance(reported, dict):
         raise TypeError(f"expected a JSON object, got {type(reported).__name__}")
@@ -119,24 +119,24 @@ def migrate_to_current(format_: Format, reported: Any, where: str) -> Content:
     if not isinstance(number, int):
         return _migrated(format_, 1, reported)
     content = {key: value for key, value in reported.items() if key not in ("format", "hanse")}
-    _refuse_newer(format_, number, reported, where)
+    _refuse_newer(format_, number, reported, location)
     return _migrated(format_, number, content)
 
 
-def parsed(format_: Format, reported: Any, where: str, parse: Callable[[Content], Parsed]) -> Parsed:
+def parsed(format_: Format, reported: Any, location: str, parse: Callable[[Content], Parsed]) -> Parsed:
     """
     Migrate the content and pass it to `parse`.
 
     Raises the errors of both steps, except that a parse error in a file from a newer version becomes NewerFormatError,
     because such a file is not corrupt.
     """
-    content = migrate_to_current(format_, reported, where)
+    content = migrate_to_current(format_, reported, location)
     try:
         return parse(content)
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         writer = str(reported.get("hanse") or "")
         if _numbers(writer) > _numbers(VERSION):
-            raise NewerFormatError(where, f"Hanse {VERSION} cannot read it ({error})", writer) from error
+            raise NewerFormatError(location, f"Hanse {VERSION} cannot read it ({error})", writer) from error
         raise
 
 
@@ -156,14 +156,14 @@ def missing_header(format_: Format, path: Path) -> str:
     return "" if number == format_.number else header_line(format_)
 
 
-def migrate_lines(format_: Format, text: str, where: str) -> Iterator[Content]:
+def migrate_lines(format_: Format, text: str, location: str) -> Iterator[Content]:
     """Yield each line's object in the current format, skipping lines truncated by a crash. Raises NewerFormatError."""
     number = 1
     for line in text.splitlines():
         reported = _parse_line(line)
         if isinstance(reported.get("format"), int):
             number = reported["format"]
-            _refuse_newer(format_, number, reported, where)
+            _refuse_newer(format_, number, reported, location)
         elif reported:
             yield _migrated(format_, number, reported)
 
@@ -176,10 +176,10 @@ def _parse_line(line: str) -> Content:
     return reported if isinstance(reported, dict) else {}
 
 
-def _refuse_newer(format_: Format, number: int, reported: Content, where: str) -> None:
+def _refuse_newer(format_: Format, number: int, reported: Content, location: str) -> None:
     if number > format_.number:
-        why = f"{format_.what} has format {number} there, and Hanse {VERSION} reads up to {format_.number}"
-        raise NewerFormatError(where, why, str(reported.get("hanse") or ""))
+        detail = f"{format_.what} has format {number} there, and Hanse {VERSION} reads up to {format_.number}"
+        raise NewerFormatError(location, detail, str(reported.get("hanse") or ""))
 
 
 def _migrated(format_: Format, number: int, content: Content) -> Content:

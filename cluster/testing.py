@@ -146,8 +146,10 @@ def _wait_ready(process: "subprocess.Popen[bytes]", kubeconfig: Path, log: Path)
     while not kubeconfig.exists():
         ended = process.poll() is not None
         if ended or monotonic() > deadline:
-            what = f"exited with code {process.returncode}" if ended else f"was not ready within {START_SECONDS:.0f} s"
-            raise StartError(f"the control plane {what}: {_log_tail(log)}")
+            outcome = (
+                f"exited with code {process.returncode}" if ended else f"was not ready within {START_SECONDS:.0f} s"
+            )
+            raise StartError(f"the control plane {outcome}: {_log_tail(log)}")
         time.sleep(0.01)
 
 
@@ -197,8 +199,8 @@ def _settings(config: pytest.Config) -> dict[str, Any]:
 
 
 def _nodes(config: pytest.Config) -> int:
-    given = config.getoption("--hanse-nodes")
-    text = config.getini("hanse_nodes") if given is None else str(given)
+    option = config.getoption("--hanse-nodes")
+    text = config.getini("hanse_nodes") if option is None else str(option)
     if not text.isdecimal():
         raise pytest.UsageError(f"hanse_nodes is {text!r}; expected a number of nodes")
     return int(text)

@@ -69,8 +69,8 @@ APPLICATION: tuple[dict[str, Any], ...] = (
 
 def hanse_home() -> Path:
     """Return $HANSE_HOME, or ~/.hanse by default."""
-    given = os.environ.get("HANSE_HOME", "")
-    return Path(given).expanduser().absolute() if given else Path.home() / ".hanse"
+    configured = os.environ.get("HANSE_HOME", "")
+    return Path(configured).expanduser().absolute() if configured else Path.home() / ".hanse"
 
 
 class TrialError(Exception):
@@ -125,7 +125,7 @@ class Trial:
         """Create the clusters and the federation concurrently, then join the members and deploy the application."""
         with ThreadPoolExecutor() as pool:
             for done in [
-                *(pool.submit(self.make_cluster, one) for one in self.regions),
+                *(pool.submit(self.make_cluster, trial_region) for trial_region in self.regions),
                 pool.submit(self.make_federation),
             ]:
                 done.result()
@@ -145,12 +145,12 @@ class Trial:
         self.tell(f"cluster {self.cluster(region)} of {region.nodes} nodes is ready")
 
     def make_federation(self) -> None:
-        where = (
+        location_flags = (
             [f"--nodes={self.hosts}"]
             if self.hosts
             else [f"--secure-port={self.secure_port}", f"--dns-port={self.dns_port}"]
         )
-        self.federate("init", self.name, f"--dns-zone={self.zone}", *where)
+        self.federate("init", self.name, f"--dns-zone={self.zone}", *location_flags)
         self.tell(f"federation {self.name} is ready")
 
     def join(self, region: Region) -> None:
@@ -159,8 +159,8 @@ class Trial:
         self.tell(f"cluster {region.name} is a member")
 
     def create_application(self) -> None:
-        self.kubectl("apply", "--server-side", "-f", "-", stdin="\n---\n".join(json.dumps(one) for one in APPLICATION))
-        everywhere = {one.name for one in self.regions}
+        self.kubectl("apply", "--server-side", "-f", "-", stdin="\n---\n".join(json.dumps(obj) for obj in APPLICATION))
+        everywhere = {region.name for region in self.regions}
         try:
             self.wait("every member serves the application", lambda: self.serving() == everywhere)
         except TrialError as error:
@@ -170,7 +170,9 @@ class Trial:
         """Delete the parts that exist."""
         if (self.home / "federations" / self.name).exists():
             self.federate("destroy", self.name)
-        existing = [one for one in map(self.cluster, self.regions) if (self.home / "clusters" / one).exists()]
+        existing = [
+            cluster for cluster in map(self.cluster, self.regions) if (self.home / "clusters" / cluster).exists()
+        ]
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda cluster: self.provision("destroy", cluster, "--purge"), existing))
 
@@ -205,25 +207,25 @@ class Trial:
     def name_servers(self) -> list[tuple[str, int]]:
         if not self.hosts:
             return [("127.0.0.1", self.dns_port)]
-        found = json.loads(self.federate("status", self.name, "--json"))["hosts"]
-        return [(host["address"], 53) for host in found]
+        hosts = json.loads(self.federate("status", self.name, "--json"))["hosts"]
+        return [(host["address"], 53) for host in hosts]
 
     def replicas(self) -> dict[str, int]:
         """Return the application's ready Pods in each region, as seen through the federation API."""
         pods = json.loads(self.kubectl("get", "pods", "-l", "app=web", "-o", "json"))["items"]
-        found = {region.name: 0 for region in self.regions}
+        counts = {region.name: 0 for region in self.regions}
         for pod in pods:
             ready = any(c["type"] == "Ready" and c["status"] == "True" for c in pod["status"].get("conditions", ()))
             if ready and "deletionTimestamp" not in pod["metadata"]:
-                found[pod["metadata"]["labels"]["federation.hanse.io/cluster"]] += 1
-        return found
+                counts[pod["metadata"]["labels"]["federation.hanse.io/cluster"]] += 1
+        return counts
 
-    def wait(self, what: str, holds: Callable[[], bool], seconds: float = WAIT_TIMEOUT) -> float:
+    def wait(self, description: str, holds: Callable[[], bool], seconds: float = WAIT_TIMEOUT) -> float:
         """Wait for a condition and return the elapsed seconds. Raises TrialError on a timeout."""
         began = monotonic()
         while not holds():
             if monotonic() - began > seconds:
-                raise TrialError(f"{what}: timed out after {seconds:g} s; see `federate status {self.name}`")
+                raise TrialError(f"{description}: timed out after {seconds:g} s; see `federate status {self.name}`")
             time.sleep(0.3)
         return monotonic() - began
 
@@ -256,11 +258,11 @@ def main(argv: Iterable[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m federation.trial", description=__doc__)
     parser.add_argument("name", nargs="?", default="demo")
     parser.add_argument("--hosts", type=int, default=0, help="control plane machines: 1 or 3, or 0 for this machine")
-    given = parser.parse_args(None if argv is None else list(argv))
+    flags = parser.parse_args(None if argv is None else list(argv))
     began = monotonic()
     trial = Trial(
-        name=given.name,
-        hosts=given.hosts,
+        name=flags.name,
+        hosts=flags.hosts,
         tell=lambda line: print(f"{monotonic() - began:6.1f} s  {line}", flush=True),  # noqa: T201
     )
     try:

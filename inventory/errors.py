@@ -21,8 +21,8 @@ class FieldError:
 
     def __str__(self) -> str:
         location = f"{self.line}:{self.column}: " if self.line else ""
-        where = dotted(self.path)
-        return f"{location}{where}: {self.message}" if where else f"{location}{self.message}"
+        field = dotted(self.path)
+        return f"{location}{field}: {self.message}" if field else f"{location}{self.message}"
 
 
 class InvalidInventoryError(Exception):
@@ -55,7 +55,7 @@ def not_allowed(value: str, pattern: str, pattern_help: str = "") -> str:
     return f'"{value}" is not allowed; {f"expected {pattern_help}" if pattern_help else f"it must match {pattern}"}'
 
 
-def did_you_mean(given: str, known: Iterable[str]) -> str:
+def did_you_mean(word: str, known: Iterable[str]) -> str:
     """Return a suggestion such as `; did you mean "hosts"?`, or "" if no known name is similar."""
-    near = difflib.get_close_matches(given.lower(), list(known), n=1, cutoff=0.6)
+    near = difflib.get_close_matches(word.lower(), list(known), n=1, cutoff=0.6)
     return f'; did you mean "{near[0]}"?' if near else ""

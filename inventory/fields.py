@@ -263,8 +263,8 @@ LOGS: Final[Mapping[str, Field]] = {
 }
 
 HOOKS: Final[Mapping[str, Field]] = {
-    f"{moment}_{event}": Field(kind="words", description=f"Playbooks to run {moment} {what}.")
-    for event, what in (
+    f"{moment}_{event}": Field(kind="words", description=f"Playbooks to run {moment} {activity}.")
+    for event, activity in (
         ("provision", "provisioning hosts"),
         ("drain", "draining a node"),
         ("upgrade", "upgrading a host"),

@@ -81,15 +81,15 @@ def load_cluster(
     """
     document = parse(text)
     checker = _Checker()
-    given = checker.section(document.value, fields.CLUSTER, ()) if not document.faults else {}
+    values = checker.section(document.value, fields.CLUSTER, ()) if not document.faults else {}
     errors = [*document.faults, *checker.faults]
-    if "pools" in given:
+    if "pools" in values:
         errors.append(FieldError(("pools",), _NO_POOLS))
     spec = None
     if not errors:
-        errors += settings.reference_errors(given, is_federation=federation is not None)
+        errors += settings.reference_errors(values, is_federation=federation is not None)
     if not errors:
-        spec = _build(given, name)
+        spec = _build(values, name)
         if federation:
             errors += [FieldError(("hosts", n, "roles"), _NO_ROLES) for n, host in enumerate(spec.hosts) if host.roles]
             spec = topology.with_federation_roles(dataclasses.replace(spec, federation=federation))
@@ -182,17 +182,17 @@ class _Checker:
             return {}
         checked: dict[str, Any] = {}
         for key, item in value.items():
-            here = (*path, key)
+            key_path = (*path, key)
             if field.choices and key not in field.choices:
                 hint = did_you_mean(key, field.choices) or f"; valid keys are {', '.join(field.choices)}"
-                self.faults.append(FieldError(here, f"unknown key{hint}"))
+                self.faults.append(FieldError(key_path, f"unknown key{hint}"))
             else:
-                self._text(key, field, here)
+                self._text(key, field, key_path)
             if field.kind == "map":
-                checked[key] = self.section({} if item is None else item, field.section or {}, here)
+                checked[key] = self.section({} if item is None else item, field.section or {}, key_path)
             else:
                 text = str(item).lower() if isinstance(item, bool | int | float) else item
-                checked[key] = self._plain(text, Field(kind="string", description=""), here)
+                checked[key] = self._plain(text, Field(kind="string", description=""), key_path)
         return checked
 
     def _plain(self, value: Any, field: Field, path: Path) -> Any:
@@ -221,9 +221,9 @@ class _Checker:
         elif field.kind == "address":
             self._address(value, path)
         elif field.kind == "addresses":
-            self._families([self._address(one, path) for one in value.split(",")], value, path)
+            self._families([self._address(address, path) for address in value.split(",")], value, path)
         elif field.kind == "networks":
-            self._families([self._network(one, path) for one in value.split(",")], value, path)
+            self._families([self._network(network, path) for network in value.split(",")], value, path)
         elif field.choices and value not in field.choices:
             hint = did_you_mean(value, field.choices) or f"; allowed values are {', '.join(field.choices)}"
             self.faults.append(FieldError(path, f'unknown value "{value}"{hint}'))
@@ -283,65 +283,67 @@ class _Checker:
         self.faults.append(FieldError(path, f"expected {_KIND_NAMES[kind]}, got {shown}"))
 
 
-def _build(given: Mapping[str, Any], name: str) -> ClusterSpec:
-    network = dict(given.get("network", {}))
+def _build(values: Mapping[str, Any], name: str) -> ClusterSpec:
+    network = dict(values.get("network", {}))
     if "pod_network" in network:
         network["pod_network"] = PodNetwork(network["pod_network"])
     if "load_balancer_addresses" in network:
         network["load_balancer_addresses"] = tuple(network["load_balancer_addresses"])
-    control_plane = {k: v for k, v in given.get("control_plane", {}).items() if k not in setting_fields.CONTROL_PLANE}
+    control_plane = {k: v for k, v in values.get("control_plane", {}).items() if k not in setting_fields.CONTROL_PLANE}
     if "extra_names" in control_plane:
         control_plane["extra_names"] = tuple(control_plane["extra_names"])
     return ClusterSpec(
-        name=name or given.get("name", "dev"),
-        hosts=tuple(_build_host(host, given) for host in given["hosts"]),
+        name=name or values.get("name", "dev"),
+        hosts=tuple(_build_host(host, values) for host in values["hosts"]),
         provider=Provider.STATIC,
-        kubernetes_version=given.get("kubernetes_version", "1.36"),
-        etcd=EtcdSettings(**given.get("etcd", {})),
+        kubernetes_version=values.get("kubernetes_version", "1.36"),
+        etcd=EtcdSettings(**values.get("etcd", {})),
         network=NetworkSettings(**network),
         control_plane=ControlPlaneSettings(**control_plane),
-        logs=LogSettings(**given.get("logs", {})),
-        addons=tuple(given.get("addons", [])),
-        hooks={hook: tuple(playbooks) for hook, playbooks in given.get("hooks", {}).items()},
-        monitoring=_monitoring(given["monitoring"]) if given.get("monitoring") is not None else None,
-        bgp=_bgp(given["bgp"]) if "bgp" in given else None,
-        components=tuple(_component(name, build) for name, build in given.get("components", {}).items()),
-        settings=settings.cluster_settings(given),
-        hardening=hardening_settings(given.get("hardening", {})),
+        logs=LogSettings(**values.get("logs", {})),
+        addons=tuple(values.get("addons", [])),
+        hooks={hook: tuple(playbooks) for hook, playbooks in values.get("hooks", {}).items()},
+        monitoring=_monitoring(values["monitoring"]) if values.get("monitoring") is not None else None,
+        bgp=_bgp(values["bgp"]) if "bgp" in values else None,
+        components=tuple(_component(name, build) for name, build in values.get("components", {}).items()),
+        settings=settings.cluster_settings(values),
+        hardening=hardening_settings(values.get("hardening", {})),
     )
 
 
-def _component(name: str, given: Mapping[str, Any]) -> ComponentBuild:
+def _component(name: str, values: Mapping[str, Any]) -> ComponentBuild:
     downloads = tuple(
         ComponentDownload(architecture=key, url=download["url"], sha256=download["sha256"].lower())
-        for key, download in given.items()
+        for key, download in values.items()
         if key != "version"
     )
-    return ComponentBuild(name=name, version=given["version"].removeprefix("v"), downloads=downloads)
+    return ComponentBuild(name=name, version=values["version"].removeprefix("v"), downloads=downloads)
 
 
-def _bgp(given: Mapping[str, Any]) -> BgpSettings:
-    return BgpSettings(**{**given, "routers": tuple(BgpRouter(**router) for router in given["routers"])})
+def _bgp(values: Mapping[str, Any]) -> BgpSettings:
+    return BgpSettings(**{**values, "routers": tuple(BgpRouter(**router) for router in values["routers"])})
 
 
-def _monitoring(given: Mapping[str, Any]) -> MonitoringSettings:
-    settings: dict[str, Any] = {key: tuple(one) if isinstance(one, list) else one for key, one in given.items()}
+def _monitoring(values: Mapping[str, Any]) -> MonitoringSettings:
+    settings: dict[str, Any] = {
+        key: tuple(setting) if isinstance(setting, list) else setting for key, setting in values.items()
+    }
     return MonitoringSettings(**settings)
 
 
-def _build_host(given: Mapping[str, Any], cluster: Mapping[str, Any]) -> HostSpec:
-    layers = settings.layers_of(given, cluster)
-    roles = frozenset(Role.CONTROL_PLANE if role == "master" else Role(role) for role in given.get("roles", []))
-    address, _, second_address = given["address"].partition(",")
+def _build_host(values: Mapping[str, Any], cluster: Mapping[str, Any]) -> HostSpec:
+    layers = settings.layers_of(values, cluster)
+    roles = frozenset(Role.CONTROL_PLANE if role == "master" else Role(role) for role in values.get("roles", []))
+    address, _, second_address = values["address"].partition(",")
     return HostSpec(
-        name=given["name"],
+        name=values["name"],
         address=address,
         second_address=str(ipaddress.ip_address(second_address)) if second_address else "",
         roles=roles,
-        ssh=SshSettings(**{**cluster.get("ssh", {}), **given.get("ssh", {})}),
+        ssh=SshSettings(**{**cluster.get("ssh", {}), **values.get("ssh", {})}),
         labels=settings.merged(layers, "labels"),
         taints=settings.merged_taints(layers),
         settings=settings.node_settings(layers),
         runs_kube_proxy=cluster.get("network", {}).get("kube_proxy", True),
-        interface=given.get("interface", ""),
+        interface=values.get("interface", ""),
     )

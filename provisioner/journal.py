@@ -40,16 +40,16 @@ class Journal:
         """
         if not self._path.exists():
             return []
-        found: dict[tuple[str, str], JournalEntry] = {}
+        by_key: dict[tuple[str, str], JournalEntry] = {}
         with known_format():
             for reported in migrate_lines(JOURNAL, self._path.read_text(), str(self._path)):
                 try:
-                    made = JournalEntry(**reported)
+                    entry = JournalEntry(**reported)
                 except TypeError:
                     continue
                 # The first entry has the value from before Hanse's first run.
-                found.setdefault((made.kind, made.name), made)
-        return list(found.values())
+                by_key.setdefault((entry.kind, entry.name), entry)
+        return list(by_key.values())
 
     def record_creation(self, kind: str, name: str, before: str = "") -> None:
         """Record a resource. Call this before creating it."""
@@ -57,7 +57,7 @@ class Journal:
 
     def record_creations(self, kind: str, resources: Mapping[str, str]) -> None:
         """Record resources, given as name -> `before`, in one write. Call this before creating any of them."""
-        known = {made.name for made in self.entries() if made.kind == kind}
+        known = {entry.name for entry in self.entries() if entry.kind == kind}
         new = [JournalEntry(kind, name, before) for name, before in resources.items() if name not in known]
         if new:
             append_line(self._path, missing_header(JOURNAL, self._path) + "".join(map(_line_of, new)))
@@ -69,9 +69,9 @@ class Journal:
     def record_removals(self, kind: str, names: Collection[str]) -> None:
         """Delete the entries of resources in one write. Call this after removing all of them."""
         if removed := {(kind, name) for name in names}:
-            rest = [made for made in self.entries() if (made.kind, made.name) not in removed]
+            rest = [entry for entry in self.entries() if (entry.kind, entry.name) not in removed]
             write_atomically(self._path, "".join([header_line(JOURNAL), *map(_line_of, rest)]).encode())
 
 
-def _line_of(made: JournalEntry) -> str:
-    return json.dumps(asdict(made)) + "\n"
+def _line_of(entry: JournalEntry) -> str:
+    return json.dumps(asdict(entry)) + "\n"

@@ -39,8 +39,8 @@ class PlainProgress:
         self._start = monotonic()
 
     def line(self, text: str, host: str = "") -> None:
-        where = f"{host}: " if host else ""
-        self._write(f"{monotonic() - self._start:6.1f} s  {where}{text}")
+        prefix = f"{host}: " if host else ""
+        self._write(f"{monotonic() - self._start:6.1f} s  {prefix}{text}")
 
     @contextlib.contextmanager
     def phase(self, title: str) -> Iterator[None]:

@@ -225,7 +225,10 @@ def with_architectures(
         source = ensure_bundle(home.cache, report, missing, components)
     _link_archives(home, bundle)
     _link_archives(home, source)
-    checksums = {**source.checksums, **{one: bundle.checksums[one] for one in bundle.architectures}}
+    checksums = {
+        **source.checksums,
+        **{architecture: bundle.checksums[architecture] for architecture in bundle.architectures},
+    }
     if (state := read_release_state(home)) and state.current.digest == bundle.digest:
         _write(home, replace(state, current=replace(state.current, checksums=checksums)))
     return replace(bundle, directory=_archives(home), checksums=checksums)
@@ -245,7 +248,9 @@ def runtime_archive(home: ClusterHome, machine: str, report: Report) -> Path | N
         built_bundle(home.cache),
         *(imported(home.cache, digest) for digest in imported_digests(home.cache)),
     ]
-    return ensure_runtime_archive(home.cache, architecture, [one for one in candidates if one], report)
+    return ensure_runtime_archive(
+        home.cache, architecture, [candidate for candidate in candidates if candidate], report
+    )
 
 
 def find_bundle(
@@ -263,8 +268,8 @@ def find_bundle(
     for release in (state.current, state.earlier) if state else ():
         if release and release.digest == digest and (release.architectures or digest in everywhere):
             return replace(release, versions=everywhere.get(digest, release.versions))
-    if found := imported(home.cache, digest):
-        return found
+    if bundle := imported(home.cache, digest):
+        return bundle
     if (installed := built_bundle(home.cache, components)) is not None and installed.digest == digest:
         return installed
     if digest in everywhere:
@@ -285,8 +290,15 @@ def _store_archives(home: ClusterHome, bundle: Bundle) -> Bundle:
     """Store the archives, and include those that `with_architectures` added while the release was being installed."""
     _link_archives(home, bundle)
     stored = replace(bundle, directory=_archives(home))
-    added = [one for one in Architecture if one not in bundle.checksums and stored.archive(one).exists()]
-    checksums = {**bundle.checksums, **{one: file_sha256(stored.archive(one)) for one in added}}
+    added = [
+        architecture
+        for architecture in Architecture
+        if architecture not in bundle.checksums and stored.archive(architecture).exists()
+    ]
+    checksums = {
+        **bundle.checksums,
+        **{architecture: file_sha256(stored.archive(architecture)) for architecture in added},
+    }
     return replace(stored, checksums=checksums)
 
 

@@ -263,16 +263,16 @@ def current_command() -> str:
 
 def record_of(reported: Any) -> ClusterRecord:
     """Build a record from JSON. Raises TypeError or AttributeError if it is malformed."""
-    roles = {host: tuple(has) for host, has in (reported.get("roles") or {}).items()}
+    roles = {host: tuple(host_roles) for host, host_roles in (reported.get("roles") or {}).items()}
     served: dict[str, Any] = {
-        key: tuple(one) if isinstance(one, list) else one for key, one in (reported.get("served") or {}).items()
+        key: tuple(value) if isinstance(value, list) else value for key, value in (reported.get("served") or {}).items()
     }
     cloud: dict[str, Any] = {
-        key: tuple(one) if isinstance(one, list) else one for key, one in (reported.get("cloud") or {}).items()
+        key: tuple(value) if isinstance(value, list) else value for key, value in (reported.get("cloud") or {}).items()
     }
-    given = cloud.get("given")
+    existing_network = cloud.get("given")
     if machines := cloud.get("machine_of_host"):
-        cloud["machine_of_host"] = {host: machine_from_json(one) for host, one in machines.items()}
+        cloud["machine_of_host"] = {host: machine_from_json(machine) for host, machine in machines.items()}
     read = {
         "absent": tuple(reported.get("absent") or ()),
         "addons": tuple(reported.get("addons") or ()),
@@ -281,7 +281,9 @@ def record_of(reported: Any) -> ClusterRecord:
         "pools": pools_from_json(reported.get("pools") or {}),
         "roles": roles,
         "served": ZoneSettings(**served),
-        "cloud": CloudSettings(**{**cloud, "given": ExistingNetwork(**given) if given else None}) if cloud else None,
+        "cloud": CloudSettings(**{**cloud, "given": ExistingNetwork(**existing_network) if existing_network else None})
+        if cloud
+        else None,
     }
     return ClusterRecord(**{**reported, **read})
 

@@ -79,14 +79,14 @@ class Reviews:
             raise BadRequest("token is required for TokenReview in authentication")
         audiences = list(spec.get("audiences") or self._authenticator.audiences)
         try:
-            found = await self._authenticator.authenticate_token(token, audiences)
+            authenticated = await self._authenticator.authenticate_token(token, audiences)
         except TokenRejected as rejected:
             return {**obj, "status": {"user": {}, "error": f"[invalid bearer token, {rejected}]"}}
-        if found is None:
+        if authenticated is None:
             return {**obj, "status": {"user": {}, "error": "invalid bearer token"}}
-        status: Object = {"authenticated": True, "user": user_info(found.user)}
-        if found.audiences:
-            status["audiences"] = list(found.audiences)
+        status: Object = {"authenticated": True, "user": user_info(authenticated.user)}
+        if authenticated.audiences:
+            status["audiences"] = list(authenticated.audiences)
         return {**obj, "status": status}
 
     def _self(self, obj: Object, user: UserInfo) -> Object:
@@ -111,12 +111,12 @@ class Reviews:
         rules, incomplete, error = self._authorizer.rules_for(user, namespace)
         status: Object = {"resourceRules": [], "nonResourceRules": [], "incomplete": incomplete}
         for rule in rules:
-            given = rule.to_object()
+            rule_object = rule.to_object()
             if rule.resources:
-                given.pop("nonResourceURLs", None)
-                status["resourceRules"].append(given)
+                rule_object.pop("nonResourceURLs", None)
+                status["resourceRules"].append(rule_object)
             if rule.non_resource_urls:
-                urls = {"verbs": given["verbs"], "nonResourceURLs": list(rule.non_resource_urls)}
+                urls = {"verbs": rule_object["verbs"], "nonResourceURLs": list(rule.non_resource_urls)}
                 status["nonResourceRules"].append(urls)
         if error:
             status["evaluationError"] = error
@@ -126,14 +126,16 @@ class Reviews:
 
 def _selector_errors(obj: Object) -> list[str]:
     """Return errors for selectors with unknown operators, which newer clients may send. They are ignored."""
-    attributes, found = (obj.get("spec") or {}).get("resourceAttributes") or {}, []
+    attributes, errors = (obj.get("spec") or {}).get("resourceAttributes") or {}, []
     for key in ("fieldSelector", "labelSelector"):
-        operators = [one.get("operator") for one in (attributes.get(key) or {}).get("requirements") or ()]
+        operators = [
+            requirement.get("operator") for requirement in (attributes.get(key) or {}).get("requirements") or ()
+        ]
         known = [operator in SET_OPERATORS for operator in operators]
         if not all(known):
-            how = "partially ignored" if any(known) else "ignored"
-            found.append(f"spec.resourceAttributes.{key} {how} due to parse error")
-    return found
+            effect = "partially ignored" if any(known) else "ignored"
+            errors.append(f"spec.resourceAttributes.{key} {effect} due to parse error")
+    return errors
 
 
 def _check(resource: Resource, obj: Object) -> None:

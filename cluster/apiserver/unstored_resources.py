@@ -26,31 +26,31 @@ class ReviewServer:
         self._reviews = reviews
         self._etcd = etcd
 
-    async def serve(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse | None:
+    async def serve(self, request: web.BaseRequest, route: Route, user: UserInfo) -> web.StreamResponse | None:
         """Serve a virtual resource, or return None for any other resource."""
-        if self._metrics is not None and (measured := await self._metrics.serve(found)) is not None:
+        if self._metrics is not None and (measured := await self._metrics.serve(route)) is not None:
             return measured
-        resource = resources.by_path(found.group, found.version, found.resource)
+        resource = resources.by_path(route.group, route.version, route.resource)
         if resource is None:
             return None
         if resource.plural == "componentstatuses":
-            return await self._component_statuses(found, resource, request.headers.get("Accept", ""))
-        if (found.group, found.resource) not in REVIEWS or found.name:
+            return await self._component_statuses(route, resource, request.headers.get("Accept", ""))
+        if (route.group, route.resource) not in REVIEWS or route.name:
             return None
-        if found.verb != "create":
+        if route.verb != "create":
             raise method_not_allowed()
         negotiate(request.headers.get("Accept", ""), transforms=False)
-        write_options.check_write(found, "CreateOptions")
+        write_options.check_write(route, "CreateOptions")
         obj = await read_object(request, user, resource.kind)
         large = threads.is_large(await request.read())
         await threads.run_if(large, user, rules.normalize, resource, obj)
         if resource.plural not in _UNTRACKED:
             manager = manager_of(request.headers.get("User-Agent", ""))
             await threads.run_if(large, user, rules.managed_fields.on_update, resource, None, obj, manager, now_text())
-        response = await self._reviews.handle_review(resource, obj, user, found.namespace)
+        response = await self._reviews.handle_review(resource, obj, user, route.namespace)
         return responses.json(response, 201)
 
-    async def _component_statuses(self, found: Route, resource: resources.Resource, accept: str) -> web.Response:
+    async def _component_statuses(self, route: Route, resource: resources.Resource, accept: str) -> web.Response:
         view = negotiate(accept)
         try:
             await self._etcd.status()
@@ -61,8 +61,8 @@ class ReviewServer:
         if not healthy:
             condition["error"] = message
         item: Object = {"metadata": {"name": "etcd-0"}, "conditions": [condition]}
-        if found.name not in ("", "etcd-0"):
-            raise not_found("", "componentstatus", found.name)
+        if route.name not in ("", "etcd-0"):
+            raise not_found("", "componentstatus", route.name)
         answer: Object = {"kind": "ComponentStatus", "apiVersion": "v1", **item}
         if view.shape == TABLE:
             version = f"meta.k8s.io/{view.version}"
@@ -70,7 +70,7 @@ class ReviewServer:
             rows = [{"cells": printers.cells(resource, item, utc_now()), "object": shown}]
             head = {"kind": "Table", "apiVersion": version, "metadata": {}}
             answer = {**head, "columnDefinitions": printers.columns(resource), "rows": rows}
-        elif not found.name:
+        elif not route.name:
             answer = {"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": [item]}
         response = responses.json(answer)
         responses.add_warnings(response, ["v1 ComponentStatus is deprecated in v1.19+"])

@@ -94,10 +94,10 @@ class Correlator:
     def correlate(self, event: Object) -> tuple[Object, _Sent] | None:
         """Return the Event to send and its send record, or None if the object is rate-limited."""
         now = self._clock()
-        about = event["involvedObject"]
-        where = tuple(str(about.get(k) or "") for k in ("kind", "namespace", "name", "uid", "fieldPath"))
+        involved = event["involvedObject"]
+        object_key = tuple(str(involved.get(k) or "") for k in ("kind", "namespace", "name", "uid", "fieldPath"))
         source = (event["source"]["component"], event["source"].get("host", ""))
-        similar_key = (*source, *where, event["type"], event["reason"])
+        similar_key = (*source, *object_key, event["type"], event["reason"])
         similar = self._similar.get(similar_key) or _Similar()
         if now - similar.last > AGGREGATE_INTERVAL:
             similar.messages.clear()
@@ -112,7 +112,7 @@ class Correlator:
             key = (*similar_key, "combined")
         size = size_of(key)  # the other keys are a part of it
         self._similar.put(similar_key, similar, size + size_of(*similar.messages) + KIB)
-        bucket_key = (*source, *where, event["type"])
+        bucket_key = (*source, *object_key, event["type"])
         bucket = self._buckets.use(bucket_key) or self._buckets.put(bucket_key, _TokenBucket(at=now), size + 100)
         if not bucket.take(now):
             return None
@@ -141,19 +141,19 @@ class EventRecorder:
         self, obj: Object, event_type: str, reason: str, message: str, *, action: str = "", field_path: str = ""
     ) -> None:
         """Queue an Event. `event_type` is Normal or Warning; `obj` needs kind and apiVersion, as from an informer."""
-        about = reference_to(obj)
+        involved = reference_to(obj)
         if field_path:
-            about["fieldPath"] = field_path
+            involved["fieldPath"] = field_path
         now = format_time(utc_now())
         self._last_suffix = max(self._last_suffix + 1, time.time_ns())
         event: Object = {
             "apiVersion": "v1",
             "kind": "Event",
             "metadata": {
-                "name": f"{about.get('name', '')}.{self._last_suffix:x}",
-                "namespace": about.get("namespace") or "default",
+                "name": f"{involved.get('name', '')}.{self._last_suffix:x}",
+                "namespace": involved.get("namespace") or "default",
             },
-            "involvedObject": about,
+            "involvedObject": involved,
             "reason": reason,
             "message": message[:MAX_MESSAGE_LENGTH],
             "source": {"component": self._component, **({"host": self._host} if self._host else {})},

@@ -237,7 +237,7 @@ class Informer:
 
     async def _relist(self) -> None:
         """List all pages at one resourceVersion, then replace the cache atomically."""
-        found: dict[Key, Object] = {}
+        listed: dict[Key, Object] = {}
         continue_ = ""
         while True:
             page = await self._client.list(
@@ -254,12 +254,12 @@ class Informer:
             for item in page.get("items") or ():
                 item["kind"], item["apiVersion"] = kind, api_version
                 key, obj = self._transform(item)
-                found[key] = obj
+                listed[key] = obj
             metadata = page.get("metadata") or {}
             continue_ = metadata.get("continue") or ""
             if not continue_:
                 break
-        self._replace_all(found)
+        self._replace_all(listed)
         self._advance(str(metadata.get("resourceVersion") or ""))
         self._synced.set()
 
@@ -307,17 +307,17 @@ class Informer:
             self._sharer.share(obj, self._objects.get(key))
         return key, obj
 
-    def _replace_all(self, found: Mapping[Key, Object]) -> None:
+    def _replace_all(self, listed: Mapping[Key, Object]) -> None:
         self.catching_up = True
         try:
-            self._apply_list(found)
+            self._apply_list(listed)
         finally:
             self.catching_up = False
 
-    def _apply_list(self, found: Mapping[Key, Object]) -> None:
-        for key in [key for key in self._objects if key not in found]:
+    def _apply_list(self, listed: Mapping[Key, Object]) -> None:
+        for key in [key for key in self._objects if key not in listed]:
             self._remove(key, None)
-        for key, obj in found.items():
+        for key, obj in listed.items():
             old = self._objects.get(key)
             if old is not None and old["metadata"].get("uid") != obj["metadata"].get("uid"):
                 self._remove(key, None)  # deleted and recreated while the watch was down

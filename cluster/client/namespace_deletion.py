@@ -90,12 +90,12 @@ def conditions_for(remains: Remains, before: Sequence[Object], now: datetime.dat
         ),
     }
     known = {c["type"]: c for c in before}
-    found = []
+    conditions = []
     for kind, (bad, bad_reason, bad_message, good_reason, good_message) in facts.items():
         status = "True" if bad else "False"
         old = known.get(kind)
         since = old["lastTransitionTime"] if old is not None and old["status"] == status else format_time(now)
-        found.append(
+        conditions.append(
             {
                 "type": kind,
                 "status": status,
@@ -104,7 +104,7 @@ def conditions_for(remains: Remains, before: Sequence[Object], now: datetime.dat
                 "message": bad_message if bad else good_message,
             }
         )
-    return found
+    return conditions
 
 
 class EmptyNamespaces:
@@ -134,10 +134,10 @@ class EmptyNamespaces:
     async def empty(self, namespace: str) -> Remains:
         """Delete as much of the namespace's content as possible. Raises ApiError if discovery fails completely."""
         remains = Remains()
-        found, remains.discovery_failed = await preferred_resources(self._client)
+        served, remains.discovery_failed = await preferred_resources(self._client)
         stages: dict[int, list[Resource]] = {}
         others = []
-        for resource in deletable(found):
+        for resource in deletable(served):
             stage = self._stage(resource)
             if stage is None:
                 others.append(resource)

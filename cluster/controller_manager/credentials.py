@@ -94,8 +94,8 @@ class ControllerCredentials:
                 await self.renew(self._clients)
                 wait = self._granted * RENEW_AT
             except* ApiError as failures:
-                why = failures.exceptions[0]
-                log.warning("cannot renew the controllers' tokens, trying again in %g s: %s", RETRY_DELAY, why)
+                cause = failures.exceptions[0]
+                log.warning("cannot renew the controllers' tokens, trying again in %g s: %s", RETRY_DELAY, cause)
                 wait = RETRY_DELAY
 
     async def renew(self, accounts: Iterable[str]) -> None:

@@ -68,17 +68,20 @@ def _pod(pod: Object) -> Iterator[Sample]:
     if status.get("reason"):
         yield "pod_status_reason", {"reason": status["reason"]}, 1.0
     for container in spec["containers"]:
-        given, where = container.get("resources") or {}, {"container": container["name"], "node": node}
-        yield from _amounts("pod_container_resource_requests", given.get("requests"), **where)
-        yield from _amounts("pod_container_resource_limits", given.get("limits"), **where)
+        requirements, container_labels = (
+            container.get("resources") or {},
+            {"container": container["name"], "node": node},
+        )
+        yield from _amounts("pod_container_resource_requests", requirements.get("requests"), **container_labels)
+        yield from _amounts("pod_container_resource_limits", requirements.get("limits"), **container_labels)
     for container in status.get("containerStatuses") or ():
         yield from _container(container)
 
 
 def _container(message: Object) -> Iterator[Sample]:
     labels, state = {"container": message["name"]}, message.get("state") or {}
-    about = {"image": message.get("image") or "", "image_id": message.get("imageID") or "", "container_id": ""}
-    yield "pod_container_info", {**labels, **about, "container_id": message.get("containerID") or ""}, 1.0
+    image_labels = {"image": message.get("image") or "", "image_id": message.get("imageID") or "", "container_id": ""}
+    yield "pod_container_info", {**labels, **image_labels, "container_id": message.get("containerID") or ""}, 1.0
     yield "pod_container_status_restarts_total", labels, float(message.get("restartCount") or 0)
     yield "pod_container_status_ready", labels, float(bool(message.get("ready")))
     for name in ("running", "waiting", "terminated"):
@@ -142,9 +145,9 @@ def _stateful_set(obj: Object) -> Iterator[Sample]:
         "updatedReplicas": "status_replicas_updated",
     }  # fmt: skip
     yield from _workload("statefulset", {"replicas": "replicas"}, status)(obj)
-    for which in ("current", "update"):
-        if revision := (obj.get("status") or {}).get(f"{which}Revision"):
-            yield f"statefulset_status_{which}_revision", {"revision": revision}, 1.0
+    for role in ("current", "update"):
+        if revision := (obj.get("status") or {}).get(f"{role}Revision"):
+            yield f"statefulset_status_{role}_revision", {"revision": revision}, 1.0
 
 
 def _job(obj: Object) -> Iterator[Sample]:

@@ -22,8 +22,8 @@ LONGEST_SECONDS = 2**31
 def condition(obj: Object, kind: str) -> Object | None:
     for entry in (obj.get("status") or {}).get("conditions") or ():
         if entry.get("type") == kind:
-            found: Object = entry
-            return found
+            matching: Object = entry
+            return matching
     return None
 
 
@@ -115,15 +115,15 @@ def in_order_of_deletion(
         cost_rank = int(cost) if cost.lstrip("-").isdigit() else 0
         return (*_stage(pod), cost_rank, -on_node[pod["spec"].get("nodeName") or ""])
 
-    def compare(one: _Ranked, other: _Ranked) -> int:
-        if one.rank != other.rank:
-            return -1 if one.rank < other.rank else 1
-        if one.ready_at != other.ready_at:
-            return _younger_first(one.ready_at, other.ready_at, moment) or _by_uid(one, other)
-        if one.restarts != other.restarts:
-            return -1 if one.restarts > other.restarts else 1
-        if one.created != other.created:
-            return _younger_first(one.created, other.created, moment) or _by_uid(one, other)
+    def compare(first: _Ranked, other: _Ranked) -> int:
+        if first.rank != other.rank:
+            return -1 if first.rank < other.rank else 1
+        if first.ready_at != other.ready_at:
+            return _younger_first(first.ready_at, other.ready_at, moment) or _by_uid(first, other)
+        if first.restarts != other.restarts:
+            return -1 if first.restarts > other.restarts else 1
+        if first.created != other.created:
+            return _younger_first(first.created, other.created, moment) or _by_uid(first, other)
         return 0
 
     ranked = [_Ranked(pod, rank(pod), _ready_at(pod), _most_restarts(pod), _created(pod)) for pod in pods]
@@ -159,19 +159,19 @@ class _Ranked:
     created: float
 
 
-def _younger_first(one: float, other: float, now: float) -> int:
+def _younger_first(first: float, other: float, now: float) -> int:
     """Compare two times by the magnitude of their age. An unknown time (0) is the newest."""
-    if not one or not other:
-        return -1 if not one else 1
-    return _magnitude(now - one) - _magnitude(now - other)
+    if not first or not other:
+        return -1 if not first else 1
+    return _magnitude(now - first) - _magnitude(now - other)
 
 
 def _magnitude(seconds: float) -> int:
     return int(math.log2(seconds * 1e9)) if seconds > 0 else -1
 
 
-def _by_uid(one: _Ranked, other: _Ranked) -> int:
-    return -1 if one.pod["metadata"].get("uid", "") < other.pod["metadata"].get("uid", "") else 1
+def _by_uid(first: _Ranked, other: _Ranked) -> int:
+    return -1 if first.pod["metadata"].get("uid", "") < other.pod["metadata"].get("uid", "") else 1
 
 
 def _ready_at(pod: Object) -> float:

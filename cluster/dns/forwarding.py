@@ -242,5 +242,5 @@ def read_resolvers(path: Path, own: str) -> list[tuple[str, int]]:
     except FileNotFoundError:
         log.warning("%s does not exist: names outside the cluster cannot be resolved", path)
         return []
-    found = [line.split()[1] for line in lines if line.startswith("nameserver") and len(line.split()) > 1]
-    return [(address, 53) for address in dict.fromkeys(found) if address != own and ":" not in address]
+    resolvers = [line.split()[1] for line in lines if line.startswith("nameserver") and len(line.split()) > 1]
+    return [(address, 53) for address in dict.fromkeys(resolvers) if address != own and ":" not in address]

@@ -65,9 +65,9 @@ class Budgets:
     def charge(self, namespace: str, cost: Cost) -> str:
         """Add the cost and return an empty string, or return why it does not fit."""
         total = self.used.get(namespace, Cost()) + cost
-        if not (why := excess(total)):
+        if not (problem := excess(total)):
             self.used[namespace] = total
-        return why
+        return problem
 
 
 def shortened(message: str) -> str:

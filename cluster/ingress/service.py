@@ -162,8 +162,8 @@ class IngressService:
         elif is_external_name(service):
             self._trigger_sync()
 
-    def _node_changed(self, each: Object) -> None:
-        if each["kind"] == "Node" or is_node_slice(each):
+    def _node_changed(self, node: Object) -> None:
+        if node["kind"] == "Node" or is_node_slice(node):
             self._leader.trigger_sync()
 
     def _default_certificate(self) -> Certificate:
@@ -198,7 +198,7 @@ class IngressService:
             self._services.list(),
             self._slices.list(),
             self._nodes.list(),
-            own=[each.address for addresses in psutil.net_if_addrs().values() for each in addresses],
+            own=[entry.address for addresses in psutil.net_if_addrs().values() for entry in addresses],
             pod_networks=self._settings.pod_networks,
             node_local=self._settings.haproxy_settings.forbidden_destinations,
             grants=self._gateways.grants(),
@@ -213,10 +213,10 @@ class IngressService:
         refusals = list(refusals)
         self._gateways.refused(refusals)
         reasons: dict[Owner, dict[str, None]] = {}
-        for each in refusals:
-            reasons.setdefault(each.owner, {})[shortened(f"HAProxy rejected it: {each.why}")] = None
+        for refusal in refusals:
+            reasons.setdefault(refusal.owner, {})[shortened(f"HAProxy rejected it: {refusal.why}")] = None
         self._refusals = [
-            Note(owner, "Refused", why) for owner, own in reasons.items() for why in list(own)[:MAX_PROBLEMS]
+            Note(owner, "Refused", message) for owner, own in reasons.items() for message in list(own)[:MAX_PROBLEMS]
         ]
         self._leader.trigger_sync()
 

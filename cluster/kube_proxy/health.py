@@ -82,7 +82,7 @@ class ServiceHealthPorts:
     def touch(self) -> None:
         self._wake.set()
 
-    def _wanted(self) -> dict[int, Key]:
+    def _desired_ports(self) -> dict[int, Key]:
         return {s.health_check_port: key for key, s in self._services().items() if s.health_check_port}
 
     async def run(self) -> None:
@@ -91,7 +91,7 @@ class ServiceHealthPorts:
             while True:
                 await self._wake.wait()
                 self._wake.clear()
-                wanted = self._wanted()
+                wanted = self._desired_ports()
                 for port in set(self._open) - set(wanted):
                     await self._open.pop(port).cleanup()
                 for port in set(wanted) - set(self._open):
@@ -116,7 +116,7 @@ class ServiceHealthPorts:
         self._open[port] = runner
 
     def _answer(self, port: int) -> web.Response:
-        key = self._wanted().get(port)
+        key = self._desired_ports().get(port)
         if key is None:
             return web.Response(status=404)
         count = self._services()[key].local_backends

@@ -134,10 +134,10 @@ class ServiceProxy:
             except TimeoutError:
                 await self._check_table()
 
-    def _report_failure(self, why: str) -> None:
-        if bool(why) != self.is_refused:
-            self.is_refused = bool(why)
-            notify_failing(why)
+    def _report_failure(self, message: str) -> None:
+        if bool(message) != self.is_refused:
+            self.is_refused = bool(message)
+            notify_failing(message)
 
     async def _check_table(self) -> None:
         if self.last_success and not await asyncio.to_thread(table_exists, self._nftables, TABLE, self._family):
@@ -222,10 +222,10 @@ def stale_flows(old: ProxiedService | None, new: ProxiedService | None) -> list[
     """Return the UDP frontends that lost a backend or got their first, whose other flows must be deleted."""
     before, after = _udp(old), _udp(new)
     stale = []
-    for where, backends in before.items():
-        if not backends <= after.get(where, frozenset()):
-            stale.append(Stale(*where, after.get(where, frozenset())))
-    stale += [Stale(*where, b) for where, b in after.items() if b and not before.get(where)]
+    for frontend, backends in before.items():
+        if not backends <= after.get(frontend, frozenset()):
+            stale.append(Stale(*frontend, after.get(frontend, frozenset())))
+    stale += [Stale(*target, b) for target, b in after.items() if b and not before.get(target)]
     return stale
 
 
@@ -234,19 +234,23 @@ def stale_host_flows(before: Rules, after: Rules, node_networks: Iterable[str]) 
     single = [network.partition("/") for network in node_networks]
     own = [address for address, _, size in single if int(size) == family_of(address).bits]
     old, new = _udp_host_ports(before, own), _udp_host_ports(after, own)
-    return [Stale(*where, new.get(where, frozenset())) for where in {**old, **new} if old.get(where) != new.get(where)]
+    return [
+        Stale(*frontend, new.get(frontend, frozenset()))
+        for frontend in {**old, **new}
+        if old.get(frontend) != new.get(frontend)
+    ]
 
 
 def _udp_host_ports(rules: Rules, own: Iterable[str]) -> dict[tuple[str, int], frozenset[Backend]]:
-    found = {}
+    backends = {}
     for name in ("host-ports", "host-ports-by-ip"):
-        for what, value in rules.elements.get(name, {}).items():
-            *address, protocol, port = what.split(" . ")
+        for element_key, value in rules.elements.get(name, {}).items():
+            *address, protocol, port = element_key.split(" . ")
             backend, _, number = value.partition(" . ")
             if protocol == "udp":
-                for each in address or own:
-                    found[each, int(port)] = frozenset({Backend(backend, int(number))})
-    return found
+                for host_address in address or own:
+                    backends[host_address, int(port)] = frozenset({Backend(backend, int(number))})
+    return backends
 
 
 def _udp(service: ProxiedService | None) -> dict[tuple[str, int], frozenset[Backend]]:

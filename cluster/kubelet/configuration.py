@@ -207,41 +207,41 @@ def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
             f"the kubelet's configuration has kind {document.get('kind')!r}, not KubeletConfiguration:"
             " give --config a file of that kind"
         )
-    found: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
     for file_field, setting in FILE_FIELDS.items():
         if document.get(file_field) is not None:
-            found[setting] = document[file_field]
+            settings[setting] = document[file_field]
     for file_field, setting in FILE_DURATIONS.items():
         if interval := seconds(str(document.get(file_field) or "0")):  # as upstream, 0 selects the default
-            found[setting] = interval
-    if "status_interval" in found:
-        found.setdefault("report_interval", found["status_interval"])
+            settings[setting] = interval
+    if "status_interval" in settings:
+        settings.setdefault("report_interval", settings["status_interval"])
     if document.get("containerLogMaxSize"):
-        found["log_max_size"] = _size("containerLogMaxSize", document["containerLogMaxSize"])
+        settings["log_max_size"] = _size("containerLogMaxSize", document["containerLogMaxSize"])
     if document.get("clusterDNS"):
-        found["cluster_dns"] = tuple(document["clusterDNS"])
+        settings["cluster_dns"] = tuple(document["clusterDNS"])
     if document.get("allowedUnsafeSysctls"):
-        found["allowed_unsafe_sysctls"] = checked_sysctls(document["allowedUnsafeSysctls"])
+        settings["allowed_unsafe_sysctls"] = checked_sysctls(document["allowedUnsafeSysctls"])
     if periods := _shutdown_periods(document):
-        found["shutdown_periods"] = periods
+        settings["shutdown_periods"] = periods
     if document.get("registerWithTaints"):
-        found["taints"] = tuple(document["registerWithTaints"])
+        settings["taints"] = tuple(document["registerWithTaints"])
     authentication = document.get("authentication") or {}
     if ca := (authentication.get("x509") or {}).get("clientCAFile"):
-        found["client_ca_file"] = ca
+        settings["client_ca_file"] = ca
     if (anonymous := (authentication.get("anonymous") or {}).get("enabled")) is not None:
-        found["anonymous_auth"] = anonymous
+        settings["anonymous_auth"] = anonymous
     if mode := (document.get("authorization") or {}).get("mode"):
-        found["authorization_mode"] = mode
+        settings["authorization_mode"] = mode
     if period := (document.get("crashLoopBackOff") or {}).get("maxContainerRestartPeriod"):
-        found["max_restart_wait"] = seconds(str(period))
-        if not 1 <= found["max_restart_wait"] <= 300:
+        settings["max_restart_wait"] = seconds(str(period))
+        if not 1 <= settings["max_restart_wait"] <= 300:
             raise SettingsError(f"crashLoopBackOff.maxContainerRestartPeriod {period} is not between 1s and 300s")
-    found |= _eviction(document)
-    found |= _managers(document)
-    found |= _image_verification(document)
-    _check_types(found)
-    return found
+    settings |= _eviction(document)
+    settings |= _managers(document)
+    settings |= _image_verification(document)
+    _check_types(settings)
+    return settings
 
 
 _CPU_OPTIONS = ("full-pcpus-only", "strict-cpu-reservation")
@@ -255,12 +255,12 @@ CHOICES: Mapping[str, tuple[str, tuple[str, ...]]] = {
 
 def _managers(document: Mapping[str, Any]) -> dict[str, Any]:
     """Parse the CPU, memory and topology manager settings. Raises SettingsError."""
-    found: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
     for file_field, (setting, choices) in CHOICES.items():
         if (value := document.get(file_field)) is not None:
             if value not in choices:
                 raise SettingsError(f"{file_field} {value!r} is not one of {', '.join(choices)}")
-            found[setting] = value
+            settings[setting] = value
     options = {str(name) for name, on in (document.get("cpuManagerPolicyOptions") or {}).items() if str(on) == "true"}
     if unknown := options.difference(_CPU_OPTIONS):
         raise SettingsError(
@@ -268,19 +268,20 @@ def _managers(document: Mapping[str, Any]) -> dict[str, Any]:
         )
     if document.get("topologyManagerPolicyOptions"):
         raise SettingsError("topologyManagerPolicyOptions is not supported")
-    found |= {"cpu_options": frozenset(options)} if options else {}
+    settings |= {"cpu_options": frozenset(options)} if options else {}
     if document.get("cpuManagerReconcilePeriod"):
-        found["cpu_reconcile_interval"] = seconds(str(document["cpuManagerReconcilePeriod"]))
+        settings["cpu_reconcile_interval"] = seconds(str(document["cpuManagerReconcilePeriod"]))
     if reserved := document.get("reservedSystemCPUs"):
         count = len(_cpus(str(reserved)))
-        found["reserved_cpus"] = str(reserved)
-        found["system_reserved"] = {**(document.get("systemReserved") or {}), "cpu": str(count)}
-        found["kube_reserved"] = {n: q for n, q in (document.get("kubeReserved") or {}).items() if n != "cpu"}
+        settings["reserved_cpus"] = str(reserved)
+        settings["system_reserved"] = {**(document.get("systemReserved") or {}), "cpu": str(count)}
+        settings["kube_reserved"] = {n: q for n, q in (document.get("kubeReserved") or {}).items() if n != "cpu"}
     if memory := document.get("reservedMemory"):
-        found["reserved_memory"] = {
-            int(one["numaNode"]): amount_of(str(one["limits"].get("memory") or "0"), 0) for one in memory
+        settings["reserved_memory"] = {
+            int(reservation["numaNode"]): amount_of(str(reservation["limits"].get("memory") or "0"), 0)
+            for reservation in memory
         }
-    return found
+    return settings
 
 
 def _image_verification(document: Mapping[str, Any]) -> dict[str, Any]:
@@ -298,8 +299,8 @@ def _image_verification(document: Mapping[str, Any]) -> dict[str, Any]:
         raise SettingsError(f"preloadedImagesVerificationAllowlist is a list for the policy {verification.ALLOWLISTED}")
     patterns = tuple(map(str, allowlist))
     for pattern in patterns:
-        if why := verification.allowlist_error(pattern):
-            raise SettingsError(f"preloadedImagesVerificationAllowlist: {pattern!r}: {why}")
+        if problem := verification.allowlist_error(pattern):
+            raise SettingsError(f"preloadedImagesVerificationAllowlist: {pattern!r}: {problem}")
     return {"image_verification_policy": policy, "image_verification_allowlist": patterns} if policy else {}
 
 
@@ -329,26 +330,26 @@ def _eviction(document: Mapping[str, Any]) -> dict[str, Any]:
         thresholds_of(hard, soft, grace, reclaim)
     except ValueError as error:
         raise SettingsError(f"the kubelet's configuration: {error}") from error
-    found: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
     for signal, setting in ((Signal.MEMORY, "eviction_memory"), (Signal.NODEFS, "eviction_disk")):
         if signal in hard:
             amount = hard.pop(signal)
-            found[setting] = "0" if amount in ("0%", "100%") else amount
+            settings[setting] = "0" if amount in ("0%", "100%") else amount
     if hard:
-        found["eviction_hard"] = {**DEFAULTS, **hard}
-    found |= {"eviction_soft": soft, "eviction_soft_grace": grace, "eviction_minimum_reclaim": reclaim}
+        settings["eviction_hard"] = {**DEFAULTS, **hard}
+    settings |= {"eviction_soft": soft, "eviction_soft_grace": grace, "eviction_minimum_reclaim": reclaim}
     if document.get("evictionMaxPodGracePeriod") is not None:
-        found["eviction_max_grace"] = document["evictionMaxPodGracePeriod"]
+        settings["eviction_max_grace"] = document["evictionMaxPodGracePeriod"]
     if document.get("evictionPressureTransitionPeriod") is not None:
-        found["eviction_transition"] = seconds(str(document["evictionPressureTransitionPeriod"]))
-    return found
+        settings["eviction_transition"] = seconds(str(document["evictionPressureTransitionPeriod"]))
+    return settings
 
 
 def _shutdown_periods(document: Mapping[str, Any]) -> tuple[tuple[int, int], ...]:
     """Parse the shutdown grace periods. Raises SettingsError."""
-    given = document.get("shutdownGracePeriodByPodPriority")
-    if given:
-        return tuple(sorted((int(p["priority"]), int(p["shutdownGracePeriodSeconds"])) for p in given))
+    periods = document.get("shutdownGracePeriodByPodPriority")
+    if periods:
+        return tuple(sorted((int(p["priority"]), int(p["shutdownGracePeriodSeconds"])) for p in periods))
     total = seconds(document.get("shutdownGracePeriod") or "0s")
     critical = seconds(document.get("shutdownGracePeriodCriticalPods") or "0s")
     if critical > total:
@@ -368,9 +369,9 @@ def seconds(text: str) -> float:
     return sum(float(number) * _UNITS[unit] for number, unit in parts)
 
 
-def _check_types(found: Mapping[str, Any]) -> None:
+def _check_types(settings: Mapping[str, Any]) -> None:
     kinds = {f.name: f.type for f in fields(KubeletSettings)}
-    for name, value in found.items():
+    for name, value in settings.items():
         wanted = kinds[name]
         if wanted in (int, str, bool) and (not isinstance(value, wanted) or (wanted is int and value is True)):
             raise SettingsError(f"kubelet setting {name}: {value!r} is not of type {wanted.__name__}")
@@ -394,12 +395,12 @@ def load_configuration(path: str, directory: str = "") -> dict[str, Any]:
                 raise SettingsError(f"{file} in --config-dir must have kind: KubeletConfiguration")
             document = merge_patch.apply(document, part)
     tracked = _TrackedDocument(document)
-    given = from_configuration(tracked)
+    settings = from_configuration(tracked)
     # A readOnlyPort of 0 turns that port off, and this kubelet never opens it.
     implied = {"apiVersion"} if document.get("readOnlyPort") else {"apiVersion", "readOnlyPort"}
     if unused := document.keys() - tracked.read - implied:
         log.warning("these fields of the KubeletConfiguration have no effect: %s", ", ".join(sorted(map(str, unused))))
-    return given
+    return settings
 
 
 class _TrackedDocument(UserDict[str, Any]):
@@ -434,8 +435,8 @@ def _read(path: str, flag: str) -> dict[str, Any]:
 
 def checked_sysctls(patterns: Sequence[str]) -> tuple[str, ...]:
     """Validate allowed unsafe sysctls. Raises SettingsError if one is not namespaced."""
-    if wrong := unnamespaced(patterns):
-        raise SettingsError(f"the sysctls {', '.join(wrong)} are not known to be namespaced: pods cannot set them")
+    if invalid := unnamespaced(patterns):
+        raise SettingsError(f"the sysctls {', '.join(invalid)} are not known to be namespaced: pods cannot set them")
     return tuple(patterns)
 
 

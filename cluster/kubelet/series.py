@@ -109,9 +109,9 @@ def count_exit(kind: str, run: Container) -> None:
         TERMINATED.inc(_CONTAINER_TYPES.get(kind, "init_container"), str(run.exit_code), run.reason)
 
 
-def count_volumes(wanted: Iterable[str], made: Iterable[str]) -> None:
+def count_volumes(wanted: Iterable[str], mounted: Iterable[str]) -> None:
     """Count desired and actual volumes by plugin name. A plugin without volumes left reports zero."""
-    for state, plugins in (("desired_state_of_world", Counted(wanted)), ("actual_state_of_world", Counted(made))):
+    for state, plugins in (("desired_state_of_world", Counted(wanted)), ("actual_state_of_world", Counted(mounted))):
         for plugin in _seen_plugins | plugins.keys():
             VOLUMES.set(plugins[plugin], plugin, state)
         _seen_plugins.update(plugins)

@@ -125,22 +125,22 @@ class NodeApi:
         except KubeconfigError as error:
             log.warning("cannot load the kubeconfig: %s", error)
             return None
-        why = ""
+        failure = ""
         for _ in config.servers:
             server = config.servers[self._server % len(config.servers)]
             try:
                 status, response = _request(config, server, method, path, body)
                 reported: dict[str, Any] = orjson.loads(response) if status < 300 else {}
             except (OSError, http.client.HTTPException, ValueError) as error:
-                why = f"{server}: {error}"
+                failure = f"{server}: {error}"
             else:
                 if status < 300:
                     return reported
-                why = f"{server}: {status} {response[:300].decode(errors='replace')}"
+                failure = f"{server}: {status} {response[:300].decode(errors='replace')}"
             self._server += 1
         if monotonic() >= self._next_report.get("", 0.0):
             self._next_report[""] = monotonic() + REPORT_INTERVAL
-            log.warning("API request %s %s failed: %s", method, path.partition("?")[0], why)
+            log.warning("API request %s %s failed: %s", method, path.partition("?")[0], failure)
         return None
 
 

@@ -53,10 +53,10 @@ class Sender:
         return monotonic() - since if (since := self.failing_since) else 0.0
 
     def arrived(self) -> list[Batch]:
-        found = []
+        items = []
         while not self._arrived.empty():
-            found.append(self._arrived.get_nowait())
-        return found
+            items.append(self._arrived.get_nowait())
+        return items
 
     def close(self, wait: float) -> None:
         """Stop sending. The next process resends whatever is undelivered after `wait` seconds."""

@@ -155,11 +155,11 @@ class Shipper:
         self._written, self._written_cursor = logs, self._journal.cursor
 
     def _count_lost(self, lost: list[Lost], now: float) -> None:
-        for one in lost:
-            series.LOST.inc(series.NO_ROOM, by=one.lines)
-            log.warning("%s: lost %d lines because the receiver fell too far behind", one.log, one.lines)
-            pod = one.log.partition("/")[0].rpartition("_")[0].replace("_", "/")
-            self._lost[pod] = self._lost.get(pod, 0) + one.lines
+        for loss in lost:
+            series.LOST.inc(series.NO_ROOM, by=loss.lines)
+            log.warning("%s: lost %d lines because the receiver fell too far behind", loss.log, loss.lines)
+            pod = loss.log.partition("/")[0].rpartition("_")[0].replace("_", "/")
+            self._lost[pod] = self._lost.get(pod, 0) + loss.lines
         if self._lost and now - self._reported_at >= REPORT_INTERVAL:
             total, self._reported_at = sum(self._lost.values()), now
             worst = sorted(self._lost, key=lambda pod: -self._lost[pod])[:3]

@@ -69,8 +69,8 @@ class _ByKey:
 
     def __init__(self, requirements: Iterable[Requirement]) -> None:
         groups: dict[tuple[str, str], list[frozenset[str]]] = {}
-        for one in requirements:
-            groups.setdefault((one.key, one.operator), []).append(one.values)
+        for term in requirements:
+            groups.setdefault((term.key, term.operator), []).append(term.values)
         self._required = {key for key, operator in groups if operator not in ("notin", "!")}
         self._requirements: dict[str, list[Requirement]] = {}
         for (key, operator), sets in groups.items():
@@ -82,7 +82,7 @@ class _ByKey:
     def matches(self, labels: Labels) -> bool:
         if len(self._required) > len(labels) or not all(key in labels for key in self._required):
             return False
-        return all(one.matches(labels) for key in labels for one in self._requirements.get(key, ()))
+        return all(term.matches(labels) for key in labels for term in self._requirements.get(key, ()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,14 +151,14 @@ def selector_of(label_selector: Object | None) -> Selector:
     if label_selector is None:
         return NOTHING
     equal = label_selector.get("matchLabels") or {}
-    found = [requirement(key, "in", [value]) for key, value in sorted(equal.items())]
+    requirements = [requirement(key, "in", [value]) for key, value in sorted(equal.items())]
     operators = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!"}
     for expression in label_selector.get("matchExpressions") or ():
         operator = operators.get(expression.get("operator", ""))
         if operator is None:
             raise ValueError(f"{quoted(expression.get('operator', ''))} is not a valid label selector operator")
-        found.append(requirement(expression.get("key", ""), operator, expression.get("values") or []))
-    return Selector(tuple(found))
+        requirements.append(requirement(expression.get("key", ""), operator, expression.get("values") or []))
+    return Selector(tuple(requirements))
 
 
 def validate_labels(labels: Any, path: str) -> list[FieldError]:
@@ -202,9 +202,9 @@ def requirement(key: str, operator: str, values: Iterable[str]) -> Requirement:
         if operator in ("gt", "lt") and not _is_int64(value):
             text = "for 'Gt', 'Lt' operators, the value must be an integer"
             errors.append(str(field_errors.invalid(f"values[{index}]", value, text)))
-        wrong = names.label_value(value)
-        if wrong:
-            errors.append(str(field_errors.invalid(f"values[{index}][{key}]", value, "; ".join(wrong))))
+        problems = names.label_value(value)
+        if problems:
+            errors.append(str(field_errors.invalid(f"values[{index}][{key}]", value, "; ".join(problems))))
     if errors:
         raise ValueError(errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]")
     return Requirement(key, operator, frozenset(ordered))
@@ -216,13 +216,13 @@ def _key_error(key: str) -> FieldError:
 
 def _tokens(text: str) -> list[str]:
     """Split a selector into tokens, followed by an empty string as the end marker."""
-    found: list[str] = []
+    tokens: list[str] = []
     position = 0
     while True:
         match = _TOKEN.match(text, position)
         if match is None or not match[1]:
-            return [*found, ""]
-        found.append(match[1])
+            return [*tokens, ""]
+        tokens.append(match[1])
         position = match.end()
 
 
@@ -234,20 +234,20 @@ class _Parser:
         self._at = 0
 
     def requirements(self) -> list[Requirement]:
-        found: list[Requirement] = []
+        parsed: list[Requirement] = []
         while True:
             word = self._peek()
             if not word:
-                return found
+                return parsed
             if word in _SYMBOLS and word != "!":
                 raise BadRequest(f"found '{word}', expected: !, identifier, or 'end of string'")
             try:
-                found.append(self._requirement())
+                parsed.append(self._requirement())
             except ValueError as error:
                 raise BadRequest(f"unable to parse requirement: {error}") from None
             separator = self._next()
             if not separator:
-                return found
+                return parsed
             if separator != ",":
                 raise BadRequest(f"found '{separator}', expected: ',' or 'end of string'")
             after = self._peek()

@@ -86,9 +86,9 @@ def _send_keep_alive() -> None:
 _WATCHDOG = Watchdog()
 
 
-def notify_failing(why: str) -> bool:
+def notify_failing(message: str) -> bool:
     """Report why the service is failing. An empty reason clears the status."""
-    return notify(f"STATUS={FAILING}{' '.join(why.split())[:300]}" if why else "STATUS=")
+    return notify(f"STATUS={FAILING}{' '.join(message.split())[:300]}" if message else "STATUS=")
 
 
 def failure_reason(status: str) -> str:

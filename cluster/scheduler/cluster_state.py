@@ -128,20 +128,20 @@ class ClusterState:
 
     def domains(self, topology_key: str) -> Mapping[str, set[str]]:
         """Return the Node names for each value of a topology label."""
-        found = self._domains.get(topology_key)
-        if found is None:
-            found = defaultdict(set)
+        nodes_by_value = self._domains.get(topology_key)
+        if nodes_by_value is None:
+            nodes_by_value = defaultdict(set)
             if topology_key in self._unused_topology_keys:
-                return found
+                return nodes_by_value
             for name, info in self.ready.items():
                 value = info.labels.get(topology_key)
                 if value is not None:
-                    found[value].add(name)
-            if found:
-                self._domains[topology_key] = found
+                    nodes_by_value[value].add(name)
+            if nodes_by_value:
+                self._domains[topology_key] = nodes_by_value
             else:
                 self._unused_topology_keys.put(topology_key, None)
-        return found
+        return nodes_by_value
 
     def is_large(self, topology_key: str, value: str) -> bool:
         """Return whether a topology domain is too large for its Nodes to be re-evaluated individually."""

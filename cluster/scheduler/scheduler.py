@@ -251,14 +251,14 @@ class Scheduler:
         self._start(self._status.report(pod, not_scheduled(pod.pod, message, "", SCHEDULER_ERROR)))
         self.queue.put_back(queued, frozenset())
 
-    def _unschedulable(self, queued: QueuedPod, name: str, why: Unschedulable) -> None:
+    def _unschedulable(self, queued: QueuedPod, name: str, failure: Unschedulable) -> None:
         pod = queued.info
-        message = str(why)
+        message = str(failure)
         nominated: str | None = None
         """None leaves the nomination unchanged."""
-        if not why.node_count:
+        if not failure.node_count:
             nominated = ""
-        elif why.reason and "DynamicResources" not in why.plugins:
+        elif failure.reason and "DynamicResources" not in failure.plugins:
             # Upstream's wording for a Pod that was rejected before its resource claims were checked.
             message += " not found"
         else:
@@ -280,7 +280,7 @@ class Scheduler:
         patch = not_scheduled(pod.pod, message, nominated)
         if patch is not None:
             self._start(self._status.report(pod, patch))
-        self.queue.put_back(queued, why.plugins)
+        self.queue.put_back(queued, failure.plugins)
 
     def _preempt(self, pod: PodInfo, name: str) -> Preemption | tuple[str, str | None]:
         """Return a preemption plan, or a message and the new nomination ("" to clear it, None to keep it)."""

@@ -138,9 +138,9 @@ def _reachable(bind_address: str) -> str:
 def _flags(
     wanted: Settings, store: str, directory: Path, identity: Identity, controllers: frozenset[str]
 ) -> options.Options:
-    given = {flag.partition("=")[0] for flag in wanted.apiserver_flags}
+    flag_names = {flag.partition("=")[0] for flag in wanted.apiserver_flags}
     implied = ensure_front_proxy(directory)
-    if "--authorization-config" not in given:
+    if "--authorization-config" not in flag_names:
         implied.append("--authorization-mode=Node,RBAC")
     if "serviceaccount-controller" not in controllers:  # no Pod would be admitted
         implied.append("--disable-admission-plugins=ServiceAccount")

@@ -185,5 +185,5 @@ def _inputs(pod: Object) -> object:
         is_being_deleted(pod),
         notes.get(RUN_SECONDS),
         notes.get(EXIT_CODE),
-        {one["type"]: one.get("status") for one in conditions if one["type"] in gates},
+        {condition["type"]: condition.get("status") for condition in conditions if condition["type"] in gates},
     )

@@ -122,8 +122,8 @@ def _content(addresses: tuple[str, ...], service_address: str) -> CertificateCon
 def _certificate(certificate: Path, key: Path, authority: Authority, wanted: CertificateContent) -> None:
     now = utc_now()
     if certificate.exists() and key.exists():
-        have = certificate.read_bytes()
-        if not needs_renewal(have, wanted, authority.certificate_pem, now=now):
+        existing = certificate.read_bytes()
+        if not needs_renewal(existing, wanted, authority.certificate_pem, now=now):
             return
     pair = issue_key_pair(authority, wanted, now=now, lifetime=SERVING_LIFETIME)
     certificate.unlink(missing_ok=True)

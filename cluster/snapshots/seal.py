@@ -163,8 +163,8 @@ def _format_error(name: str, beginning: bytes) -> SealError | NewerFormatError:
         return SealError(f"{name} is not an encrypted Hanse snapshot")
     if int(known[1]) < _FORMAT:
         return SealError(f"{name} uses a pre-release format that no release can read")
-    why = f"it uses format {int(known[1])}, and Hanse {VERSION} reads format {_FORMAT}"
-    return NewerFormatError(name, why, (known[2] or b"").decode())
+    detail = f"it uses format {int(known[1])}, and Hanse {VERSION} reads format {_FORMAT}"
+    return NewerFormatError(name, detail, (known[2] or b"").decode())
 
 
 def _decryption_cipher(path: Path, ephemeral: bytes, private: bytes) -> AESGCM:

@@ -103,15 +103,15 @@ class Cacher:
     def register(self, place: str) -> WatchCache:
         """Return the cache for a storage prefix, creating it if needed. Custom resources are added at run time."""
         self._released.discard(place)
-        found = self._caches.get(place)
-        if found is None:
-            found = self._caches[place] = WatchCache(place, self.history)
+        cache = self._caches.get(place)
+        if cache is None:
+            cache = self._caches[place] = WatchCache(place, self.history)
             entries: dict[str, Entry] = {}
             hidden: dict[str, UnreadableValue] = {}
             for path in [k for k in self._unclaimed if k.startswith(place + "/")]:
                 self._decode_into(place, path[len(place) + 1 :], *self._unclaimed.pop(path), entries, hidden)
-            self._fill(found, entries, self.revision, hidden)
-        return found
+            self._fill(cache, entries, self.revision, hidden)
+        return cache
 
     def release(self, place: str) -> None:
         """Drop the cache of a deleted CRD with its history, as soon as it holds no objects."""

@@ -160,13 +160,13 @@ class ObjectStore:
         )
         if response.succeeded:
             return write.at(response.header.revision)
-        found = response.responses[0].response_range
+        current = response.responses[0].response_range
         # Identical bytes after an attempt with a lost response mean that the attempt succeeded. Without such an
         # attempt, another writer stored the same bytes, and a caller that counts (such as quota usage) must count
         # again.
-        if repeated and found.kvs and found.kvs[0].value == write.stored:
-            return write.at(found.kvs[0].mod_revision)
-        return found
+        if repeated and current.kvs and current.kvs[0].value == write.stored:
+            return write.at(current.kvs[0].mod_revision)
+        return current
 
     async def remove(self, place: str, namespace: str, name: str, revision: int) -> int:
         """Delete an object if it is still at `revision`, and return the new revision. Raises RevisionConflictError."""
@@ -175,10 +175,10 @@ class ObjectStore:
             [backend.compare_mod(key, revision)], [backend.delete(key)], [backend.get(key)]
         )
         if not response.succeeded:
-            found = response.responses[0].response_range
-            gone = not found.kvs or found.kvs[0].create_revision > revision
+            current = response.responses[0].response_range
+            gone = not current.kvs or current.kvs[0].create_revision > revision
             if not (repeated and gone):
-                raise self._conflict(place, key, found)
+                raise self._conflict(place, key, current)
         return int(response.header.revision)
 
     async def update(

@@ -159,13 +159,13 @@ class WatchCache:
         """Return all changes after `revision`, oldest first. Raises TooOldError if some were discarded."""
         if revision < self._complete_since:
             raise TooOldError(revision, self._complete_since)
-        found = []
+        changes = []
         for change in reversed(self._ring):
             if change.revision <= revision:
                 break
-            found.append(change)
-        found.reverse()
-        return found
+            changes.append(change)
+        changes.reverse()
+        return changes
 
     def subscribe(self, deliver: Deliver, on_reset: Callable[[], None]) -> Callable[[], None]:
         """Call `deliver` synchronously for every later change, in order. Returns a function that unsubscribes."""

@@ -35,8 +35,8 @@ async def observe(federation: ApiClient, cluster: str, clusters: Informer) -> No
     while True:
         changed.clear()
         suspects = probe_targets(clusters.list(), cluster)
-        responses = await asyncio.gather(*(_cluster_responds(one) for one in suspects))
-        seen = {one["metadata"]["name"]: response for one, response in zip(suspects, responses, strict=True)}
+        responses = await asyncio.gather(*(_cluster_responds(suspect) for suspect in suspects))
+        seen = {suspect["metadata"]["name"]: response for suspect, response in zip(suspects, responses, strict=True)}
         own = (clusters.get(Key("", cluster)) or {}).get("status") or {}
         before = own.get("sightings") or []
         now = updated(before, seen, format_time(utc_now()))

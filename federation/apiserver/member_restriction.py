@@ -45,16 +45,20 @@ class MemberRestriction(Plugin):
         # imported late; only needed with agents
         from federation.controllers.member_sync.status_reporter import status_with
 
-        given, old = request.obj.get("status"), _status(request.old)
-        if not isinstance(given, dict):
+        new_status, old = request.obj.get("status"), _status(request.old)
+        if not isinstance(new_status, dict):
             return
-        requested = {**request.obj, "status": {**given, "conditions": old.get("conditions") or []}}
+        requested = {**request.obj, "status": {**new_status, "conditions": old.get("conditions") or []}}
         try:
             computed = status_with(requested, {}, format_time(utc_now()))
-            kept = {one["name"] for one in computed["clusters"]}
-            before = {one["name"] for one in old.get("clusters") or ()}
+            kept = {entry["name"] for entry in computed["clusters"]}
+            before = {entry["name"] for entry in old.get("clusters") or ()}
             # Drop entries of clusters that are no longer referenced. New entries are checked by `validate`.
-            clusters = [one for one in given.get("clusters") or () if one["name"] in kept or one["name"] not in before]
+            clusters = [
+                entry
+                for entry in new_status.get("clusters") or ()
+                if entry["name"] in kept or entry["name"] not in before
+            ]
             request.obj["status"] = {**computed, "clusters": clusters}
         except (KeyError, TypeError, AttributeError):
             return  # validation reports the malformed entry
@@ -97,12 +101,12 @@ def _confirmation_used(request: AdmissionRequest, cluster: str) -> None:
     """Allow an agent to remove the deletion confirmation from its Cluster, and no other change."""
 
     def rest(obj: Object | None) -> Object:
-        found = copy_object(obj or {})
-        metadata = found.get("metadata") or {}
+        stripped = copy_object(obj or {})
+        metadata = stripped.get("metadata") or {}
         annotations = {key: value for key, value in (metadata.pop("annotations", None) or {}).items() if key != CONFIRM}
         for written_by_servers in ("managedFields", "resourceVersion", "generation"):
             metadata.pop(written_by_servers, None)
-        return {**found, "annotations": annotations}
+        return {**stripped, "annotations": annotations}
 
     kept = CONFIRM in (metadata_of(request).get("annotations") or {})
     if request.name != cluster or request.old is None or kept or not json_equal(rest(request.obj), rest(request.old)):
@@ -123,12 +127,12 @@ def _check_placement_update(request: AdmissionRequest, cluster: str) -> None:
         return {key: value for key, value in status.items() if key not in _COMPUTED_FIELDS}
 
     def others(status: Object) -> Object:
-        return {one["name"]: one for one in status.get("clusters") or () if one["name"] != cluster}
+        return {entry["name"]: entry for entry in status.get("clusters") or () if entry["name"] != cluster}
 
     old, new = _status(request.old), _status(request.obj)
     before, after = others(old), others(new)
     # Any writer may drop the entries of clusters that the Placement no longer references.
-    kept = {name: one for name, one in before.items() if name in after}
+    kept = {name: entry for name, entry in before.items() if name in after}
     named = clusters_of(request.old) if request.old is not None else set()
     if not json_equal(rest(old), rest(new)) or not json_equal(after, kept) or (before.keys() - after.keys()) & named:
         raise refuse(request, f"cluster {cluster} may only report its own entry")

@@ -23,7 +23,7 @@ class ReturningMembers:
         path = self._options.client_ca_file
         if not path or not is_proof(token):
             return None
-        own = tuple(one for one in audiences if one in self._options.api_audiences)
+        own = tuple(audience for audience in audiences if audience in self._options.api_audiences)
         if audiences and not own:
             return None
         try:

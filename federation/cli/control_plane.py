@@ -60,7 +60,7 @@ def init(
     provider: str | None,
     accept_new_host_keys: bool,
     ask_become_pass: bool,
-    **given: Any,
+    **settings: Any,
 ) -> None:
     """
     Create a federation control plane, or restart failed services.
@@ -77,30 +77,30 @@ def init(
         inventory=inventory,
         accept_new_host_keys=accept_new_host_keys,
         ask_become_pass=ask_become_pass,
-        cloud=pop_flags(FEDERATION_CLOUD_OPTIONS, given),
-        skipped_checks=given.pop("skipped"),
+        cloud=pop_flags(FEDERATION_CLOUD_OPTIONS, settings),
+        skipped_checks=settings.pop("skipped"),
     )
     with report_errors(as_json):
         homes.check_name(name)
         home = Home(name)
-        given = {**given, **_dns_options(given)}
+        settings = {**settings, **_dns_options(settings)}
         files = ProviderFiles(dns_key_file, dns_credentials_file)
         with home.lock():
             present = home.read()
             if options.given or (present is not None and present.on_hosts):
-                _init_hosts(home, {**given, "data_dir": data_dir}, options, files, as_json)
+                _init_hosts(home, {**settings, "data_dir": data_dir}, options, files, as_json)
                 return
-            at_boot = given.pop("start_at_boot")
-            wanted = _desired_config(home, {**given, "data_dir": str(data_dir.absolute()) if data_dir else None})
+            at_boot = settings.pop("start_at_boot")
+            wanted = _desired_config(home, {**settings, "data_dir": str(data_dir.absolute()) if data_dir else None})
             started, warnings = asyncio.run(control_plane.init(home, wanted, files))
             no_boot = boot.configure(home, at_boot)
         key = home.transfer_key(wanted)
         if as_json:
-            found = {"federation": name, "server": url(wanted), "kubeconfig": str(home.kubeconfig)}
+            result = {"federation": name, "server": url(wanted), "kubeconfig": str(home.kubeconfig)}
             keys = {"dnsTransferKeyFile": str(key)} if key else {}
             print_json(
                 {
-                    **found,
+                    **result,
                     "started": started,
                     "warnings": list(warnings),
                     "startsAtBoot": boot.is_enabled(home) and not no_boot,
@@ -127,9 +127,9 @@ def _print_transfer_key(description: FederationConfig, key: Path | None) -> None
         click.echo(f"Secondaries transfer the zone {description.dns_zone} with the TSIG key in {key}.")
 
 
-def _dns_options(given: dict[str, Any]) -> dict[str, str | None]:
+def _dns_options(settings: dict[str, Any]) -> dict[str, str | None]:
     """Return the DNS secondary options in stored form (None if unset). Raises WrongInputError."""
-    secondaries, key = given["dns_secondaries"], given["dns_transfer_key_file"]
+    secondaries, key = settings["dns_secondaries"], settings["dns_transfer_key_file"]
     return {
         "dns_secondaries": homes.checked_secondaries(secondaries) if secondaries else None,
         "dns_transfer_key_file": str(key.absolute()) if key else None,
@@ -137,23 +137,23 @@ def _dns_options(given: dict[str, Any]) -> dict[str, str | None]:
 
 
 def _init_hosts(
-    home: Home, given: dict[str, Any], options: "HostOptions", files: "ProviderFiles", as_json: bool
+    home: Home, settings: dict[str, Any], options: "HostOptions", files: "ProviderFiles", as_json: bool
 ) -> None:
 
-    here = [f"--{key.replace('_', '-')}" for key in LOCAL_ONLY_OPTIONS if given.pop(key) not in (None, ())]
-    if here:
+    local_flags = [f"--{key.replace('_', '-')}" for key in LOCAL_ONLY_OPTIONS if settings.pop(key) not in (None, ())]
+    if local_flags:
         raise WrongInputError(
-            f"{', '.join(here)} cannot be combined with host options",
+            f"{', '.join(local_flags)} cannot be combined with host options",
             why="a federation on dedicated hosts uses the default ports and directories",
             next_step="Remove one of the options.",
         )
-    wanted = _desired_config(home, given, provider=options.chosen_provider)
+    wanted = _desired_config(home, settings, provider=options.chosen_provider)
     config, changes, warnings = hosts_of_its_own.init(home, wanted, options, progress_printer(as_json), files)
     key = home.transfer_key(config)
     if as_json:
-        found = {"federation": home.name, "server": config.server, "kubeconfig": str(home.kubeconfig)}
+        result = {"federation": home.name, "server": config.server, "kubeconfig": str(home.kubeconfig)}
         keys = {"dnsTransferKeyFile": str(key)} if key else {}
-        print_json({**found, "changes": changes, "warnings": list(warnings), **keys})
+        print_json({**result, "changes": changes, "warnings": list(warnings), **keys})
         return
     _warn(warnings)
     click.echo(f"Federation {home.name} is running on its hosts." if changes else "Everything is up to date.")
@@ -162,10 +162,10 @@ def _init_hosts(
     _print_transfer_key(config, key)
 
 
-def _desired_config(home: Home, given: dict[str, Any], **more: str) -> FederationConfig:
+def _desired_config(home: Home, settings: dict[str, Any], **more: str) -> FederationConfig:
     """Merge the given options over the stored configuration and the defaults. Raises WrongInputError."""
 
-    options = {key: value for key, value in given.items() if value is not None and value != ()}
+    options = {key: value for key, value in settings.items() if value is not None and value != ()}
     if "dns_zone" in options:
         options["dns_zone"] = homes.checked_zone(options["dns_zone"])
     if "bind_address" in options:
@@ -228,7 +228,7 @@ def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable:
                 asyncio.run(members.give_up_all(home))
             if description.on_hosts:
                 hosts_of_its_own.destroy(
-                    home, progress_printer(as_json), [flag for flag, given in flags.items() if given]
+                    home, progress_printer(as_json), [flag for flag, is_set in flags.items() if is_set]
                 )
             else:
                 boot.disable(home)
@@ -274,43 +274,47 @@ def status(name: str | None, as_json: bool) -> None:
     """Show the status of member clusters, placements and DNS. Changes nothing."""
 
     with report_errors(as_json):
-        found = asyncio.run(control_plane.status(homes.select_home(name)))
+        report = asyncio.run(control_plane.status(homes.select_home(name)))
         if as_json:
-            print_json(found)
+            print_json(report)
             return
-        for line in format_status(found, utc_now()):
+        for line in format_status(report, utc_now()):
             click.echo(line)
 
 
-def format_status(found: dict[str, Any], now: dt.datetime) -> Iterator[str]:
+def format_status(report: dict[str, Any], now: dt.datetime) -> Iterator[str]:
     """Format the result of `control_plane.status` for the terminal."""
-    yield f"Federation {found['name']} at {found['server']}, zone {found['dnsZone']}"
-    if found["hosts"]:
-        for host in found["hosts"]:
+    yield f"Federation {report['name']} at {report['server']}, zone {report['dnsZone']}"
+    if report["hosts"]:
+        for host in report["hosts"]:
             yield f"Host {host['name']} ({host['address']}): {'; '.join(host['faults']) or 'healthy'}"
     else:
-        services = [f"{name} {f'pid {pid}' if pid else 'not running'}" for name, pid in found["services"].items()]
+        services = [f"{name} {f'pid {pid}' if pid else 'not running'}" for name, pid in report["services"].items()]
         yield f"Services: {', '.join(services)}"
     rows = [("CLUSTER", "PHASE", "VERSION", "NODES", "FOR")]
-    for one in found["clusters"]:
-        nodes = one["nodes"]
-        known = one["phase"] not in ("Unreachable", "Pending")
+    for cluster in report["clusters"]:
+        nodes = cluster["nodes"]
+        known = cluster["phase"] not in ("Unreachable", "Pending")
         ready = f"{nodes.get('ready', 0) if known else '?'}/{nodes.get('total', 0)}" if nodes else ""
         phase = ",".join(
-            [one["phase"], *(["Cordoned"] if one["cordoned"] else []), *(["Tainted"] if one["taints"] else [])]
+            [
+                cluster["phase"],
+                *(["Cordoned"] if cluster["cordoned"] else []),
+                *(["Tainted"] if cluster["taints"] else []),
+            ]
         )
-        rows.append((one["name"], phase, one["version"], ready, age(one["since"], now)))
+        rows.append((cluster["name"], phase, cluster["version"], ready, age(cluster["since"], now)))
     widths = [max(len(str(row[at])) for row in rows) for at in range(5)]
     for row in rows:
         yield "  ".join(str(cell).ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
-    yield from (f"Warning: {one['blocked']}." for one in found["clusters"] if one.get("blocked"))
-    placed = found["placements"]
+    yield from (f"Warning: {entry['blocked']}." for entry in report["clusters"] if entry.get("blocked"))
+    placed = report["placements"]
     yield (
         f"Placements: {pluralize(placed['total'], 'object')}; {placed['applied']} applied, "
         f"{placed['pending']} pending, "
         f"{placed['conflict']} in conflict, {placed['failed']} failed, {placed['deleting']} deleting"
     )
-    dns = found["dns"]
+    dns = report["dns"]
     yield (
         f"DNS: {pluralize(dns['records'], 'record')} of {pluralize(dns['recordSets'], 'Service')}; "
         f"{dns['stale']} stale, {dns['failing']} failed to publish"
@@ -325,12 +329,12 @@ def board(name: str | None, hours: int, as_json: bool) -> None:
     """Print the dashboard URL and a read-only token."""
 
     with report_errors(as_json):
-        given = asyncio.run(login(homes.select_home(name), hours))
+        session = asyncio.run(login(homes.select_home(name), hours))
         if as_json:
-            print_json({"url": given.url, "token": given.token, "expires": given.expires})
+            print_json({"url": session.url, "token": session.token, "expires": session.expires})
             return
-        left = age(given.expires, utc_now())
-        click.echo(f"{given.url}\n\nToken, valid for {left}, until {given.expires}:\n{given.token}")
+        left = age(session.expires, utc_now())
+        click.echo(f"{session.url}\n\nToken, valid for {left}, until {session.expires}:\n{session.token}")
         click.echo(
             "The certificate is signed by the federation's own CA, so your browser will show a warning.", err=True
         )

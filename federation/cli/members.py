@@ -88,21 +88,23 @@ def join(
         joined = asyncio.run(members.join(home, cluster, config, context, claim))
         server = joined["spec"]["serverAddressByClientCIDRs"][0]["serverAddress"]
         phase = (joined.get("status") or {}).get("phase") or "unknown"
-        where = asyncio.run(members.configure_dns(cluster, config, context, names)) if configure_dns and names else ""
+        configured_in = (
+            asyncio.run(members.configure_dns(cluster, config, context, names)) if configure_dns and names else ""
+        )
         if as_json:
             summary = {"cluster": cluster, "server": server, "uid": joined["spec"]["uid"], "phase": phase}
-            print_json({**summary, "dnsConfigured": where} if where else summary)
+            print_json({**summary, "dnsConfigured": configured_in} if configured_in else summary)
             return
         click.echo(f"Cluster {cluster} at {server} is a member.")
         if phase != "Ready":
             click.echo(f"It is {phase} and receives no objects until it is Ready. Check with `federate status`.")
-        if where:
-            click.echo(f"Cluster DNS now resolves federation names: see ConfigMap {where}.")
+        if configured_in:
+            click.echo(f"Cluster DNS now resolves federation names: see ConfigMap {configured_in}.")
             if names and all(address.startswith("127.") for address, _ in names.servers):
                 click.echo(
                     "The zone's name server listens on loopback and is unreachable from other hosts (--dns-server)."
                 )
-        for line in advice(names) if names and not where else ():
+        for line in advice(names) if names and not configured_in else ():
             click.echo(line)
 
 

@@ -31,21 +31,21 @@ def _timeout(default: int, words: str) -> Callable[[F], F]:
 @_timeout(RESPONSE_TIMEOUT, "Seconds to wait for a cluster that is Ready.")
 @FEDERATION
 @JSON
-def get(kind: str, name: str, clusters: tuple[str, ...], federation: str | None, as_json: bool, **given: Any) -> None:
+def get(kind: str, name: str, clusters: tuple[str, ...], federation: str | None, as_json: bool, **options: Any) -> None:
     """List objects of a KIND across member clusters. An unreachable member causes a warning."""
 
     async def query() -> QueryResult:
         async with fleet(homes.select_home(federation), clusters) as members:
-            return await across(members, Query(kind, name, **given), as_table=not as_json)
+            return await across(members, Query(kind, name, **options), as_table=not as_json)
 
     with report_errors(as_json):
-        found = asyncio.run(query())
+        result = asyncio.run(query())
         if as_json:
-            print_json({"items": found.items, "warnings": found.warnings})
+            print_json({"items": result.items, "warnings": result.warnings})
             return
-        for warning in found.warnings:
+        for warning in result.warnings:
             click.echo(f"Warning: {warning}", err=True)
-        for line in format_columns([found.columns, *found.rows]) if found.rows else ("No resources found.",):
+        for line in format_columns([result.columns, *result.rows]) if result.rows else ("No resources found.",):
             click.echo(line)
 
 
@@ -69,7 +69,7 @@ DRY_RUN = click.option("--dry-run", is_flag=True, help="Print the plan without m
 )
 @FEDERATION
 @JSON
-def promote(objects: tuple[str, ...], cluster: str, federation: str | None, as_json: bool, **given: Any) -> None:
+def promote(objects: tuple[str, ...], cluster: str, federation: str | None, as_json: bool, **options: Any) -> None:
     """
     Promote objects in a member cluster to the federation. Their Pods keep running.
 
@@ -79,7 +79,7 @@ def promote(objects: tuple[str, ...], cluster: str, federation: str | None, as_j
 
     with report_errors(as_json):
         done = asyncio.run(
-            migrations.promote(homes.select_home(federation), objects, cluster, report=_printer(as_json), **given)
+            migrations.promote(homes.select_home(federation), objects, cluster, report=_printer(as_json), **options)
         )
         if as_json:
             print_json(done)
@@ -102,7 +102,7 @@ def promote(objects: tuple[str, ...], cluster: str, federation: str | None, as_j
 )
 @FEDERATION
 @JSON
-def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **given: Any) -> None:
+def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **options: Any) -> None:
     """
     Move federated objects to another cluster. The old copy is deleted after the new one is ready.
 
@@ -110,7 +110,7 @@ def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **give
     """
 
     with report_errors(as_json):
-        done = asyncio.run(migrations.move(homes.select_home(federation), objects, report=_printer(as_json), **given))
+        done = asyncio.run(migrations.move(homes.select_home(federation), objects, report=_printer(as_json), **options))
         if as_json:
             print_json(done)
 
@@ -121,7 +121,7 @@ def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **give
 @_timeout(60, "Seconds to wait for rescheduling.")
 @FEDERATION
 @JSON
-def rebalance(objects: tuple[str, ...], federation: str | None, as_json: bool, **given: Any) -> None:
+def rebalance(objects: tuple[str, ...], federation: str | None, as_json: bool, **options: Any) -> None:
     """
     Reschedule objects by their policies and current capacity.
 
@@ -130,7 +130,7 @@ def rebalance(objects: tuple[str, ...], federation: str | None, as_json: bool, *
 
     with report_errors(as_json):
         done = asyncio.run(
-            migrations.rebalance(homes.select_home(federation), objects, report=_printer(as_json), **given)
+            migrations.rebalance(homes.select_home(federation), objects, report=_printer(as_json), **options)
         )
         if as_json:
             print_json(done)

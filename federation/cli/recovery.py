@@ -98,8 +98,8 @@ def upgrade(name: str | None, release: str, back: bool, ask_become_pass: bool, a
             if done.restarted:
                 boot.configure(home)  # the unit names the Python interpreter, which may have changed
         if as_json:
-            about = {"backup": str(done.backup or ""), "restarted": list(done.restarted), "release": done.release}
-            print_json({"federation": home.name, **about})
+            fields = {"backup": str(done.backup or ""), "restarted": list(done.restarted), "release": done.release}
+            print_json({"federation": home.name, **fields})
         elif done.backup is None:
             click.echo(f"Nothing to do: federation {home.name} runs the installed version.")
         else:
@@ -138,19 +138,19 @@ def recover(
         async with fleet(homes.select_home(federation)) as members:
             for name in prefer:
                 members.member(name)
-            found = await survey(members.federation, {name: one.client for name, one in members.members.items()})
-            found.skipped |= members.errors
+            result = await survey(members.federation, {name: member.client for name, member in members.members.items()})
+            result.skipped |= members.errors
             if not as_json:
-                _print_survey(found)
-            if not (choice and found.held):
-                return found, []
+                _print_survey(result)
+            if not (choice and result.held):
+                return result, []
             if not (sure or as_json):
                 confirm(_CONSEQUENCES[choice])
             if adopt:
-                await run.adopt(members.federation, found, prefer=prefer)
+                await run.adopt(members.federation, result, prefer=prefer)
             else:
-                await run.overwrite(members.federation, found, prune=prune)
-            return found, await _resumed(members, sorted(found.held))
+                await run.overwrite(members.federation, result, prune=prune)
+            return result, await _resumed(members, sorted(result.held))
 
     with report_errors(as_json):
         if (adopt and overwrite) or (prefer and not adopt) or (prune and not overwrite):
@@ -160,7 +160,7 @@ def recover(
                 next_step="Run `federate recover` without options to see the differences.",
             )
         try:
-            found, resumed = asyncio.run(work())
+            surveyed, resumed = asyncio.run(work())
         except run.Contradiction as error:
             raise FederateError(
                 "nothing was adopted",
@@ -171,7 +171,7 @@ def recover(
             raise FederateError(
                 "the recovery did not finish", why=str(error), next_step="Fix the error and run the command again."
             ) from error
-        _print_result(found, choice, resumed, as_json)
+        _print_result(surveyed, choice, resumed, as_json)
 
 
 async def _resumed(members: Fleet, names: Sequence[str]) -> list[str]:
@@ -189,26 +189,34 @@ async def _resumed(members: Fleet, names: Sequence[str]) -> list[str]:
     return list(names)
 
 
-def _print_survey(found: Survey) -> None:
-    for name, why in sorted(found.skipped.items()):
+def _print_survey(surveyed: Survey) -> None:
+    for name, why in sorted(surveyed.skipped.items()):
         click.echo(f"Warning: cluster {name} was not compared: {why}", err=True)
-    if rows := [(one.cluster, str(one.ref), one.state, one.details) for one in found.differences()]:
+    if rows := [
+        (difference.cluster, str(difference.ref), difference.state, difference.details)
+        for difference in surveyed.differences()
+    ]:
         click.echo("\n".join(format_columns([("CLUSTER", "OBJECT", "STATE", "DETAILS (STORE -> MEMBER)"), *rows])))
-    elif found.held:
+    elif surveyed.held:
         click.echo("The store and the members do not differ.")
 
 
-def _print_result(found: Survey, choice: str, resumed: Sequence[str], as_json: bool) -> None:
+def _print_result(surveyed: Survey, choice: str, resumed: Sequence[str], as_json: bool) -> None:
     if as_json:
         differences = [
-            {"cluster": one.cluster, **one.ref._asdict(), "state": one.state, "details": one.details}
-            for one in found.differences()
+            {
+                "cluster": difference.cluster,
+                **difference.ref._asdict(),
+                "state": difference.state,
+                "details": difference.details,
+            }
+            for difference in surveyed.differences()
         ]
-        about = {"held": sorted(found.held), "skipped": found.skipped, "differences": differences}
-        print_json({**about, "choice": choice, "resumed": list(resumed)})
+        fields = {"held": sorted(surveyed.held), "skipped": surveyed.skipped, "differences": differences}
+        print_json({**fields, "choice": choice, "resumed": list(resumed)})
     elif resumed:
         click.echo(f"Writes to {', '.join(resumed)} have resumed.")
-    elif found.held:
-        click.echo(f"Nothing is written to {', '.join(sorted(found.held))} until you choose --adopt or --overwrite.")
+    elif surveyed.held:
+        click.echo(f"Nothing is written to {', '.join(sorted(surveyed.held))} until you choose --adopt or --overwrite.")
     else:
-        click.echo(f"Nothing to do: writes to no {'other ' if found.skipped else ''}member are held.")
+        click.echo(f"Nothing to do: writes to no {'other ' if surveyed.skipped else ''}member are held.")

@@ -32,22 +32,22 @@ def list_objects(clusters: tuple[str, ...], namespace: str, federation: str | No
             return await list_retained(members, namespace)
 
     with report_errors(as_json):
-        found, errors = asyncio.run(read())
+        objects, errors = asyncio.run(read())
         warnings = [f"cannot read cluster {name}: {why}" for name, why in sorted(errors.items())]
         if as_json:
-            print_json({"retained": [one.to_json() for one in found], "warnings": warnings})
+            print_json({"retained": [obj.to_json() for obj in objects], "warnings": warnings})
             return
         for warning in warnings:
             click.echo(f"Warning: {warning}", err=True)
-        click.echo(_table(found) if found else "No retained objects.")
+        click.echo(_table(objects) if objects else "No retained objects.")
 
 
-def _table(found: Sequence[Retained]) -> str:
+def _table(objects: Sequence[Retained]) -> str:
     now, rows = utc_now(), [("CLUSTER", "NAMESPACE", "NAME", "RETAINED", "REASON")]
-    for one in found:
-        about = one.to_json()
-        reason = f"{about['reason']}; used by {one.used_by}" if one.used_by else about["reason"]
-        rows.append((one.cluster, one.namespace, one.title, age(about["since"], now), reason))
+    for obj in objects:
+        fields = obj.to_json()
+        reason = f"{fields['reason']}; used by {obj.used_by}" if obj.used_by else fields["reason"]
+        rows.append((obj.cluster, obj.namespace, obj.title, age(fields["since"], now), reason))
     return "\n".join(format_columns(rows))
 
 
@@ -73,17 +73,17 @@ def delete(
     async def run() -> list[Retained]:
         async with fleet(homes.select_home(federation), (cluster,)) as members:
             member = members.member(cluster).client
-            found, errors = await list_retained(members, namespace if everything else "")
+            listed, errors = await list_retained(members, namespace if everything else "")
             if errors:
                 raise UnreachableError(
                     f"cannot read cluster {cluster}", why=errors[cluster], next_step="Check `federate status`."
                 )
             if everything:
-                used = {one.namespace for one in found if one.used_by}
+                used = {obj.namespace for obj in listed if obj.used_by}
                 in_use = {f"namespace/{name}" for name in used}
-                chosen = [one for one in found if not one.used_by and one.title not in in_use]
+                chosen = [obj for obj in listed if not obj.used_by and obj.title not in in_use]
             else:
-                chosen = choose(found, objects, namespace or "default", await served(member))
+                chosen = choose(listed, objects, namespace or "default", await served(member))
             if chosen and not (sure or as_json):
                 confirm(f"{_table(chosen)}\nDelete these objects and their data?")
             await delete_retained(member, chosen)
@@ -98,6 +98,6 @@ def delete(
             )
         deleted = asyncio.run(run())
         if as_json:
-            print_json({"deleted": [one.to_json() for one in deleted]})
+            print_json({"deleted": [obj.to_json() for obj in deleted]})
             return
-        click.echo("\n".join(f"{one.title} was deleted in {cluster}." for one in deleted) or "No retained objects.")
+        click.echo("\n".join(f"{obj.title} was deleted in {cluster}." for obj in deleted) or "No retained objects.")

@@ -24,21 +24,23 @@ def list_tokens(federation: str | None, as_json: bool) -> None:
     """List bootstrap tokens with their cluster, expiry and last use."""
 
     with report_errors(as_json):
-        found = asyncio.run(tokens.tokens(homes.select_home(federation)))
+        listed = asyncio.run(tokens.tokens(homes.select_home(federation)))
         if as_json:
-            print_json({"tokens": [dataclasses.asdict(one) for one in found]})
+            print_json({"tokens": [dataclasses.asdict(join_token) for join_token in listed]})
             return
         now = utc_now()
-        rows = [(one.id, one.cluster, one.state, *_times(one, now)) for one in found]
+        rows = [
+            (join_token.id, join_token.cluster, join_token.state, *_times(join_token, now)) for join_token in listed
+        ]
         for line in format_columns([("ID", "CLUSTER", "STATE", "EXPIRES", "USED"), *rows]) if rows else ("No tokens.",):
             click.echo(line)
 
 
-def _times(one: tokens.Token, now: dt.datetime) -> tuple[str, str]:
+def _times(join_token: tokens.Token, now: dt.datetime) -> tuple[str, str]:
     """Format the token's expiry and last use."""
-    end = age(one.expires, now)
-    ends = f"{end} ago" if end and parse_time(one.expires) <= now else f"in {end}" if end else "unknown"
-    return ends, f"{age(one.used, now)} ago" if one.used else "never"
+    end = age(join_token.expires, now)
+    ends = f"{end} ago" if end and parse_time(join_token.expires) <= now else f"in {end}" if end else "unknown"
+    return ends, f"{age(join_token.used, now)} ago" if join_token.used else "never"
 
 
 @token.command()
@@ -55,11 +57,11 @@ def create(cluster: str, hours: int, federation: str | None, as_json: bool) -> N
         return await members.invite(home, cluster, None, None, "", lifetime=dt.timedelta(hours=hours))
 
     with report_errors(as_json):
-        made = asyncio.run(make())
+        created = asyncio.run(make())
         if as_json:
-            print_json({"cluster": cluster, "tokenFile": str(made.token), "arguments": made.arguments})
+            print_json({"cluster": cluster, "tokenFile": str(created.token), "arguments": created.arguments})
             return
-        click.echo(f"Wrote a bootstrap token for cluster {cluster}, valid for {hours} h, to {made.token}")
+        click.echo(f"Wrote a bootstrap token for cluster {cluster}, valid for {hours} h, to {created.token}")
 
 
 @token.command()
@@ -78,5 +80,5 @@ def revoke(which: str, federation: str | None, as_json: bool) -> None:
         if as_json:
             print_json({"revoked": ended})
             return
-        for one in ended:
-            click.echo(f"Token {one} was revoked.")
+        for token_id in ended:
+            click.echo(f"Token {token_id} was revoked.")

@@ -93,7 +93,7 @@ class AgentCertificateController:
             return
         name = request.content.common_name.removeprefix(agents.USER_PREFIX)
         known = (await self._client.list(CLUSTERS)).get("items") or []
-        cluster = next((one for one in known if one["metadata"]["name"] == name), None)
+        cluster = next((candidate for candidate in known if candidate["metadata"]["name"] == name), None)
         token = await self._token(csr)
         verdict = review_request(csr, request, cluster, token, known)
         if not verdict.approved or cluster is None:
@@ -178,7 +178,7 @@ class AgentCertificateController:
             if _is_completed(csr) and parse_time(csr["metadata"]["creationTimestamp"]) + REQUEST_RETENTION < now:
                 await self._delete(REQUESTS, csr)
         clusters = (await self._client.list(CLUSTERS)).get("items") or []
-        present = {(one["metadata"]["name"], one["metadata"]["uid"]) for one in clusters}
+        present = {(cluster["metadata"]["name"], cluster["metadata"]["uid"]) for cluster in clusters}
         selector, namespace = bootstrap_tokens.LABEL, bootstrap_tokens.NAMESPACE
         tokens = await self._client.list(resources.SECRETS, namespace=namespace, label_selector=selector)
         for secret in tokens.get("items") or ():
@@ -201,7 +201,7 @@ class AgentCertificateController:
 
 
 def _condition(csr: Object, kind: str) -> bool:
-    return any(one.get("type") == kind for one in (csr.get("status") or {}).get("conditions") or ())
+    return any(condition.get("type") == kind for condition in (csr.get("status") or {}).get("conditions") or ())
 
 
 def _is_completed(csr: Object) -> bool:

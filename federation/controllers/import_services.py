@@ -86,7 +86,7 @@ class ServiceImportController:
             await self._secrets.wait_synced()
             async with asyncio.TaskGroup() as tasks:
                 await self._sync_watches(clients, tasks)
-                waits = [asyncio.create_task(each.view.synced.wait()) for each in self._watched.values()]
+                waits = [asyncio.create_task(watched.view.synced.wait()) for watched in self._watched.values()]
                 if waits:
                     await asyncio.wait(waits, timeout=INITIAL_SYNC_TIMEOUT)
                 tasks.create_task(self._controller.run(), name="imports")
@@ -155,7 +155,7 @@ class ServiceImportController:
         exports, unknown = self._exports(key)
         merged = merge(exports)
         reachable = [
-            each.view for name, each in self._watched.items() if self._is_healthy(name) and name not in self._held
+            watched.view for name, watched in self._watched.items() if self._is_healthy(name) and name not in self._held
         ]
         reported = [
             self._update_export_status(view, key, merged.conditions[view.name])
@@ -164,7 +164,7 @@ class ServiceImportController:
         ]
         work = [self._sync_import(view, key, exports, unknown) for view in reachable if view.synced.is_set()]
         done = await asyncio.gather(*reported, *work)
-        waits = [each for each in done if each is not None]
+        waits = [result for result in done if result is not None]
         return Requeue(min(waits)) if waits else None
 
     def _exports(self, key: Key) -> tuple[list[Export], set[str]]:
@@ -193,8 +193,8 @@ class ServiceImportController:
         try:
             async with asyncio.timeout(WRITE_SECONDS):
                 if merged.spec is None:
-                    given = {each["cluster"] for each in _exporting_clusters(view.imports.get(key))}
-                    if not given & unknown:
+                    exporting = {entry["cluster"] for entry in _exporting_clusters(view.imports.get(key))}
+                    if not exporting & unknown:
                         await clear(view, key)
                     return None
                 if view.has_namespace(key.namespace):  # the view triggers a sync when the namespace appears
@@ -209,11 +209,14 @@ class ServiceImportController:
     ) -> float | None:
         export = view.export(key)
         before = (
-            {each["type"]: each for each in ((export.export.get("status") or {}).get("conditions") or ())}
+            {
+                condition["type"]: condition
+                for condition in ((export.export.get("status") or {}).get("conditions") or ())
+            }
             if export
             else {}
         )
-        wanted = [_condition(each, before.get(each.type), export) for each in conditions]
+        wanted = [_condition(condition, before.get(condition.type), export) for condition in conditions]
         if export is None or wanted == list(before.values()):
             return None
         try:
@@ -227,8 +230,8 @@ class ServiceImportController:
 
 
 def _exporting_clusters(service_import: Object | None) -> list[Object]:
-    found: list[Object] = ((service_import or {}).get("status") or {}).get("clusters") or []
-    return found
+    clusters: list[Object] = ((service_import or {}).get("status") or {}).get("clusters") or []
+    return clusters
 
 
 def _phase(cluster: Object) -> str:

@@ -73,10 +73,10 @@ class ClusterRemedyController:
             if self._isolated():
                 waits.append(RETRY)
                 continue
-            found = active_remedies(cluster, [one for one in remedies if _selects(one, cluster)], self._now())
-            if found.again is not None:
-                waits.append(found.again)
-            if list(found.entries) != known and not await self._write(cluster, list(found.entries)):
+            active = active_remedies(cluster, [remedy for remedy in remedies if _selects(remedy, cluster)], self._now())
+            if active.again is not None:
+                waits.append(active.again)
+            if list(active.entries) != known and not await self._write(cluster, list(active.entries)):
                 waits.append(RETRY)
         return min(waits, default=None)
 
@@ -91,7 +91,9 @@ class ClusterRemedyController:
         except ApiError as error:
             log.warning("cannot update the ClusterRemedy status of cluster %s: %s", name, error)
             return False
-        log.info("cluster %s: active ClusterRemedies: %s", name, ", ".join(one["name"] for one in entries) or "none")
+        log.info(
+            "cluster %s: active ClusterRemedies: %s", name, ", ".join(entry["name"] for entry in entries) or "none"
+        )
         return True
 
 

@@ -98,7 +98,9 @@ class PriorityQueue(WorkQueue[K]):
         self._shorter.set()
         self._taken += 1
         if not self._urgent.size or self._taken % SLOW_TURN == 0:
-            quiet = next((one for one in self._slow.namespaces if one not in self._urgent.namespaces), None)
+            quiet = next(
+                (namespace for namespace in self._slow.namespaces if namespace not in self._urgent.namespaces), None
+            )
             if quiet is not None:
                 return self._slow.take(quiet)
         key = self._urgent.take(next(iter(self._urgent.namespaces)))

@@ -55,14 +55,14 @@ class ScalingScheduleController:
         if schedule is None or schedule["metadata"].get("deletionTimestamp"):
             return None
         now = self._now()
-        found = due(schedule, now)
-        failures = list(found.faults)
-        if found.rule is not None:
-            failures += await self._scale(key, schedule["spec"]["scaleTargetRef"], found.rule)
-        await self._update_status(schedule, found, failures)
-        if found.next_time is None:
+        due_now = due(schedule, now)
+        failures = list(due_now.faults)
+        if due_now.rule is not None:
+            failures += await self._scale(key, schedule["spec"]["scaleTargetRef"], due_now.rule)
+        await self._update_status(schedule, due_now, failures)
+        if due_now.next_time is None:
             return None
-        return Requeue(max(0.0, min((found.next_time - now).total_seconds(), MAX_WAIT)))
+        return Requeue(max(0.0, min((due_now.next_time - now).total_seconds(), MAX_WAIT)))
 
     async def _scale(self, key: Key, target: Object, rule: Object) -> list[str]:
         """Apply a rule and return its permanent failures. Raises ApiError for transient ones."""
@@ -82,13 +82,13 @@ class ScalingScheduleController:
         log.info("%s is scaled by rule %s of ScalingSchedule %s: %s", ref, rule["name"], key, spec)
         return []
 
-    async def _update_status(self, schedule: Object, found: Due, failures: list[str]) -> None:
+    async def _update_status(self, schedule: Object, due_now: Due, failures: list[str]) -> None:
         before = schedule.get("status") or {}
         status = dict(before)
-        if found.rule is not None and found.time is not None:
-            status |= {"lastRule": found.rule["name"], "lastTime": format_time(found.time)}
-        status["nextTime"] = format_time(found.next_time) if found.next_time is not None else None
-        if failures or found.rule is not None or not schedule["spec"]["rules"]:
+        if due_now.rule is not None and due_now.time is not None:
+            status |= {"lastRule": due_now.rule["name"], "lastTime": format_time(due_now.time)}
+        status["nextTime"] = format_time(due_now.next_time) if due_now.next_time is not None else None
+        if failures or due_now.rule is not None or not schedule["spec"]["rules"]:
             status["failure"] = "; ".join(failures)[:_MESSAGE] or None
         if {name: value for name, value in status.items() if value is not None} == before:
             return

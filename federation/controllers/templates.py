@@ -108,8 +108,8 @@ class Templates:
 
     def get(self, ref: Ref) -> Object | None:
         """Return the template, or None if it does not exist or is not propagated."""
-        found = self.stored(ref)
-        return found if found is not None and is_propagated(found) else None
+        template = self.stored(ref)
+        return template if template is not None and is_propagated(template) else None
 
     def stored(self, ref: Ref) -> Object | None:
         """Return an object of a propagated kind even if it is not a template, such as the snapshot of a revision."""
@@ -128,15 +128,15 @@ class Templates:
 
     def list_kind(self, group: str, kind: str, namespace: str = "") -> Iterator[Object]:
         """Yield all templates of one kind. Yields nothing if the kind is not served."""
-        found = self._kinds.get(GroupKind(group, kind))
-        if found is not None:
-            yield from filter(is_propagated, found.informer.list(namespace))
+        watched = self._kinds.get(GroupKind(group, kind))
+        if watched is not None:
+            yield from filter(is_propagated, watched.informer.list(namespace))
 
     def list_stored(self, group: str, kind: str, namespace: str) -> Iterator[Object]:
         """Yield all objects of one kind in a namespace, including those that are not templates."""
-        found = self._kinds.get(GroupKind(group, kind))
-        if found is not None:
-            yield from found.informer.list(namespace)
+        watched = self._kinds.get(GroupKind(group, kind))
+        if watched is not None:
+            yield from watched.informer.list(namespace)
 
     def resource_of(self, ref: Ref) -> Resource | None:
         """Return the resource in the version being read, or None if the kind is unknown."""
@@ -173,11 +173,15 @@ class Templates:
     async def _discover(self, tasks: asyncio.TaskGroup) -> bool:
         """Refresh discovery and return whether the result is complete."""
         try:
-            found, missing = await preferred_resources(self._client)
+            served, missing = await preferred_resources(self._client)
         except ApiError as error:
             log.warning("federation API discovery failed, retrying: %s", error)
             return False
-        wanted = {GroupKind(one.group, one.kind): one for one in found if is_propagated_kind(one)}
+        wanted = {
+            GroupKind(candidate.group, candidate.kind): candidate
+            for candidate in served
+            if is_propagated_kind(candidate)
+        }
         for name, resource in wanted.items():
             known = self._syncing.get(name) or self._kinds.get(name)
             if known is None or known.resource != resource:
@@ -240,9 +244,9 @@ class Templates:
         self._note_synced()
 
     def _stop(self, name: GroupKind) -> None:
-        coming, known = self._syncing.pop(name, None), self._kinds.pop(name, None)
-        if coming is not None:
-            coming.stop()
+        syncing, known = self._syncing.pop(name, None), self._kinds.pop(name, None)
+        if syncing is not None:
+            syncing.stop()
         if known is not None:
             known.stop()
             change = Change.DELETED if name in self._deleted_definitions else Change.MISSING
@@ -266,13 +270,17 @@ class Templates:
                 self._note_definition(old, new)
         if (changed := new or old) is not None and (source := snapshot_source(changed)):
             self._notify(ref_of(changed)._replace(name=source), Change.LISTED)
-        was, stays = old is not None and is_propagated(old), new is not None and is_propagated(new)
+        was_propagated, stays = old is not None and is_propagated(old), new is not None and is_propagated(new)
         listed = kind.informer.catching_up
         if name == ("", "Namespace") and new is not None and new["metadata"]["name"] == "default":
             self._notify(ref_of(new), Change.LISTED)  # not a template, but its annotations affect its templates
-        if new is None and old is not None and was:
+        if new is None and old is not None and was_propagated:
             self._notify(ref_of(old), Change.MISSING if listed else Change.DELETED)
-        elif new is not None and (stays or was) and not (was and stays and _same_but_status(old, new)):
+        elif (
+            new is not None
+            and (stays or was_propagated)
+            and not (was_propagated and stays and _same_but_status(old, new))
+        ):
             self._notify(ref_of(new), Change.LISTED if listed else Change.CHANGED)
 
     def _note_definition(self, old: Object | None, new: Object | None) -> None:
@@ -297,8 +305,8 @@ def _call(listener: Listener, ref: Ref, change: Change) -> None:
 
 def _is_served(definition: Object) -> bool:
     conditions = (definition.get("status") or {}).get("conditions") or ()
-    established = any(one["type"] == "Established" and one["status"] == "True" for one in conditions)
-    served = any(one.get("served") for one in definition["spec"]["versions"])
+    established = any(condition["type"] == "Established" and condition["status"] == "True" for condition in conditions)
+    served = any(version.get("served") for version in definition["spec"]["versions"])
     return served and established and not definition["metadata"].get("deletionTimestamp")
 
 
@@ -308,5 +316,7 @@ def _same_but_status(old: Object | None, new: Object) -> bool:
 
 def _without_status(obj: Object) -> dict[str, Any]:
     metadata = {key: value for key, value in obj["metadata"].items() if key not in ("resourceVersion", "managedFields")}
-    metadata["annotations"] = {key: one for key, one in (metadata.get("annotations") or {}).items() if key != REVISION}
+    metadata["annotations"] = {
+        key: value for key, value in (metadata.get("annotations") or {}).items() if key != REVISION
+    }
     return {**obj, "metadata": metadata, "status": None}

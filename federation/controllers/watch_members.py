@@ -134,8 +134,10 @@ class ClusterStatusController:
         """
         Probe push-mode members concurrently and check heartbeats of the rest. `arriving` records no missed heartbeat.
         """
-        await asyncio.gather(*(self._probe(name, one) for name, one in clusters.items() if not is_pull(one)))
-        for name in [name for name, one in clusters.items() if is_pull(one)]:
+        await asyncio.gather(
+            *(self._probe(name, cluster) for name, cluster in clusters.items() if not is_pull(cluster))
+        )
+        for name in [name for name, cluster in clusters.items() if is_pull(cluster)]:
             self._check_heartbeat(name, arriving=arriving)
 
     async def _round(self, tasks: asyncio.TaskGroup) -> None:
@@ -219,14 +221,14 @@ class ClusterStatusController:
             member = self._member(cluster).client
             async with asyncio.timeout(FACTS_SECONDS):
                 await self._maintain_credentials(name, cluster, member)
-                found = await facts.collect(member)
+                collected = await facts.collect(member)
         except TimeoutError:
             log.warning("cannot collect facts from cluster %s: no response within %g s", name, FACTS_SECONDS)
         except (ApiError, MemberError) as error:
             log.warning("cannot collect facts from cluster %s: %s", name, error)
         else:
             first = name not in self._facts
-            self._facts[name] = found
+            self._facts[name] = collected
             if first and name in self._health:
                 await self._update_status(name)
 
@@ -254,8 +256,8 @@ class ClusterStatusController:
 
     def _agent_conditions(self, status: Object) -> list[Object]:
         """Return the conditions that an agent may report. Health is determined by the federation only."""
-        found = status.get("agentConditions") or ()
-        return [{**one, "status": "True"} for one in found if one["type"] == DELETIONS_WAIT]
+        conditions = status.get("agentConditions") or ()
+        return [{**condition, "status": "True"} for condition in conditions if condition["type"] == DELETIONS_WAIT]
 
     async def _update_status(self, name: str) -> None:
         cluster = self.clusters.get(Key("", name))  # reread it, since the probes took seconds

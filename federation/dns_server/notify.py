@@ -51,7 +51,7 @@ class Notifier:
         self._key = key
         self._followers = [_Follower(secondary) for secondary in secondaries]
         zone.on_serial(self._on_zone_change)
-        BEHIND.set_function(lambda: float(sum(each.is_behind(zone.serial) for each in self._followers)))
+        BEHIND.set_function(lambda: float(sum(follower.is_behind(zone.serial) for follower in self._followers)))
 
     async def run(self) -> None:
         """Run until cancelled."""

@@ -94,10 +94,10 @@ class FederationResponder:
         requested = read_ordinary(data)
         if requested is None:
             return None
-        found = self._zone.compiled(requested.key)
-        if found is None:
+        response = self._zone.compiled(requested.key)
+        if response is None:
             return None
-        answer = found if isinstance(found, Answer) else self._choose(found, source, None)
+        answer = response if isinstance(response, Answer) else self._choose(response, source, None)
         if datagram and not fits(requested, answer):
             return None
         self.fast_answers += 1
@@ -136,11 +136,11 @@ class FederationResponder:
         """Return the response to a query, leaving `taken` bytes free for a signature. Raises BadQuery."""
         query = parse_query(data)
         subnet = _subnet_of(data, query)
-        found = self._zone.compiled(query.key) or self._zone.answer(query.name, query.type, query.key)
-        if isinstance(found, Answer):
-            answer, tailored = found, False
+        response = self._zone.compiled(query.key) or self._zone.answer(query.name, query.type, query.key)
+        if isinstance(response, Answer):
+            answer, tailored = response, False
         else:
-            answer, tailored = self._choose(found, source, subnet), found.by_network
+            answer, tailored = self._choose(response, source, subnet), response.by_network
         if subnet is not None:
             query = replace(query, opt=subnet.option(tailored=tailored))
         if taken:

@@ -175,7 +175,7 @@ async def status(home: Home) -> dict[str, Any]:
     Raises UnreachableError if the API server does not respond.
     """
     description = home.require()
-    found: dict[str, Any] = {
+    report: dict[str, Any] = {
         "name": home.name,
         "server": url(description),
         "dnsZone": description.dns_zone,
@@ -183,10 +183,10 @@ async def status(home: Home) -> dict[str, Any]:
         "hosts": [],
     }
     if description.on_hosts:
-        found["hosts"] = await asyncio.to_thread(hosts.states, home)
+        report["hosts"] = await asyncio.to_thread(hosts.states, home)
     else:
         running = processes(home)
-        found["services"] = {name: _pid(running, name) for name in expected(description)}
+        report["services"] = {name: _pid(running, name) for name in expected(description)}
     try:
         async with asyncio.timeout(10), client(home) as api:
             clusters, placements, wide, records = await asyncio.gather(
@@ -194,14 +194,14 @@ async def status(home: Home) -> dict[str, Any]:
             )
     except (ApiError, TimeoutError) as error:
         raise unreachable_error(home, description, error) from error
-    found["clusters"] = [_cluster(one) for one in clusters]
-    states = (one.get("state", "Pending") for placement in (*placements, *wide) for one in _states(placement))
+    report["clusters"] = [_cluster(cluster) for cluster in clusters]
+    states = (state.get("state", "Pending") for placement in (*placements, *wide) for state in _states(placement))
     counted = Counter(states)
-    found["placements"] = {"total": len(placements) + len(wide)} | {
+    report["placements"] = {"total": len(placements) + len(wide)} | {
         name.lower(): counted[name] for name in ("Applied", "Pending", "Conflict", "Failed", "Deleting")
     }
-    found["dns"] = _dns(records)
-    return found
+    report["dns"] = _dns(records)
+    return report
 
 
 def _pid(running: Processes, name: str) -> int | None:
@@ -210,7 +210,7 @@ def _pid(running: Processes, name: str) -> int | None:
 
 
 async def _list(api: ApiClient, kind: str) -> list[Object]:
-    [definition] = [one for one in definitions() if one["spec"]["names"]["kind"] == kind]
+    [definition] = [crd for crd in definitions() if crd["spec"]["names"]["kind"] == kind]
     spec = definition["spec"]
     resource = Resource(
         spec["group"], spec["versions"][0]["name"], spec["names"]["plural"], kind, spec["scope"] == "Namespaced"
@@ -225,14 +225,19 @@ def _cluster(cluster: Object) -> dict[str, Any]:
         "name": cluster["metadata"]["name"],
         "phase": status.get("phase") or "Pending",
         "cordoned": bool(spec.get("unschedulable")),
-        "taints": [as_text(one) for one in spec.get("taints") or ()],
+        "taints": [as_text(taint) for taint in spec.get("taints") or ()],
         "version": status.get("kubernetesVersion") or "",
         "region": status.get("region") or "",
         "nodes": status.get("nodes") or {},
         "lastProbe": status.get("lastProbeTime") or "",
         "since": _since(status),
         "blocked": next(
-            (one.get("message") or "" for one in status.get("conditions") or () if one["type"] == HOLD_CONDITION), ""
+            (
+                condition.get("message") or ""
+                for condition in status.get("conditions") or ()
+                if condition["type"] == HOLD_CONDITION
+            ),
+            "",
         ),
     }
 
@@ -240,30 +245,36 @@ def _cluster(cluster: Object) -> dict[str, Any]:
 def _since(status: Object) -> str:
     """Return when the Ready condition last changed, or an empty string if the cluster has not been probed."""
     conditions = status.get("conditions") or ()
-    return next((str(one.get("lastTransitionTime") or "") for one in conditions if one["type"] == "Ready"), "")
+    return next(
+        (str(condition.get("lastTransitionTime") or "") for condition in conditions if condition["type"] == "Ready"), ""
+    )
 
 
 def _states(placement: Object) -> Iterable[Object]:
     """Return the state in each cluster. Assigned clusters without a status count as pending."""
-    reported = {one["name"]: one for one in (placement.get("status") or {}).get("clusters") or []}
-    wanted = [one["name"] for one in (placement.get("spec") or {}).get("clusters") or []]
+    reported = {entry["name"]: entry for entry in (placement.get("status") or {}).get("clusters") or []}
+    wanted = [entry["name"] for entry in (placement.get("spec") or {}).get("clusters") or []]
     return [*reported.values(), *({"name": name} for name in wanted if name not in reported)]
 
 
 def _dns(record_sets: Sequence[Object]) -> dict[str, int]:
     """Count record sets, records, record sets that are stale, and record sets that cannot be published."""
-    records = [(one.get("spec") or {}).get("records") or [] for one in record_sets]
+    records = [(record_set.get("spec") or {}).get("records") or [] for record_set in record_sets]
     return {
         "recordSets": len(record_sets),
-        "records": sum(len(some) for some in records),
-        "stale": sum(any(record.get("stale") for record in some) for some in records),
-        "failing": sum(bool(_errors(one)) for one in record_sets),
+        "records": sum(len(record_list) for record_list in records),
+        "stale": sum(any(record.get("stale") for record in record_list) for record_list in records),
+        "failing": sum(bool(_errors(record_set)) for record_set in record_sets),
     }
 
 
 def _errors(record_set: Object) -> list[str]:
     conditions = (record_set.get("status") or {}).get("conditions") or []
-    return [str(one.get("message") or one["type"]) for one in conditions if one.get("status") == "False"]
+    return [
+        str(condition.get("message") or condition["type"])
+        for condition in conditions
+        if condition.get("status") == "False"
+    ]
 
 
 async def dns_records(home: Home) -> list[dict[str, Any]]:
@@ -284,11 +295,11 @@ async def dns_records(home: Home) -> list[dict[str, Any]]:
                 for target in record.get("targets") or []
             ],
             "stale": bool(record.get("stale")),
-            "of": f"{one['metadata']['namespace']}/{one['metadata']['name']}",
-            "faults": _errors(one),
+            "of": f"{record_set['metadata']['namespace']}/{record_set['metadata']['name']}",
+            "faults": _errors(record_set),
         }
-        for one in record_sets
-        for record in (one.get("spec") or {}).get("records") or []
+        for record_set in record_sets
+        for record in (record_set.get("spec") or {}).get("records") or []
     ]
 
 

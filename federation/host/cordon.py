@@ -29,7 +29,7 @@ async def cordon(home: Home, name: str, *, wanted: bool) -> bool:
 def read_changes(texts: Sequence[str]) -> list[Change]:
     """Parse taint arguments. Raises WrongInputError."""
     try:
-        return [read_change(one) for one in texts]
+        return [read_change(text) for text in texts]
     except ValueError as error:
         raise WrongInputError(
             "invalid taint",
@@ -43,9 +43,13 @@ async def taint(home: Home, name: str, changes: Sequence[Change]) -> list[str]:
 
     def change(spec: Object) -> Object:
         before = spec.get("taints") or []
-        missing = [one for one in changes if one.away and apply_taint_changes(before, [one], "") == before]
+        missing = [
+            requested
+            for requested in changes
+            if requested.away and apply_taint_changes(before, [requested], "") == before
+        ]
         if missing:
-            keys = ", ".join(sorted({one.key for one in missing}))
+            keys = ", ".join(sorted({requested.key for requested in missing}))
             raise WrongInputError(
                 f"cluster {name} has no such taint",
                 why=f"no taint has the key {keys}",
@@ -54,7 +58,7 @@ async def taint(home: Home, name: str, changes: Sequence[Change]) -> list[str]:
         return {"taints": apply_taint_changes(before, changes, format_time(utc_now()))}
 
     _, after = await _patch(home, name, change)
-    return [as_text(one) for one in after.get("taints") or ()]
+    return [as_text(entry) for entry in after.get("taints") or ()]
 
 
 async def _patch(home: Home, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:

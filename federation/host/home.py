@@ -83,14 +83,18 @@ def check_name(name: str) -> None:
 
 def checked_zone(zone: str) -> str:
     """Return the zone in lower case without the trailing dot. Raises WrongInputError."""
-    found = zone.lower().removesuffix(".")
-    if len(found) > 200 or found.count(".") < 1 or not all(_LABEL.fullmatch(part) for part in found.split(".")):
+    normalized = zone.lower().removesuffix(".")
+    if (
+        len(normalized) > 200
+        or normalized.count(".") < 1
+        or not all(_LABEL.fullmatch(part) for part in normalized.split("."))
+    ):
         raise WrongInputError(
             f"{zone!r} is not a valid DNS zone",
             why="a zone consists of dot-separated labels",
             next_step="Specify a zone delegated to this federation, for example --dns-zone=fed.example.com.",
         )
-    return found
+    return normalized
 
 
 def check_address(address: str) -> None:
@@ -180,14 +184,14 @@ class Home:
 
     def require(self) -> FederationConfig:
         """Return the configuration. Raises WrongInputError if the federation does not exist."""
-        found = self.read()
-        if found is None:
+        description = self.read()
+        if description is None:
             raise WrongInputError(
                 f"federation {self.name} not found",
                 why=f"federations in {federations_folder()}: {', '.join(names()) or 'none'}",
                 next_step=f"Create it with `federate init {self.name} --dns-zone ZONE`, or set HANSE_HOME.",
             )
-        return found
+        return description
 
     def write(self, description: FederationConfig) -> None:
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -261,11 +265,11 @@ def select_home(name: str | None) -> Home:
     if name:
         check_name(name)
         return Home(name)
-    found = names()
-    if len(found) != 1:
+    existing = names()
+    if len(existing) != 1:
         raise WrongInputError(
-            "more than one federation exists" if found else "no federation exists",
-            why=f"federations in {federations_folder()}: {', '.join(found) or 'none'}",
-            next_step="Select one with --federation." if found else "Run `federate init NAME --dns-zone ZONE`.",
+            "more than one federation exists" if existing else "no federation exists",
+            why=f"federations in {federations_folder()}: {', '.join(existing) or 'none'}",
+            next_step="Select one with --federation." if existing else "Run `federate init NAME --dns-zone ZONE`.",
         )
-    return Home(found[0])
+    return Home(existing[0])

@@ -116,11 +116,11 @@ def _check(
 
 def _items(resource: Resource, responses: Sequence[tuple[str, Object]]) -> list[Object]:
     head = {"apiVersion": resource.api_version, "kind": resource.kind}
-    found = []
+    items = []
     for cluster, response in responses:
         listed = response["items"] if isinstance(response.get("items"), list) else [response]
-        found += [cluster_label.mark({**head, **item}, cluster) for item in listed]
-    return found
+        items += [cluster_label.mark({**head, **item}, cluster) for item in listed]
+    return items
 
 
 def _table(responses: Sequence[tuple[str, Object]], warnings: Sequence[str], *, show_namespace: bool) -> QueryResult:

@@ -79,8 +79,8 @@ class Processes:
         return self.running(name) is not None and self._record(name).get("code") == installed_code()
 
     def _record(self, name: str) -> dict[str, Any]:
-        found: dict[str, Any] = json.loads((self.folder / f"{name}.pid").read_text())
-        return found
+        record: dict[str, Any] = json.loads((self.folder / f"{name}.pid").read_text())
+        return record
 
     def stop(self, name: str) -> bool:
         """Terminate the process, and kill it after a timeout. Return whether it was running."""
@@ -104,7 +104,7 @@ def installed_code() -> str:
     """Return a digest of the services' source. The version number is not enough, because it covers many commits."""
     digest, root = hashlib.sha256(), Path(__file__).parents[2]
     for package in ("cluster", "federation"):
-        for path in sorted(one for one in (root / package).rglob("*") if one.suffix in (".py", ".yaml", ".js")):
+        for path in sorted(file for file in (root / package).rglob("*") if file.suffix in (".py", ".yaml", ".js")):
             digest.update(path.read_bytes())
     return digest.hexdigest()[:16]
 

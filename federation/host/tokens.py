@@ -38,26 +38,26 @@ async def tokens(home: Home) -> list[Token]:
     now = utc_now()
     async with client(home) as federation:
         try:
-            found = await federation.list(resources.SECRETS, namespace=NAMESPACE, label_selector=LABEL)
+            secrets = await federation.list(resources.SECRETS, namespace=NAMESPACE, label_selector=LABEL)
             clusters = (await federation.list(CLUSTERS)).get("items") or ()
         except ApiError as error:
             raise _unreachable(home, error) from error
-    present = {(one["metadata"]["name"], one["metadata"]["uid"]) for one in clusters}
-    shown = [_token_from_secret(secret, present, now) for secret in found.get("items") or ()]
-    return sorted(shown, key=lambda one: (one.cluster, one.expires, one.id))
+    present = {(cluster["metadata"]["name"], cluster["metadata"]["uid"]) for cluster in clusters}
+    shown = [_token_from_secret(secret, present, now) for secret in secrets.get("items") or ()]
+    return sorted(shown, key=lambda token: (token.cluster, token.expires, token.id))
 
 
-async def revoke(home: Home, which: str) -> list[str]:
+async def revoke(home: Home, token_or_cluster: str) -> list[str]:
     """
     Revoke a token by ID, or all tokens of a cluster by name, and return the revoked IDs.
 
     Agents keep their existing certificates. Raises FederateError.
     """
     known = await tokens(home)
-    chosen = [one.id for one in known if which in (one.id, one.cluster)]
+    chosen = [token.id for token in known if token_or_cluster in (token.id, token.cluster)]
     if not chosen:
         raise WrongInputError(
-            f"token {which} not found",
+            f"token {token_or_cluster} not found",
             why="it is neither a token ID nor a cluster that has tokens",
             next_step="List the tokens with `federate token list`.",
         )
@@ -71,12 +71,12 @@ async def require_pull(home: Home, cluster: str) -> None:
     """Raise FederateError unless the cluster is a pull-mode member. Only those use tokens."""
     async with client(home) as federation:
         try:
-            found: Object | None = await federation.get(CLUSTERS, cluster)
+            stored: Object | None = await federation.get(CLUSTERS, cluster)
         except NotFound:
-            found = None
+            stored = None
         except ApiError as error:
             raise _unreachable(home, error) from error
-    if found is None or not is_pull(found):
+    if stored is None or not is_pull(stored):
         raise WrongInputError(
             f"cannot create a token for cluster {cluster}",
             why="it is not a pull-mode member",

@@ -45,7 +45,7 @@ def agent_objects(invitation: Invitation, image: str = "") -> list[tuple[Resourc
         "type": "Opaque",
         "stringData": {"token": invitation.token.text, "ca-cert-hash": "\n".join(invitation.pins)},
     }
-    found = [
+    objects = [
         _manifest_entry("v1", resources.NAMESPACES, namespace),
         _manifest_entry("v1", resources.SERVICE_ACCOUNTS, {"metadata": {"name": AGENT, **inside}}),
         _manifest_entry(f"{_RBAC}/v1", resources.named(f"clusterroles.{_RBAC}"), role),
@@ -54,8 +54,8 @@ def agent_objects(invitation: Invitation, image: str = "") -> list[tuple[Resourc
     ]
     if image:
         deployment: Object = {"metadata": {"name": AGENT, **inside}, "spec": _deployment(invitation, image)}
-        found.append(_manifest_entry("apps/v1", resources.named("deployments.apps"), deployment))
-    return found
+        objects.append(_manifest_entry("apps/v1", resources.named("deployments.apps"), deployment))
+    return objects
 
 
 def _manifest_entry(api_version: str, resource: Resource, obj: Object) -> tuple[Resource, Object]:

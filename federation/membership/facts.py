@@ -91,8 +91,8 @@ async def collect(client: ApiClient) -> Object:
         client.request("GET", "/version"), served_resources(client), count_nodes(), count_pods()
     )
     version: Object = orjson.loads(answered)
-    found = facts_of(str(version.get("gitVersion") or ""), served, nodes, pods)
-    return {**found, "shortages": shortages.entries()}
+    collected = facts_of(str(version.get("gitVersion") or ""), served, nodes, pods)
+    return {**collected, "shortages": shortages.entries()}
 
 
 async def _pages(client: ApiClient, resource: Resource, *, field_selector: str = "") -> AsyncIterator[list[Object]]:
@@ -109,11 +109,11 @@ def facts_of(version: str, served: Iterable[Resource], nodes: Nodes, pods: Pods)
     kinds: dict[str, set[str]] = {}
     for resource in served:
         kinds.setdefault(resource.api_version, set()).add(resource.kind)
-    summaries = [one._replace(requested=pods.by_node.get(name, {})) for name, one in nodes.schedulable.items()]
+    summaries = [node._replace(requested=pods.by_node.get(name, {})) for name, node in nodes.schedulable.items()]
     allocatable, requested = Counter[str](), Counter[str]()
-    for one in summaries:
-        allocatable.update(one.allocatable)
-        requested.update(one.requested)
+    for summary in summaries:
+        allocatable.update(summary.allocatable)
+        requested.update(summary.requested)
     return {
         "kubernetesVersion": version,
         "zones": sorted(nodes.zones - {""}),
@@ -131,7 +131,7 @@ def facts_of(version: str, served: Iterable[Resource], nodes: Nodes, pods: Pods)
 
 def _is_ready(node: Object) -> bool:
     conditions = (node.get("status") or {}).get("conditions") or ()
-    return any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
+    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
 
 
 def _as_quantities(amounts: Counter[str]) -> dict[str, str]:

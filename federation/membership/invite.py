@@ -93,7 +93,7 @@ async def invite(
             mark = Mark(await federation_id(federation), claim.name)
         pins = pins_of(authority_of(federation.config))
         await _publish(federation)
-        cluster, made = await _cluster(federation, name, spec, labels or {})
+        cluster, is_new = await _cluster(federation, name, spec, labels or {})
     except (ApiError, OSError, PkiError) as error:
         raise JoinError(f"cannot register cluster {name}: {error}") from error
     token = make_token()
@@ -101,7 +101,7 @@ async def invite(
     try:
         await federation.create(resources.SECRETS, secret)
     except ApiError as error:
-        if made:
+        if is_new:
             await federation.delete(CLUSTERS, name)
         raise JoinError(f"cannot register cluster {name}: {error}") from error
     return Invitation(name, federation.config.servers[0], pins, token, mark)
@@ -109,10 +109,10 @@ async def invite(
 
 def authority_of(config: ClientConfig) -> bytes:
     """Return the server's CAs in PEM format. Raises OSError, or PkiError if the configuration has no CA."""
-    found = authority_data(config)
-    if not found:
+    authority = authority_data(config)
+    if not authority:
         raise PkiError("the federation's kubeconfig names no CA (certificate-authority-data)")
-    return found
+    return authority
 
 
 async def _cluster(federation: ApiClient, name: str, spec: Object, labels: dict[str, str]) -> tuple[Object, bool]:
@@ -152,12 +152,12 @@ async def _publish(federation: ApiClient) -> None:
     info = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
     await _put(federation, resources.CONFIG_MAPS, info)
     rule = {"apiGroups": [""], "resources": ["configmaps"], "resourceNames": [INFO], "verbs": ["get"]}
-    about: Object = {"name": _READERS, "namespace": PUBLIC}
-    role = {"apiVersion": f"{_RBAC}/v1", "kind": "Role", "metadata": about, "rules": [rule]}
+    reader_metadata: Object = {"name": _READERS, "namespace": PUBLIC}
+    role = {"apiVersion": f"{_RBAC}/v1", "kind": "Role", "metadata": reader_metadata, "rules": [rule]}
     binding = {
         "apiVersion": f"{_RBAC}/v1",
         "kind": "RoleBinding",
-        "metadata": about,
+        "metadata": reader_metadata,
         "roleRef": {"apiGroup": _RBAC, "kind": "Role", "name": _READERS},
         "subjects": [{"kind": "User", "name": "system:anonymous", "apiGroup": _RBAC}],
     }

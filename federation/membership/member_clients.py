@@ -81,8 +81,8 @@ def _from_kubeconfig(name: str, text: bytes) -> ClientConfig:
 
 def servers_of(spec: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the base URLs of a Cluster's API servers."""
-    found = [str(one["serverAddress"]) for one in spec["serverAddressByClientCIDRs"]]
-    return tuple(one if "://" in one else f"https://{one}" for one in found)
+    addresses = [str(entry["serverAddress"]) for entry in spec["serverAddressByClientCIDRs"]]
+    return tuple(address if "://" in address else f"https://{address}" for address in addresses)
 
 
 def _decode_secret_value(name: str, data: Mapping[str, Any], key: str) -> bytes:
@@ -145,7 +145,7 @@ class MemberClients:
 
     async def close_unused(self, names: Collection[str]) -> None:
         """Close replaced clients and the clients of members not in `names`."""
-        for name in [one for one in self._known if one not in names]:
+        for name in [known_name for known_name in self._known if known_name not in names]:
             self._retire(name)
         while self._retired:
             await self._retired.pop().close()

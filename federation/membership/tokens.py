@@ -93,7 +93,7 @@ def credential_objects() -> list[tuple[resources.Resource, Object]]:
 
 async def create_credentials(client: ApiClient) -> list[tuple[resources.Resource, Object]]:
     """Create the missing objects and return them for rollback. Raises ApiError after rolling back."""
-    made: list[tuple[resources.Resource, Object]] = []
+    created_objects: list[tuple[resources.Resource, Object]] = []
     owner: list[Object] = []
     try:
         for resource, wanted in credential_objects():
@@ -114,13 +114,13 @@ async def create_credentials(client: ApiClient) -> list[tuple[resources.Resource
                     await client.patch(resource, wanted["metadata"]["name"], wanted, patch_type="merge")
                     continue
             else:
-                made.append((resource, wanted))
+                created_objects.append((resource, wanted))
             if resource == resources.NAMESPACES and is_created_by_join(created):
                 owner = [{"apiVersion": "v1", "kind": "Namespace", **_identity(created)}]
     except ApiError:
-        await remove(client, made)
+        await remove(client, created_objects)
         raise
-    return made
+    return created_objects
 
 
 async def _wait_until_deleted(client: ApiClient, name: str) -> None:
@@ -145,7 +145,7 @@ async def _wait_until_deleted(client: ApiClient, name: str) -> None:
 
 def _blocking_reasons(namespace: Object) -> str:
     conditions = (namespace.get("status") or {}).get("conditions") or ()
-    message = [str(one.get("message") or "") for one in conditions if one.get("status") == "True"]
+    message = [str(condition.get("message") or "") for condition in conditions if condition.get("status") == "True"]
     return f" ({'; '.join(filter(None, message))})" if any(message) else ""
 
 
@@ -158,10 +158,10 @@ def _identity(obj: Object) -> Object:
     return {"name": obj["metadata"]["name"], "uid": obj["metadata"]["uid"]}
 
 
-async def remove(client: ApiClient, made: list[tuple[resources.Resource, Object]]) -> None:
+async def remove(client: ApiClient, created: list[tuple[resources.Resource, Object]]) -> None:
     """Delete objects in reverse order. Tries all, then raises the first ApiError other than NotFound."""
     fault: ApiError | None = None
-    for resource, wanted in reversed(made):
+    for resource, wanted in reversed(created):
         metadata = wanted["metadata"]
         try:
             await client.delete(resource, metadata["name"], namespace=metadata.get("namespace", ""))

@@ -42,7 +42,7 @@ class Placed:
         report = self.reports.get(cluster, Report())
         if report.state in STUCK:
             raise Unfinished(f"{self.ref} in {cluster}: {report.state}, {report.message}")
-        assignment = next((one for one in self.record.clusters if one.cluster == cluster), None)
+        assignment = next((entry for entry in self.record.clusters if entry.cluster == cluster), None)
         if assignment is None:
             why = self.record.passed_over.get(cluster) or self.record.fault or "it was not chosen"
             return f"{self.ref} is not assigned to {cluster}: {why}"

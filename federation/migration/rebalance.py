@@ -35,7 +35,10 @@ async def rebalance(
     Raises Unfinished on a timeout or an invalid policy, and ApiError (NotFound for an unknown object).
     """
     request = utc_now().isoformat(timespec="milliseconds")
-    refs = [Ref(one.group, one.kind, namespace if one.namespaced else "", name) for one, name in wanted]
+    refs = [
+        Ref(wanted_kind.group, wanted_kind.kind, namespace if wanted_kind.namespaced else "", name)
+        for wanted_kind, name in wanted
+    ]
     before = {ref: (await read_placement(federation, ref)).record for ref in refs}
     annotation = {"metadata": {"annotations": {REBALANCE: request}}}
     for (resource, name), ref in zip(wanted, refs, strict=True):
@@ -56,19 +59,19 @@ async def rebalance(
     ]
 
 
-def describe(one: Rebalanced) -> str:
+def describe(result: Rebalanced) -> str:
     """Describe the result for the user."""
-    moved = f"{one.before or 'nowhere'} -> {one.after or 'nowhere'}"
-    if one.before == one.after:
-        moved = f"rescheduled with no change: {one.after or 'nowhere'}"
-    reasons = [f"not in {cluster}: {why}" for cluster, why in sorted(one.without.items())]
+    moved = f"{result.before or 'nowhere'} -> {result.after or 'nowhere'}"
+    if result.before == result.after:
+        moved = f"rescheduled with no change: {result.after or 'nowhere'}"
+    reasons = [f"not in {cluster}: {why}" for cluster, why in sorted(result.without.items())]
     more = [f"nor in {pluralize(len(reasons) - _MAX_REASONS, 'other cluster')}"] if len(reasons) > _MAX_REASONS else []
     return "; ".join([moved, *reasons[:_MAX_REASONS], *more])
 
 
 def skipped_clusters(record: Record) -> dict[str, str]:
     """Return the reason for each cluster that runs none of the object."""
-    idle = {one.cluster: one.why for one in record.clusters if one.replicas == 0}
+    idle = {assignment.cluster: assignment.why for assignment in record.clusters if assignment.replicas == 0}
     return {**record.passed_over, **idle}
 
 
@@ -76,5 +79,5 @@ def placed_in(record: Record | None) -> str:
     """Describe an object's placement. Empty if it has none."""
     if record is None:
         return ""
-    staying = [f"{one.cluster} until it runs elsewhere" for one in record.evicting]
+    staying = [f"{eviction.cluster} until it runs elsewhere" for eviction in record.evicting]
     return ", ".join(filter(None, [where(record.clusters), *staying]))

@@ -122,14 +122,14 @@ class Record:
     @property
     def beyond(self) -> dict[str, int]:
         """The replicas that each cluster keeps temporarily, as surge or while evicting."""
-        found = {one.cluster: one.surge for one in self.clusters if one.surge}
-        return found | {one.cluster: one.replicas for one in self.evicting if one.replicas}
+        extra = {assignment.cluster: assignment.surge for assignment in self.clusters if assignment.surge}
+        return extra | {eviction.cluster: eviction.replicas for eviction in self.evicting if eviction.replicas}
 
     def holders(self) -> Iterator[str]:
         """Yield the clusters that have or may still have a copy, possibly with duplicates."""
-        yield from (one.cluster for one in self.clusters)
-        yield from (one.cluster for one in self.evicting)
-        yield from (one.cluster for one in self.tombstones)
+        yield from (assignment.cluster for assignment in self.clusters)
+        yield from (eviction.cluster for eviction in self.evicting)
+        yield from (tombstone.cluster for tombstone in self.tombstones)
 
 
 def record_of(placement: Object) -> Record:
@@ -146,33 +146,33 @@ def record_of(placement: Object) -> Record:
         overwrite=spec.get("conflictResolution") == "Overwrite",
         delete_with_policy=spec.get("deletionPolicy") == "Delete",
         overrides_hash=spec.get("overridesHash") or "",
-        clusters=tuple(assignment_of(one) for one in spec.get("clusters") or ()),
+        clusters=tuple(assignment_of(entry) for entry in spec.get("clusters") or ()),
         evicting=tuple(
             Evicting(
-                one["name"],
-                one.get("replicas"),
-                one.get("since") or "",
-                one.get("reason") or "",
-                one.get("completions"),
-                one.get("ordinalStart"),
+                entry["name"],
+                entry.get("replicas"),
+                entry.get("since") or "",
+                entry.get("reason") or "",
+                entry.get("completions"),
+                entry.get("ordinalStart"),
             )
-            for one in spec.get("evicting") or ()
+            for entry in spec.get("evicting") or ()
         ),
         tombstones=tuple(
             Tombstone(
-                one["cluster"],
-                one.get("uid") or "",
-                one.get("why") or MISSING,
-                one.get("since") or "",
-                one.get("propagation") or BACKGROUND,
+                entry["cluster"],
+                entry.get("uid") or "",
+                entry.get("why") or MISSING,
+                entry.get("since") or "",
+                entry.get("propagation") or BACKGROUND,
             )
-            for one in spec.get("tombstones") or ()
+            for entry in spec.get("tombstones") or ()
         ),
         displaced=tuple(
-            Displaced(one["cluster"], one.get("replicas") or 0, one.get("ordinalStart"))
-            for one in spec.get("displaced") or ()
+            Displaced(entry["cluster"], entry.get("replicas") or 0, entry.get("ordinalStart"))
+            for entry in spec.get("displaced") or ()
         ),
-        passed_over={one["cluster"]: one.get("why") or "" for one in spec.get("passedOver") or ()},
+        passed_over={entry["cluster"]: entry.get("why") or "" for entry in spec.get("passedOver") or ()},
         unplaced=spec.get("unplaced") or 0,
         fault=spec.get("fault") or "",
         lazy_policy=spec.get("lazyPolicy"),
@@ -182,8 +182,10 @@ def record_of(placement: Object) -> Record:
         rollout=rollout_of(spec.get("rollout")),
         kept_replicas=KeptReplicas(kept["replicas"], kept["before"], kept["since"]) if kept else None,
         left_volumes=tuple(
-            LeftVolumes(one["cluster"], one["ordinalStart"], one["replicas"], one["since"], bool(one.get("deleted")))
-            for one in spec.get("leftVolumes") or ()
+            LeftVolumes(
+                entry["cluster"], entry["ordinalStart"], entry["replicas"], entry["since"], bool(entry.get("deleted"))
+            )
+            for entry in spec.get("leftVolumes") or ()
         ),
     )
 
@@ -197,23 +199,23 @@ def paths_of(spec: Object) -> KindPaths:
     """Parse the KindRule paths in a Placement's spec."""
     rule = spec.get("rule") or {}
     replicas = path_of(rule["replicas"]) if rule.get("replicas") else ()
-    return KindPaths(replicas, tuple(path_of(one) for one in rule.get("memberOwned") or ()))
+    return KindPaths(replicas, tuple(path_of(text) for text in rule.get("memberOwned") or ()))
 
 
-def assignment_of(given: Object) -> Assignment:
+def assignment_of(fields: Object) -> Assignment:
     """Parse one entry of a Placement's `spec.clusters`."""
     return Assignment(
-        given["name"],
-        given.get("replicas"),
-        given.get("completions"),
-        given.get("ordinalStart"),
-        given.get("why") or "",
-        given.get("minReplicas"),
-        tuple(sorted(given["hard"].items())) if given.get("hard") else (),
-        given.get("surge") or 0,
-        given.get("initialReplicas"),
-        given.get("scaledReplicas"),
-        given.get("leastReplicas"),
+        fields["name"],
+        fields.get("replicas"),
+        fields.get("completions"),
+        fields.get("ordinalStart"),
+        fields.get("why") or "",
+        fields.get("minReplicas"),
+        tuple(sorted(fields["hard"].items())) if fields.get("hard") else (),
+        fields.get("surge") or 0,
+        fields.get("initialReplicas"),
+        fields.get("scaledReplicas"),
+        fields.get("leastReplicas"),
     )
 
 
@@ -239,44 +241,44 @@ def spec_of(ref: Ref, record: Record) -> Object:
         "where": where(record.clusters),
         "clusters": _without_empty_fields(
             {
-                "name": one.cluster,
-                "replicas": one.replicas,
-                "completions": one.completions,
-                "ordinalStart": one.ordinal_start,
-                "minReplicas": one.minimum,
-                "hard": dict(one.hard) or None,
-                "surge": one.surge or None,
-                "initialReplicas": one.initial,
-                "scaledReplicas": one.scaled,
-                "leastReplicas": one.least,
-                "why": one.why[:_MAX_REASON] or None,
+                "name": assignment.cluster,
+                "replicas": assignment.replicas,
+                "completions": assignment.completions,
+                "ordinalStart": assignment.ordinal_start,
+                "minReplicas": assignment.minimum,
+                "hard": dict(assignment.hard) or None,
+                "surge": assignment.surge or None,
+                "initialReplicas": assignment.initial,
+                "scaledReplicas": assignment.scaled,
+                "leastReplicas": assignment.least,
+                "why": assignment.why[:_MAX_REASON] or None,
             }
-            for one in record.clusters
+            for assignment in record.clusters
         ),
         "evicting": _without_empty_fields(
             {
-                "name": one.cluster,
-                "replicas": one.replicas,
-                "completions": one.completions,
-                "ordinalStart": one.ordinal_start,
-                "since": one.since,
-                "reason": one.reason,
+                "name": eviction.cluster,
+                "replicas": eviction.replicas,
+                "completions": eviction.completions,
+                "ordinalStart": eviction.ordinal_start,
+                "since": eviction.since,
+                "reason": eviction.reason,
             }
-            for one in record.evicting
+            for eviction in record.evicting
         ),
         "tombstones": _without_empty_fields(
             {
-                "cluster": one.cluster,
-                "uid": one.uid,
-                "propagation": one.propagation,
-                "why": one.why,
-                "since": one.since,
+                "cluster": tombstone.cluster,
+                "uid": tombstone.uid,
+                "propagation": tombstone.propagation,
+                "why": tombstone.why,
+                "since": tombstone.since,
             }
-            for one in record.tombstones
+            for tombstone in record.tombstones
         ),
         "displaced": _without_empty_fields(
-            {"cluster": one.cluster, "replicas": one.replicas, "ordinalStart": one.ordinal_start}
-            for one in record.displaced
+            {"cluster": displaced.cluster, "replicas": displaced.replicas, "ordinalStart": displaced.ordinal_start}
+            for displaced in record.displaced
         ),
         "passedOver": [
             {"cluster": cluster, "why": why[:_MAX_REASON]} for cluster, why in sorted(record.passed_over.items())
@@ -289,20 +291,20 @@ def spec_of(ref: Ref, record: Record) -> Object:
         "keptReplicas": asdict(record.kept_replicas) if record.kept_replicas is not None else None,
         "leftVolumes": _without_empty_fields(
             {
-                "cluster": one.cluster,
-                "ordinalStart": one.start,
-                "replicas": one.replicas,
-                "since": one.since,
-                "deleted": one.deleted or None,
+                "cluster": volumes.cluster,
+                "ordinalStart": volumes.start,
+                "replicas": volumes.replicas,
+                "since": volumes.since,
+                "deleted": volumes.deleted or None,
             }
-            for one in record.left_volumes
+            for volumes in record.left_volumes
         ),
         "rollout": stored_form(record.rollout) if record.rollout is not None else None,
         "rule": {
             name: value
             for name, value in (
                 ("replicas", text_of(record.paths.replicas)),
-                ("memberOwned", [text_of(one) for one in record.paths.member_owned]),
+                ("memberOwned", [text_of(path) for path in record.paths.member_owned]),
             )
             if value
         },
@@ -326,7 +328,8 @@ def needs_write(old: Record, new: Record) -> bool:
 def where(clusters: Sequence[Assignment]) -> str:
     """Summarize the clusters as `east (2), west (1)`, because a table column shows a single value."""
     named = [
-        one.cluster if one.replicas is None else f"{one.cluster} ({one.replicas})" for one in clusters[:_MAX_LISTED]
+        assignment.cluster if assignment.replicas is None else f"{assignment.cluster} ({assignment.replicas})"
+        for assignment in clusters[:_MAX_LISTED]
     ]
     more = len(clusters) - len(named)
     return ", ".join([*named, f"{more} more"] if more else named)

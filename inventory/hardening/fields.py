@@ -30,9 +30,9 @@ HARDENING: Final = Field(
 )
 
 
-def hardening_settings(given: Mapping[str, Any]) -> HardeningSettings:
+def hardening_settings(fields: Mapping[str, Any]) -> HardeningSettings:
     return HardeningSettings(
-        profile=Profile(given["profile"]) if "profile" in given else None,
-        deny_external_ips=given.get("deny_external_ips"),
-        reserve_ingress_hosts=given.get("reserve_ingress_hosts"),
+        profile=Profile(fields["profile"]) if "profile" in fields else None,
+        deny_external_ips=fields.get("deny_external_ips"),
+        reserve_ingress_hosts=fields.get("reserve_ingress_hosts"),
     )

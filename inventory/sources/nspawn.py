@@ -66,7 +66,9 @@ def local_cluster(
     errors = topology.validate_counts(machines, masters, etcd_members)
     if errors:
         raise InvalidInventoryError("command line", errors)
-    subnets = [subnet if one.version == 4 else ipv6_subnet(subnet) for one in network.service_networks]
+    subnets = [
+        subnet if service_network.version == 4 else ipv6_subnet(subnet) for service_network in network.service_networks
+    ]
     spec = ClusterSpec(
         name=name,
         hosts=_machines(name, machines, subnets, key, labels or {}),

@@ -199,8 +199,8 @@ class Installer:
                 return  # this run would create the user
             raise
         if (status.st_mode & 0o7777) != mode or (status.st_uid, status.st_gid) != (user, group):
-            had = f"{status.st_mode & 0o7777:04o} {status.st_uid}:{status.st_gid}\n"
-            self.note(path, had, f"{mode:04o} {user}:{group}\n")
+            previous = f"{status.st_mode & 0o7777:04o} {status.st_uid}:{status.st_gid}\n"
+            self.note(path, previous, f"{mode:04o} {user}:{group}\n")
             if not self.check:
                 os.chown(path, user, group)
                 path.chmod(mode)
@@ -360,8 +360,8 @@ def apply_sysctl(text: str) -> list[str]:
     """Set what a sysctl file says, unless it is so already. Returns the keys that were changed."""
     changed = []
     for raw in text.splitlines():
-        key, found, value = raw.partition("=")
-        if not found or raw.lstrip().startswith("#"):
+        key, separator, value = raw.partition("=")
+        if not separator or raw.lstrip().startswith("#"):
             continue
         path = Path("/proc/sys") / key.strip().lstrip("-").replace(".", "/")
         if not path.exists() and key.startswith("-"):

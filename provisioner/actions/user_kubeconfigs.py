@@ -22,7 +22,7 @@ def merge_login(home: ClusterHome) -> None:
     kubeconfig.merge_into_file(path, kubeconfig.read(home.kubeconfig))
     known = _recorded_files(home)
     if path not in known:
-        write_stored(_record(home), stored_formats.USER_KUBECONFIGS, {"files": [str(one) for one in (*known, path)]})
+        write_stored(_record(home), stored_formats.USER_KUBECONFIGS, {"files": [str(file) for file in (*known, path)]})
 
 
 def refresh_login(home: ClusterHome) -> None:
@@ -48,13 +48,13 @@ def _all_files(home: ClusterHome) -> list[Path]:
 
 
 def _recorded_files(home: ClusterHome) -> tuple[Path, ...]:
-    found = read_stored(
+    files = read_stored(
         _record(home),
         stored_formats.USER_KUBECONFIGS,
-        lambda content: tuple(Path(one) for one in content["files"]),
+        lambda content: tuple(Path(file) for file in content["files"]),
         next_step="Delete the file: it only lists the kubeconfigs that contain the cluster.",
     )
-    return found or ()
+    return files or ()
 
 
 def _record(home: ClusterHome) -> Path:

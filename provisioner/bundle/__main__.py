@@ -26,8 +26,12 @@ def main() -> None:
     parser.add_argument("--lock", action="store_true", help="update packages.lock instead of building")
     options = parser.parse_args()
     if options.lock:
-        indexes = {one: PackageIndex(find_mirror(), one, _report) for one in Architecture}
-        LOCK_FILE.write_text(format_lock({one: resolve(contents.PACKAGES, indexes[one].newest) for one in indexes}))
+        indexes = {architecture: PackageIndex(find_mirror(), architecture, _report) for architecture in Architecture}
+        LOCK_FILE.write_text(
+            format_lock(
+                {architecture: resolve(contents.PACKAGES, indexes[architecture].newest) for architecture in indexes}
+            )
+        )
         return
     bundle = ensure_bundle(options.cache_dir, _report, [options.arch])
     archive = bundle.archive(options.arch)

@@ -28,7 +28,14 @@ class Architecture(StrEnum):
 
 def architecture_of(machine: str) -> Architecture | None:
     """Return the architecture for the output of `uname -m`, or None if it is not supported."""
-    return next((one for one in Architecture if machine.lower() in (one.value, one.machine)), None)
+    return next(
+        (
+            architecture
+            for architecture in Architecture
+            if machine.lower() in (architecture.value, architecture.machine)
+        ),
+        None,
+    )
 
 
 def local_architecture() -> Architecture | None:

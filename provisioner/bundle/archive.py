@@ -82,15 +82,15 @@ def unpack_archive(archive: Path, target: Path, launcher: Sequence[str] = ()) ->
 
 def extract_runtime(archive: Path, target: Path) -> bool:
     """Write the runtime of a release or segment to a tar.gz file. Return False if it has no runtime."""
-    prefix, found = f"./{runtime.DIRECTORY}/", False
+    prefix, has_runtime = f"./{runtime.DIRECTORY}/", False
     with gzip.open(target, "wb", compresslevel=3) as compressed, tarfile.open(fileobj=compressed, mode="w|") as out:
         for member, content in read_members(archive):
             if member.name.startswith(prefix):
-                member.name, found = member.name.removeprefix(prefix), True
+                member.name, has_runtime = member.name.removeprefix(prefix), True
                 out.addfile(member, content)
-            elif found:
+            elif has_runtime:
                 break
-    return found
+    return has_runtime
 
 
 def _decompressed(archive: Path) -> zstandard.ZstdDecompressionReader:

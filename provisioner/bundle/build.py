@@ -79,7 +79,11 @@ def ensure_runtime_archive(cache: Path, architecture: Architecture, releases: Se
     """
 
     def sources() -> Iterator[tuple[str, Path]]:
-        yield from ((one.digest, one.archive(architecture)) for one in releases if architecture in one.architectures)
+        yield from (
+            (release.digest, release.archive(architecture))
+            for release in releases
+            if architecture in release.architectures
+        )
         layer = Layers(cache, architecture, report).runtime
         yield layer.path.name, layer.segment
 
@@ -155,7 +159,7 @@ def _sources_hash() -> str:
 
 def _index_path(cache: Path, sources: str, components: Sequence[ComponentBuild]) -> Path:
     """Return the file that describes the release with these inputs. The URL of a build is not an input."""
-    builds = [(build.name, build.version, [one.sha256 for one in build.downloads]) for build in components]
+    builds = [(build.name, build.version, [download.sha256 for download in build.downloads]) for build in components]
     inputs = hash_of(recipe(), sources, hash_files((LOCK_FILE, services.LOCK_FILE)), builds)
     return cache / "bundles" / f"{inputs}.json"
 

@@ -53,7 +53,7 @@ def import_bundle(source: Path, cache: Path) -> Bundle:
     directory.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=directory, prefix=".importing-") as scratch:
         extracted = _extract(source, Path(scratch))
-        versions = [_read_versions(extracted.archive(one), source) for one in extracted.checksums]
+        versions = [_read_versions(extracted.archive(architecture), source) for architecture in extracted.checksums]
         # The same release may have been imported before for another architecture.
         earlier = imported(cache, extracted.digest)
         checksums = {**(earlier.checksums if earlier else {}), **extracted.checksums}
@@ -71,7 +71,7 @@ def record_import(bundle: Bundle) -> None:
 def imported(cache: Path, digest: str) -> Bundle | None:
     """Return a release that was imported earlier."""
     directory = cache / "imported"
-    if not any((directory / archive_name(digest, one)).exists() for one in Architecture):
+    if not any((directory / archive_name(digest, architecture)).exists() for architecture in Architecture):
         return None
     return read_stored(
         directory / f"{digest}.json",
@@ -88,7 +88,7 @@ def imported_digests(cache: Path) -> list[str]:
 def forget_imported(cache: Path, digest: str) -> None:
     """Delete an imported release. Clusters that run it keep their own copy. Raise InventoryError if it is unknown."""
     directory = cache / "imported"
-    archives = [directory / archive_name(digest, one) for one in Architecture]
+    archives = [directory / archive_name(digest, architecture) for architecture in Architecture]
     if not any(archive.exists() for archive in archives):
         raise InventoryError(
             f"release {digest} was not imported",

@@ -30,7 +30,11 @@ class Bundle:
     @property
     def architectures(self) -> list[Architecture]:
         """The architectures whose archive exists."""
-        return [one for one in Architecture if one in self.checksums and self.archive(one).exists()]
+        return [
+            architecture
+            for architecture in Architecture
+            if architecture in self.checksums and self.archive(architecture).exists()
+        ]
 
     def to_record(self) -> dict[str, Any]:
         return {"digest": self.digest, "checksums": self.checksums, **self.versions._asdict()}

@@ -29,7 +29,9 @@ _NAME_TO_BUILD_UDATA = 8 * _POINTER_SIZE
 def without_constant_descriptions(library: bytes) -> bytes:
     """Return libnftables with the callback removed. Raise BundleBuildError if the structure is not found."""
     elf = ELFFile(io.BytesIO(library))
-    segments = [(one["p_vaddr"], one["p_filesz"], one["p_offset"]) for one in elf.iter_segments("PT_LOAD")]
+    segments = [
+        (segment["p_vaddr"], segment["p_filesz"], segment["p_offset"]) for segment in elf.iter_segments("PT_LOAD")
+    ]
 
     def offset_of(address: int) -> int:
         ranges = (offset + address - start for start, size, offset in segments if start <= address < start + size)

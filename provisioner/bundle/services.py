@@ -99,11 +99,11 @@ def write_launchers(target: Path, runtime: str) -> None:
 
 def _uv() -> str:
     installed = Path(sys.executable).with_name("uv")
-    found = str(installed) if installed.exists() else shutil.which("uv")
-    if not found:
+    program = str(installed) if installed.exists() else shutil.which("uv")
+    if not program:
         raise BundleBuildError(
             "cannot build the release",
             why="the program `uv` is neither in this Python environment nor on the PATH",
             next_step=f"Install the operator's packages: `{install_command('operator')}`.",
         )
-    return found
+    return program

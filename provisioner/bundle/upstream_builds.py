@@ -15,7 +15,7 @@ _CONTAINERD_PROGRAMS = ("containerd", "containerd-shim-runc-v2", "ctr")
 def upstream_programs(build: ComponentBuild, architecture: Architecture, downloads: Path) -> dict[str, bytes]:
     """Return the programs of a build by name. Raise DownloadError or InventoryError."""
     field = f"components.{build.name}.{architecture}"
-    source = next((one for one in build.downloads if one.architecture == architecture), None)
+    source = next((candidate for candidate in build.downloads if candidate.architecture == architecture), None)
     if source is None:
         raise InventoryError(
             f"{field} is missing",

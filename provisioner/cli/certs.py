@@ -47,20 +47,20 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
             click.echo(
                 f"Showing the last known certificates of {failure.host}: {failure.what}: {failure.why}", err=True
             )
-        found = read_certificates(run.spec, pki, utc_now())
+        statuses = read_certificates(run.spec, pki, utc_now())
         work.progress.end()
-        for one in found if as_json else ():
-            print_json(dataclasses.asdict(one))
-        for line in [] if as_json else lines(found):
+        for certificate in statuses if as_json else ():
+            print_json(dataclasses.asdict(certificate))
+        for line in [] if as_json else lines(statuses):
             click.echo(line)
         rotation = read_progress(pki)
         if rotation != Progress():
             click.echo(describe_rotation(rotation, work.home), err=True)
-        if message := advice(found, work.home):
+        if message := advice(statuses, work.home):
             click.echo(message, err=True)
-        if any(one.has_expired for one in found):
+        if any(entry.has_expired for entry in statuses):
             raise click.exceptions.Exit(1)
-        if any(one.expires_soon for one in found):
+        if any(entry.expires_soon for entry in statuses):
             raise click.exceptions.Exit(SOON_EXIT_CODE)
 
 
@@ -142,17 +142,17 @@ def rotate_ca(
         raise click.UsageError("--rollback reverts one stage and cannot be combined with --stage")
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run, pki = work.run(), work.home.pki
-        found = read_progress(pki)
+        rotation = read_progress(pki)
         dead = authorities_have_expired(run, utc_now())
         wanted = Stage(until) if until else None
-        stages = (stage_before(found),) if rollback else stages_ahead(found, wanted, dead=dead)
-        plan = plan_rotation(run.spec, found, stages, dead=dead)
+        stages = (stage_before(rotation),) if rollback else stages_ahead(rotation, wanted, dead=dead)
+        plan = plan_rotation(run.spec, rotation, stages, dead=dead)
         if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
             return
         if stages:
             work.finish(run, rotate_authorities(run, stages, back=rollback, dead=dead))
-        found = read_progress(pki)
-        work.print_result(describe_rotation(found, work.home), stage=found.stage, stages=list(stages))
+        rotation = read_progress(pki)
+        work.print_result(describe_rotation(rotation, work.home), stage=rotation.stage, stages=list(stages))
         if work.home.kind == FEDERATION and not as_json:
             click.echo(
                 f"If federate created this federation, run `federate init {name}` to pick up the new kubeconfig."

@@ -142,9 +142,9 @@ def cluster(
     **cloud: Any,
 ) -> None:
     """Create a cluster, or reconcile it with its inventory. Safe to run repeatedly."""
-    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
-        home, file = resolve_home(name, inventory, progress, how)
+        home, file = resolve_home(name, inventory, progress, connection)
         options = ClusterOptions(
             nodes=nodes,
             masters=masters,
@@ -164,9 +164,9 @@ def cluster(
             cloud_disks=cloud_disks,
         )
         if dry_run:
-            lifecycle.show_plan(home, options, progress, how, as_json=as_json)
+            lifecycle.show_plan(home, options, progress, connection, as_json=as_json)
             return
-        spec, changes = lifecycle.reconcile(home, options, progress, how, merge=not no_merge)
+        spec, changes = lifecycle.reconcile(home, options, progress, connection, merge=not no_merge)
         if as_json:
             print_json(
                 {"event": "done", "cluster": home.name, "changes": len(changes), "kubeconfig": str(home.kubeconfig)}
@@ -223,39 +223,39 @@ def preflight(
     """
     if listed:
         for check in CHECKS:
-            told = {"id": check.id, "severity": check.severity, "title": check.title, "cure": check.fix}
+            fields = {"id": check.id, "severity": check.severity, "title": check.title, "cure": check.fix}
             if as_json:
-                print_json(told)
+                print_json(fields)
             else:
                 click.echo(f"{check.id:<28}{check.severity:<9}{check.title}")
         return
 
-    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
-        home, file = resolve_home(name, inventory, progress, None if offline else how)
+        home, file = resolve_home(name, inventory, progress, None if offline else connection)
         described = describe_options(home, ClusterOptions(inventory=file)) if file else read_cluster(home)
-        run = new_run(home, described, progress, how)
-        found = run_offline_checks(run.spec, skipped)
-        is_invalid = any(result.severity == "error" for result in found)
+        run = new_run(home, described, progress, connection)
+        results = run_offline_checks(run.spec, skipped)
+        is_invalid = any(result.severity == "error" for result in results)
         if not offline and not is_invalid:
-            found += run_to_end(connected(run, check_hosts(run)))
+            results += run_to_end(connected(run, check_hosts(run)))
         progress.end()
-        for result in found:
+        for result in results:
             if as_json:
-                told = {"check": result.check, "severity": result.severity, "host": result.host}
-                print_json({"event": "finding", **told, "why": result.why, "cure": result.fix})
+                fields = {"check": result.check, "severity": result.severity, "host": result.host}
+                print_json({"event": "finding", **fields, "why": result.why, "cure": result.fix})
             else:
                 click.echo(f"{result.severity}: {result}")
-        errors = sum(result.severity == "error" for result in found)
+        errors = sum(result.severity == "error" for result in results)
         checks = [check for check in CHECKS if check.offline or not (offline or is_invalid)]
         check_count = sum(check.id not in skipped for check in checks)
         if as_json:
-            print_json({"event": "checked", "checks": check_count, "errors": errors, "warnings": len(found) - errors})
+            print_json({"event": "checked", "checks": check_count, "errors": errors, "warnings": len(results) - errors})
         else:
             if offline:
                 hosts = ", ".join(f"{host.name} ({', '.join(sorted(host.roles))})" for host in run.spec.hosts)
                 click.echo(f"{home.kind.capitalize()} {home.name}: {hosts}. No host was contacted.")
-            click.echo(f"{check_count} checks, {errors} errors, {len(found) - errors} warnings.")
+            click.echo(f"{check_count} checks, {errors} errors, {len(results) - errors} warnings.")
         if errors:
             raise click.exceptions.Exit(2 if is_invalid else 3)
 
@@ -361,12 +361,12 @@ def destroy(
     sure: bool,
 ) -> None:
     """Destroy a cluster and the resources that were created for it."""
-    how = ConnectionOptions.from_prompt(ask_become_pass)
+    connection = ConnectionOptions.from_prompt(ask_become_pass)
     with reported(as_json) as progress:
         lifecycle.destroy(
             home_of(name),
             progress,
-            how,
+            connection,
             as_json=as_json,
             forget_unreachable=forget_unreachable,
             purge=purge,

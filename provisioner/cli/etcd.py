@@ -64,7 +64,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
             kept = snapshots_of(members, run.spec.etcd.snapshot_interval, utc_now())
             for line in (*lines(members, run.spec.etcd.quota_bytes), kept.said, *kept.warnings):
                 click.echo(line)
-        if not all(one.healthy and one.state and not one.state.alarms for one in members):
+        if not all(member.healthy and member.state and not member.state.alarms for member in members):
             raise click.exceptions.Exit(1)
 
 
@@ -152,7 +152,7 @@ def _salvaged(work: CommandContext, run: Run, survivor: str, without: tuple[str,
     if host is None:
         raise InventoryError(
             f"{survivor} has no etcd data",
-            why=f"members are on {', '.join(one.name for one in members)}",
+            why=f"members are on {', '.join(member.name for member in members)}",
             next_step="Specify a member that is not excluded with --without.",
         )
     begun = unfinished_restore(run.home)
@@ -161,7 +161,7 @@ def _salvaged(work: CommandContext, run: Run, survivor: str, without: tuple[str,
     if dry_run:
         # Salvaging stops the surviving member, so a dry run skips it.
         return run.home.snapshots / f"data-dir-of-{survivor}"
-    others = [one for one in members if one is not host and one.name not in without]
+    others = [member for member in members if member is not host and member.name not in without]
     return work.finish(run, salvage(run, host, others)).path
 
 
@@ -192,8 +192,8 @@ def restore_elsewhere(
     Uses a snapshot and the cluster state stored on this machine. Machines that Hanse created are deleted and
     re-created.
     """
-    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
-    with working_on(name, as_json, how) as work:
+    connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    with working_on(name, as_json, connection) as work:
         file = chosen_snapshot(work, snapshot or moving.begun_with(work.home), s3_url, s3_endpoint)
         hosts = work.inventory(inventory)
         move = moving.planned_move(work.home, work.cluster.record, hosts, file)

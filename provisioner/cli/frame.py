@@ -82,12 +82,12 @@ def home_of(name: str) -> ClusterHome:
 
 
 def resolve_home(
-    name: str, inventory: Path | None, progress: Progress, how: "ConnectionOptions | None"
+    name: str, inventory: Path | None, progress: Progress, connection: "ConnectionOptions | None"
 ) -> tuple[ClusterHome, InventoryFile | None]:
     """
     Return the state directory and the inventory file. Without a NAME argument, use the inventory's name and report it.
 
-    `how` is for discovering the hosts' addresses; with None, no host is contacted.
+    `connection` is for discovering the hosts' addresses; with None, no host is contacted.
     """
     file = read_inventory(inventory) if inventory is not None else None
     is_typed = click.get_current_context().get_parameter_source("name") is not ParameterSource.DEFAULT
@@ -96,19 +96,19 @@ def resolve_home(
     if message:
         progress.line(message)
     refresh_state(home, progress)
-    return home, file and _resolved(home, file, progress, how)
+    return home, file and _resolved(home, file, progress, connection)
 
 
 def _resolved(
-    home: ClusterHome, file: InventoryFile, progress: Progress, how: "ConnectionOptions | None"
+    home: ClusterHome, file: InventoryFile, progress: Progress, connection: "ConnectionOptions | None"
 ) -> InventoryFile:
     for warning in file.warnings:
         progress.line(f"warning: {file.shown}: {warning}")
     record = home.read_record()
     known = describe_record(home, record).hosts if record and record.inventory else ()
     access = None
-    if how is not None:
-        accept = how.accept_new_host_keys
+    if connection is not None:
+        accept = connection.accept_new_host_keys
         access = SshAccess(known_hosts=home.known_hosts, accept_new_host_keys=accept, password=ssh_password())
     return with_addresses(file, known, access, progress.line)
 
@@ -263,7 +263,9 @@ class CommandContext:
 
 
 @contextlib.contextmanager
-def working_on(name: str, as_json: bool, how: ConnectionOptions, *, changes: bool = True) -> Iterator[CommandContext]:
+def working_on(
+    name: str, as_json: bool, connection: ConnectionOptions, *, changes: bool = True
+) -> Iterator[CommandContext]:
     """
     Set up a command on an existing cluster: convert errors to messages and exit codes, require the cluster record, and
     take the lock.
@@ -271,7 +273,7 @@ def working_on(name: str, as_json: bool, how: ConnectionOptions, *, changes: boo
     Args:
         name: Name of the cluster or federation.
         as_json: Whether to report in JSON.
-        how: Options for connecting to hosts.
+        connection: Options for connecting to hosts.
         changes: Whether the command needs the lock.
     """
     with reported(as_json) as progress:
@@ -280,7 +282,7 @@ def working_on(name: str, as_json: bool, how: ConnectionOptions, *, changes: boo
         if not changes:
             refresh_state(home, progress)
         with locked_state(home, progress) if changes else contextlib.nullcontext():
-            yield CommandContext(home, read_cluster(home), progress, how, as_json)
+            yield CommandContext(home, read_cluster(home), progress, connection, as_json)
 
 
 @contextlib.contextmanager

@@ -54,11 +54,11 @@ from provisioner.state import ClusterHome, ClusterRecord
 
 
 def show_plan(
-    home: ClusterHome, options: ClusterOptions, progress: Progress, how: ConnectionOptions, *, as_json: bool
+    home: ClusterHome, options: ClusterOptions, progress: Progress, connection: ConnectionOptions, *, as_json: bool
 ) -> None:
     described = describe_options(home, options)
-    _check_inventory(described.spec, progress, how)
-    run = new_run(home, described, progress, how, _zone_keys(options))
+    _check_inventory(described.spec, progress, connection)
+    run = new_run(home, described, progress, connection, _zone_keys(options))
     run = dataclasses.replace(run, operator_files=_operator_files(described.spec, options, progress))
     changes = (*run_to_end(planned_network(run, described.record)), *run_to_end(connected(run, plan_cluster(run))))
     changes += run_to_end(planned_follow_up(run, described.record))
@@ -84,16 +84,21 @@ def show_plan(
 
 
 def reconcile(
-    home: ClusterHome, options: ClusterOptions, progress: Progress, how: ConnectionOptions, *, merge: bool = False
+    home: ClusterHome,
+    options: ClusterOptions,
+    progress: Progress,
+    connection: ConnectionOptions,
+    *,
+    merge: bool = False,
 ) -> tuple[ClusterSpec, Sequence[Change]]:
     """Apply the needed changes and return the spec and the changes. With `merge`, also update the user's kubeconfig."""
     home.remove_remains()
     existed = home.path.exists()
     described = describe_options(home, options)
-    _check_inventory(described.spec, progress, how)
+    _check_inventory(described.spec, progress, connection)
     zone_keys = _zone_keys(options)
     operator_files = _operator_files(described.spec, options, progress)
-    runs = functools.partial(new_run, home, progress=progress, how=how)
+    runs = functools.partial(new_run, home, progress=progress, how=connection)
     with locked_state(home, progress):
         if is_shared(home):  # another operator may have changed it while this run waited for the lock
             described = describe_options(home, options)
@@ -101,7 +106,7 @@ def reconcile(
             try:
                 described = run_to_end(prepare_follow_up(home, described, runs))
                 described = run_to_end(ensure_endpoints(home, described, progress))
-                run = new_run(home, described, progress, how, zone_keys)
+                run = new_run(home, described, progress, connection, zone_keys)
                 run = dataclasses.replace(run, operator_files=operator_files)
                 changes = run_to_end(connected(run, _apply_with_hooks(run, described.record)))
                 end_joining(home)
@@ -109,12 +114,12 @@ def reconcile(
             except BaseException as failure:
                 if not existed and _created_nothing(home):
                     home.remove()  # keep no state, so that the next run can use different options
-                found = with_fallback_placement(home, described, failure)
-                if found is None:
+                fallback = with_fallback_placement(home, described, failure)
+                if fallback is None:
                     report_billing(home, progress)
                     raise
                 progress.line(TRYING_FALLBACK)
-                described = found
+                described = fallback
         if merge:
             user_kubeconfigs.merge_login(home)
         described, later = run_to_end(follow_up(home, runs))
@@ -138,17 +143,17 @@ def _created_nothing(home: ClusterHome) -> bool:
     return record is None or (record.cloud is not None and not Journal(home.journal).entries())
 
 
-def _check_inventory(spec: ClusterSpec, progress: Progress, how: ConnectionOptions) -> None:
+def _check_inventory(spec: ClusterSpec, progress: Progress, connection: ConnectionOptions) -> None:
     """Print inventory warnings. Raise InventoryError for problems that would fail on every host."""
     require_playbooks(spec, *EVENTS)
-    found = run_offline_checks(spec, how.skipped)
-    for warning in warnings_of(found):
+    results = run_offline_checks(spec, connection.skipped)
+    for warning in warnings_of(results):
         progress.line(f"warning: {warning.why}. {warning.fix}")
-    if wrong := [result for result in found if result not in warnings_of(found)]:
+    if failures := [result for result in results if result not in warnings_of(results)]:
         raise InventoryError(
             f"the inventory of {spec.kind} {spec.name} cannot be used on this machine",
-            why="; ".join(one.why for one in wrong),
-            next_step=" ".join(dict.fromkeys(one.fix for one in wrong)),
+            why="; ".join(result.why for result in failures),
+            next_step=" ".join(dict.fromkeys(result.fix for result in failures)),
         )
 
 
@@ -174,20 +179,20 @@ def _operator_files(spec: ClusterSpec, options: ClusterOptions, progress: Progre
 
 
 def show_status(work: CommandContext) -> None:
-    found = run_to_end(read_status(work.run()))
+    status = run_to_end(read_status(work.run()))
     if work.as_json:
-        print_json(found.to_json())
+        print_json(status.to_json())
     else:
-        for line in status_lines(found):
+        for line in status_lines(status):
             click.echo(line)
-    if not found.healthy:
+    if not status.healthy:
         raise click.exceptions.Exit(1)
 
 
 def destroy(
     home: ClusterHome,
     progress: Progress,
-    how: ConnectionOptions,
+    connection: ConnectionOptions,
     *,
     as_json: bool,
     forget_unreachable: bool,
@@ -203,7 +208,7 @@ def destroy(
     done_before = home.remove_remains()  # left by a run that was killed while deleting local files
     if exists:
         with locked_state(home, progress):
-            run = new_run(home, read_cluster(home), progress, how)
+            run = new_run(home, read_cluster(home), progress, connection)
             ending = destroy_cluster(
                 run, forget_unreachable=forget_unreachable, purge=purge, delete_volumes=delete_volumes
             )

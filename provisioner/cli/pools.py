@@ -18,7 +18,7 @@ from provisioner.cli.nodes import DELETE_VOLUMES, DRAIN_TIMEOUT
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.errors import InventoryError
 from provisioner.pools.declare import with_requested_pool
-from provisioner.pools.record import recorded_situation
+from provisioner.pools.record import recorded_context
 
 CLUSTER_AND_POOL = combined((click.argument("name"), click.argument("pool")))
 CHANGE_OPTIONS = combined((DELETE_VOLUMES, DRAIN_TIMEOUT, DRY_RUN_PLAN, JSON))
@@ -58,16 +58,16 @@ def list_pools(name: str, as_json: bool) -> None:
     """List the pools of a cluster as recorded. Contacts no host."""
     with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
         record = work.cluster.record
-        found = [pool_summary(record.pools, pool, recorded_situation(name, record)) for pool in record.pools.pools]
+        summaries = [pool_summary(record.pools, pool, recorded_context(name, record)) for pool in record.pools.pools]
         work.progress.end()
         if as_json:
-            print_json({"event": "pools", "cluster": name, "pools": found})
+            print_json({"event": "pools", "cluster": name, "pools": summaries})
         else:
-            click.echo(_table(found) if found else f"Cluster {name} has no pools.")
+            click.echo(_table(summaries) if summaries else f"Cluster {name} has no pools.")
 
 
 def _table(summaries: Sequence[Mapping[str, Any]]) -> str:
-    rows = [_COLUMNS, *(tuple(str(cell) or "-" for cell in _row(one)) for one in summaries)]
+    rows = [_COLUMNS, *(tuple(str(cell) or "-" for cell in _row(summary)) for summary in summaries)]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
 
@@ -83,11 +83,11 @@ def _row(pool: Mapping[str, Any]) -> tuple[object, ...]:
 @POOL_OPTIONS
 @DRY_RUN_PLAN
 @JSON
-def add(name: str, pool: str, dry_run: bool, digest: str, as_json: bool, **given: Any) -> None:
+def add(name: str, pool: str, dry_run: bool, digest: str, as_json: bool, **options: Any) -> None:
     """Create a pool and join its nodes."""
 
     def wanted(work: CommandContext) -> NodePool:
-        new, known = _with_options(NodePool(name=pool), given), work.cluster.record.pools.pool(pool)
+        new, known = _with_options(NodePool(name=pool), options), work.cluster.record.pools.pool(pool)
         if known and as_declared(known) != as_declared(new):
             raise InventoryError(
                 f"cluster {name} already has a pool {pool}",
@@ -103,32 +103,32 @@ def add(name: str, pool: str, dry_run: bool, digest: str, as_json: bool, **given
 @CLUSTER_AND_POOL
 @click.option("--nodes", type=int, required=True, help="Number of nodes; may be 0.")
 @CHANGE_OPTIONS
-def scale(name: str, pool: str, nodes: int, **how: Any) -> None:
+def scale(name: str, pool: str, nodes: int, **run_options: Any) -> None:
     """Change the number of nodes. Surplus nodes are drained one at a time."""
-    _change(name, lambda work: _with_options(_existing(work, pool), {"nodes": nodes}), **how)
+    _change(name, lambda work: _with_options(_existing(work, pool), {"nodes": nodes}), **run_options)
 
 
 @pools.command()
 @CLUSTER_AND_POOL
 @POOL_OPTIONS
 @CHANGE_OPTIONS
-def update(name: str, pool: str, **given: Any) -> None:
+def update(name: str, pool: str, **options: Any) -> None:
     """
     Change a pool. New machine settings replace its nodes one at a time; labels and taints change in place.
 
     Without options, resumes an interrupted change and replaces lost machines. An empty value restores a default.
     """
-    how = {key: given.pop(key) for key in ("delete_volumes", "drain_timeout", "dry_run", "digest", "as_json")}
-    newest_image = given["image"] is not None
-    _change(name, lambda work: _with_options(_existing(work, pool), given), newest_image=newest_image, **how)
+    run_options = {key: options.pop(key) for key in ("delete_volumes", "drain_timeout", "dry_run", "digest", "as_json")}
+    newest_image = options["image"] is not None
+    _change(name, lambda work: _with_options(_existing(work, pool), options), newest_image=newest_image, **run_options)
 
 
 @pools.command()
 @CLUSTER_AND_POOL
 @CHANGE_OPTIONS
-def remove(name: str, pool: str, **how: Any) -> None:
+def remove(name: str, pool: str, **run_options: Any) -> None:
     """Drain and delete a pool's nodes one at a time, then delete the pool."""
-    _change(name, lambda work: dataclasses.replace(_existing(work, pool), nodes=0, removing=True), **how)
+    _change(name, lambda work: dataclasses.replace(_existing(work, pool), nodes=0, removing=True), **run_options)
 
 
 def _existing(work: CommandContext, name: str) -> NodePool:
@@ -136,20 +136,22 @@ def _existing(work: CommandContext, name: str) -> NodePool:
     if (pool := known.pool(name)) is None:
         raise InventoryError(
             f"cluster {work.home.name} has no pool {name}",
-            why=f"its pools are {', '.join(one.name for one in known.pools)}" if known.pools else "it has no pools",
+            why=f"its pools are {', '.join(candidate.name for candidate in known.pools)}"
+            if known.pools
+            else "it has no pools",
             next_step=f"Create it with `provision pools add {work.home.name} {name}`.",
         )
     return pool
 
 
-def _with_options(pool: NodePool, given: Mapping[str, Any]) -> NodePool:
+def _with_options(pool: NodePool, options: Mapping[str, Any]) -> NodePool:
     """Return the pool with the options applied. A number of nodes cancels a removal. Raises InvalidInventoryError."""
     keys = as_declared(pool)
-    keys |= {key: None if value == "" else value for key, value in given.items() if value is not None}
+    keys |= {key: None if value == "" else value for key, value in options.items() if value is not None}
     if isinstance(keys["zones"], str):
         keys["zones"] = [zone.strip() for zone in keys["zones"].split(",")]
-    keys["labels"] = _edited_labels(pool.labels, given.get("labels", ()))
-    keys["taints"] = _edited_taints(pool.taints, given.get("taints", ()))
+    keys["labels"] = _edited_labels(pool.labels, options.get("labels", ()))
+    keys["taints"] = _edited_taints(pool.taints, options.get("taints", ()))
     return dataclasses.replace(pool_from_options(pool.name, keys), removing=pool.removing and keys["nodes"] == 0)
 
 
@@ -177,7 +179,11 @@ def _edited_taints(taints: Sequence[str], edits: Sequence[str]) -> list[str]:
     for edit in edits:
         if edit.endswith("-"):
             named = key_and_effect(edit[:-1])
-            edited = [one for one in edited if named not in (key_and_effect(one), (key_and_effect(one)[0], ""))]
+            edited = [
+                candidate
+                for candidate in edited
+                if named not in (key_and_effect(candidate), (key_and_effect(candidate)[0], ""))
+            ]
         else:
             edited.append(edit)
     return edited
@@ -191,14 +197,14 @@ def _change(
     digest: str,
     as_json: bool,
     newest_image: bool = False,
-    **how: Any,
+    **run_options: Any,
 ) -> None:
     with working_on(name, as_json, ConnectionOptions()) as work:
         _require_pools_possible(work)
         before, requested = work.cluster.record, wanted(work)
         record = with_requested_pool(before, requested, newest_image=newest_image)
         pool = record.pools.pool(requested.name) or requested
-        updater = PoolUpdater(work.home, record, work.run, **how)
+        updater = PoolUpdater(work.home, record, work.run, **run_options)
         plan = run_to_end(updater.plan(before.pools.pool(pool.name), pool))
         if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
             return

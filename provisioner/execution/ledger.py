@@ -56,16 +56,16 @@ class Ledger:
     """Whether this run has ensured that the file has a format marker."""
 
     @contextlib.contextmanager
-    def running(self, what: str) -> Iterator[None]:
+    def running(self, description: str) -> Iterator[None]:
         """Record the start and end of a run around the block. A run without an end entry was killed."""
         self._rotate_if_large()
-        self.write("run-begun", what=what, why=self.operator, command=typed_command())
+        self.write("run-begun", what=description, why=self.operator, command=typed_command())
         try:
             yield
         except BaseException as error:
-            self.write("run-failed", what=what, why=str(error) or type(error).__name__)
+            self.write("run-failed", what=description, why=str(error) or type(error).__name__)
             raise
-        self.write("run-ended", what=what)
+        self.write("run-ended", what=description)
 
     def write(
         self, event: Event, *, action: str = "", host: str = "", what: str = "", why: str = "", command: str = ""

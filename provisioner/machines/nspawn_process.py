@@ -52,8 +52,8 @@ def start_machine(
         "--capability=all",
         "--system-call-filter=@known",
         "--bind=/dev/kmsg",
-        *(f"--bind={_escaped(here)}:{inside}" for here, inside in binds.items()),
-        *(f"--bind-ro={_escaped(here)}:{inside}" for here, inside in read_only.items()),
+        *(f"--bind={_escaped(source)}:{inside}" for source, inside in binds.items()),
+        *(f"--bind-ro={_escaped(source)}:{inside}" for source, inside in read_only.items()),
     ]
     if has_cgroup_v1():
         # No scope is delegated on cgroup v1, so create cgroups for each machine. Otherwise their units would share
@@ -91,7 +91,7 @@ def has_cgroup_v1() -> bool:
 
 def make_cgroups(name: str) -> list[Path]:
     """Create a cgroup for the machine in every hierarchy."""
-    made = []
+    created = []
     for hierarchy in sorted(path for path in _CGROUPS.iterdir() if path.is_dir() and not path.is_symlink()):
         if not (hierarchy / "cgroup.procs").exists():
             continue
@@ -102,9 +102,9 @@ def make_cgroups(name: str) -> list[Path]:
             for setting in ("cpuset.cpus", "cpuset.mems"):  # a new cpuset is empty and accepts no process
                 if (group / setting).exists():
                     (group / setting).write_text((parent / setting).read_text())
-        made.append(group)
+        created.append(group)
         _weigh(hierarchy / "hanse")
-    return made
+    return created
 
 
 def _weigh(machines: Path) -> None:
@@ -144,15 +144,15 @@ def _remove_cgroup(group: Path, deadline: float) -> None:
 def supervisors(name: str) -> list[int]:
     """Return the process IDs of systemd-nspawn for the machine."""
     argument = f"--machine={name}".encode()
-    found = []
+    pids = []
     for process in _processes():
         try:
             argv = (process / "cmdline").read_bytes().split(b"\0")
         except OSError:
             continue  # the process has exited
         if argument in argv and argv[0].endswith(b"systemd-nspawn"):
-            found.append(int(process.name))
-    return found
+            pids.append(int(process.name))
+    return pids
 
 
 def inits(root: Path) -> list[int]:
@@ -161,7 +161,7 @@ def inits(root: Path) -> list[int]:
         wanted = root.stat()
     except FileNotFoundError:
         return []
-    found = []
+    pids = []
     for process in _processes():
         try:
             status = os.stat(process / "root")
@@ -171,8 +171,8 @@ def inits(root: Path) -> list[int]:
         except (OSError, StopIteration):
             continue
         if len(numbers.split()) > 2 and numbers.split()[-1] == "1":
-            found.append(int(process.name))
-    return found
+            pids.append(int(process.name))
+    return pids
 
 
 def is_running(name: str, root: Path) -> bool:

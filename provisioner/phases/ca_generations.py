@@ -88,9 +88,9 @@ def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, new_rotation: bool 
         for name in _names():
             _copy(pki / name, folder / "old" / name)
         for entry in catalogue.AUTHORITIES:
-            made = make_authority(authority_name(entry, spec), now=now)
-            write_atomically(folder / "new" / f"{entry.path}.crt", made.certificate_pem, mode=0o644)
-            write_atomically(folder / "new" / f"{entry.path}.key", made.key_pem, mode=0o600)
+            authority = make_authority(authority_name(entry, spec), now=now)
+            write_atomically(folder / "new" / f"{entry.path}.crt", authority.certificate_pem, mode=0o644)
+            write_atomically(folder / "new" / f"{entry.path}.key", authority.key_pem, mode=0o600)
         private, public = service_account_key.make_service_account_key()
         write_atomically(folder / "new" / service_account_key.PRIVATE_FILE, private, mode=0o600)
         write_atomically(folder / "new" / service_account_key.PUBLIC_FILE, public, mode=0o644)
@@ -121,9 +121,9 @@ def end(pki: Path) -> None:
     shutil.rmtree(pki / FOLDER, ignore_errors=True)
 
 
-def generation(pki: Path, which: str, name: str) -> bytes:
+def generation(pki: Path, age: str, name: str) -> bytes:
     """Read one file of the `old` or `new` generation."""
-    return (pki / FOLDER / which / name).read_bytes()
+    return (pki / FOLDER / age / name).read_bytes()
 
 
 def content_at_stage(pki: Path, name: str, stage: Stage) -> bytes:

@@ -95,7 +95,7 @@ def wanted_inputs(run: Run, release: str, hosts: Sequence[HostSpec] | None = Non
     """Return, for `hosts` or for all, a hash of the inputs of the host's files: variables, certificates and roles."""
     hosts = run.spec.hosts if hosts is None else hosts
     roles = _roles_digest()
-    found = {}
+    digests = {}
     inventory = export_inventory(run, hosts, release)["all"]
     shared = json.dumps(inventory["vars"], sort_keys=True)
     own_settings = settings_digests(run, hosts, release)
@@ -111,8 +111,8 @@ def wanted_inputs(run: Run, release: str, hosts: Sequence[HostSpec] | None = Non
             for path, file in sorted(inventory["hosts"][host.name].get(variable, {}).items()):
                 digest.update(path.encode())
                 digest.update(Path(file).read_bytes())
-        found[host.name] = digest.hexdigest()
-    return found
+        digests[host.name] = digest.hexdigest()
+    return digests
 
 
 @contextlib.asynccontextmanager
@@ -155,9 +155,9 @@ async def configure_hosts(
 
     results: dict[str, HostResult] = {}
     for start in range(0, len(hosts), MAX_HOSTS_PER_PLAY):
-        some = hosts[start : start + MAX_HOSTS_PER_PLAY]
+        batch = hosts[start : start + MAX_HOSTS_PER_PLAY]
         async with _ready_or_started(run, check=check) as ansible:
-            results |= await ansible.run(export_inventory(run, some, release, ansible.plain_name), report)
+            results |= await ansible.run(export_inventory(run, batch, release, ansible.plain_name), report)
     if not check:
         for name, result in results.items():
             for path in dict.fromkeys(result.changed) if name not in fresh else ():

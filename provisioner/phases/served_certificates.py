@@ -24,13 +24,13 @@ def record_served_certificates(pki: Path, host: str, reported: Mapping[str, str]
         told: Path on the host -> PEM, or "" for a corrupt pair. Empty for a new or unknown host.
     """
     folder = pki / "hosts" / host
-    found = {}
+    pems = {}
     for path, pem in reported.items():
         name = str(Path(path).relative_to(PKI_DIR))
         sent = folder / name
         if sent.exists() and sent.read_bytes() != pem.encode():
-            found[name] = pem
-    _write(folder, found)
+            pems[name] = pem
+    _write(folder, pems)
 
 
 def forget_served_certificate(pki: Path, host: str, name: str) -> None:

@@ -12,7 +12,7 @@ from provisioner.machines.aws import choose as aws_choices
 from provisioner.machines.base_image import DEFAULT_IMAGE_NAME, NAMED_IMAGES
 from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.hetzner import choose as hetzner_choices
-from provisioner.pools.record import recorded_situation, with_pools
+from provisioner.pools.record import recorded_context, with_pools
 from provisioner.pools.steps import with_initial_members, with_pool
 from provisioner.state import ClusterRecord
 
@@ -30,7 +30,7 @@ def with_declared_pools(cluster: str, record: ClusterRecord, declared: Sequence[
         record = with_requested_pool(record, pool)
     if record.quorum_formed:
         return record
-    return with_pools(record, with_initial_members(record.pools, recorded_situation(cluster, record)))
+    return with_pools(record, with_initial_members(record.pools, recorded_context(cluster, record)))
 
 
 def with_requested_pool(record: ClusterRecord, pool: NodePool, *, newest_image: bool = False) -> ClusterRecord:

@@ -7,22 +7,22 @@ from typing import TypeVar
 from inventory.pools.model import MemberState, NodePools
 from inventory.sources.cloud import pool_slots
 from inventory.sources.nspawn import POOL_SLOTS
-from provisioner.pools.steps import Situation, is_settled, new_member, with_members, without_members
+from provisioner.pools.steps import PoolContext, is_settled, new_member, with_members, without_members
 from provisioner.state import ClusterRecord
 
 ValueT = TypeVar("ValueT")
 
 
-def recorded_situation(cluster: str, record: ClusterRecord) -> Situation:
+def recorded_context(cluster: str, record: ClusterRecord) -> PoolContext:
     """Return what is known without contacting the cluster."""
     if record.cloud is None:
-        return Situation(cluster=cluster, slots=POOL_SLOTS)
-    return Situation(cluster=cluster, slots=pool_slots(record.cloud), zones=record.cloud.zone_of_host)
+        return PoolContext(cluster=cluster, slots=POOL_SLOTS)
+    return PoolContext(cluster=cluster, slots=pool_slots(record.cloud), zones=record.cloud.zone_of_host)
 
 
 def unfinished_pools(cluster: str, record: ClusterRecord) -> list[str]:
     """Return the names of the pools whose members differ from the desired state."""
-    situation = recorded_situation(cluster, record)
+    situation = recorded_context(cluster, record)
     return [pool.name for pool in record.pools.pools if pool.removing or not is_settled(record.pools, pool, situation)]
 
 
@@ -65,5 +65,5 @@ def with_successor(cluster: str, record: ClusterRecord, name: str) -> tuple[Clus
     old = next(member for member in record.pools.members if member.name == name)
     pool = next(pool for pool in record.pools.pools if pool.name == old.pool)
     zone = old.zone if old.zone in pool.machine.zones else next(iter(pool.machine.zones), "")
-    new = new_member(record.pools, pool, zone, recorded_situation(cluster, record))
+    new = new_member(record.pools, pool, zone, recorded_context(cluster, record))
     return with_pools(record, with_members(record.pools, [new], MemberState.READY)), new.name

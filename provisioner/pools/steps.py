@@ -14,7 +14,7 @@ from provisioner.errors import InventoryError
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Situation:
+class PoolContext:
     """What the decisions depend on besides the pools."""
 
     cluster: str
@@ -48,7 +48,7 @@ class Leave:
 PoolStep = Join | Leave
 
 
-def is_outdated(member: PoolMember, pool: NodePool, context: Situation) -> bool:
+def is_outdated(member: PoolMember, pool: NodePool, context: PoolContext) -> bool:
     """Return whether the member must be replaced. Other fallback types and additional zones replace nothing."""
     zones = pool.machine.zones or ("",)
     return (
@@ -56,7 +56,7 @@ def is_outdated(member: PoolMember, pool: NodePool, context: Situation) -> bool:
     )
 
 
-def is_settled(pools: NodePools, pool: NodePool, context: Situation) -> bool:
+def is_settled(pools: NodePools, pool: NodePool, context: PoolContext) -> bool:
     members = pools.members_of(pool.name)
     are_ready = all(member.state is MemberState.READY and not is_outdated(member, pool, context) for member in members)
     return are_ready and len(members) == pool.nodes
@@ -66,7 +66,7 @@ def _compared_settings(machine: MachineSettings) -> MachineSettings:
     return dataclasses.replace(machine, instance_types=machine.instance_types[:1], zones=())
 
 
-def next_step(pools: NodePools, pool: NodePool, context: Situation) -> PoolStep | None:
+def next_step(pools: NodePools, pool: NodePool, context: PoolContext) -> PoolStep | None:
     """
     Return the next step, or None if the pool is up to date. Raises InventoryError if no address is free.
 
@@ -86,7 +86,7 @@ def next_step(pools: NodePools, pool: NodePool, context: Situation) -> PoolStep 
     return Leave(max(leaving, key=lambda member: (member.state is MemberState.LEAVING, crowd[context.zone_of(member)])))
 
 
-def _members_to_keep(pools: NodePools, pool: NodePool, context: Situation) -> list[PoolMember]:
+def _members_to_keep(pools: NodePools, pool: NodePool, context: PoolContext) -> list[PoolMember]:
     """Return the members that stay. A smaller pool keeps its data, its balance between zones, and its older nodes."""
     kept = [
         member
@@ -108,7 +108,7 @@ def _members_to_keep(pools: NodePools, pool: NodePool, context: Situation) -> li
     return kept
 
 
-def _new_members(pools: NodePools, pool: NodePool, count: int, context: Situation) -> tuple[PoolMember, ...]:
+def _new_members(pools: NodePools, pool: NodePool, count: int, context: PoolContext) -> tuple[PoolMember, ...]:
     """Spread new members over the zones. Among equal zones, prefer that of a member that will be replaced."""
     kept = Counter(map(context.zone_of, _members_to_keep(pools, pool, context)))
     leaving_by_zone = Counter(map(context.zone_of, pools.members_of(pool.name))) - kept
@@ -121,7 +121,7 @@ def _new_members(pools: NodePools, pool: NodePool, count: int, context: Situatio
     return tuple(new)
 
 
-def new_member(pools: NodePools, pool: NodePool, zone: str, context: Situation) -> PoolMember:
+def new_member(pools: NodePools, pool: NodePool, zone: str, context: PoolContext) -> PoolMember:
     """Return the next member. Addresses are used in rotation, because neighbors cache those of removed hosts."""
     taken = {member.slot for member in pools.members}
     rotation = ((pools.created + offset) % context.slots for offset in range(context.slots))
@@ -136,13 +136,13 @@ def new_member(pools: NodePools, pool: NodePool, zone: str, context: Situation) 
     return PoolMember(name=name, pool=pool.name, slot=slot, zone=zone, machine=pool.machine)
 
 
-def abandoned(pools: NodePools, context: Situation) -> list[PoolMember]:
+def abandoned(pools: NodePools, context: PoolContext) -> list[PoolMember]:
     """Return the members that never finished joining and are no longer wanted."""
     kept = [member for pool in pools.pools for member in _members_to_keep(pools, pool, context)]
     return [member for member in pools.members if member.state is MemberState.JOINING and member not in kept]
 
 
-def with_initial_members(pools: NodePools, context: Situation) -> NodePools:
+def with_initial_members(pools: NodePools, context: PoolContext) -> NodePools:
     """Add all missing members together, for a cluster that is being created."""
     for pool in pools.pools:
         missing = pool.nodes - len(_members_to_keep(pools, pool, context))
@@ -169,7 +169,7 @@ def with_pool(pools: NodePools, pool: NodePool) -> NodePools:
     )
 
 
-def remaining_steps(pools: NodePools, pool: NodePool, context: Situation) -> Iterator[PoolStep]:
+def remaining_steps(pools: NodePools, pool: NodePool, context: PoolContext) -> Iterator[PoolStep]:
     """Yield all steps, assuming that each succeeds."""
     while step := next_step(pools, pool, context):
         yield step

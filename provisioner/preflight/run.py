@@ -116,7 +116,7 @@ async def _listen(run: Run, subject: Subject) -> None:
 
 async def _probe(run: Run, host: HostSpec, targets: Sequence[Subject]) -> list[Reach]:
     size = _mtu(run, host)
-    peers = [{"address": one.host.address, "ports": _ports(one), "size": size} for one in targets]
+    peers = [{"address": target.host.address, "ports": _ports(target), "size": size} for target in targets]
     request = json.dumps({"targets": peers, "seconds": PROBE_SECONDS})
     results = await _run_script(run.transport(host), _PROBE, "call", request)
     return [

@@ -87,7 +87,9 @@ def read_page(name: str, text: str) -> Runbook:
     if not any(block.purpose is Purpose.DO for block in mitigation):
         raise InvalidRunbookError(f"{name}: its mitigation has no commands; put them in blocks that start with ```sh")
     diagnosis = tuple(_blocks(name, sections["Diagnosis"]))
-    used = set(re.findall(r"\$\{?([A-Z][A-Z_]*)\b", "\n".join(one.commands for one in (*diagnosis, *mitigation))))
+    used = set(
+        re.findall(r"\$\{?([A-Z][A-Z_]*)\b", "\n".join(section.commands for section in (*diagnosis, *mitigation)))
+    )
     if unknown := sorted(used - set(needs) - {"HOME", "PATH", "KUBECONFIG", "HANSE_HOME"}):
         raise InvalidRunbookError(f"{name}: commands use ${unknown[0]}, which is not listed under `Needs:`")
     rehearsed = tuple(re.findall(r"`(tests/[\w./]+(?:::\w+)?)`", sections["Rehearsed by"]))
@@ -98,29 +100,29 @@ def read_page(name: str, text: str) -> Runbook:
 
 def _sections(name: str, lines: list[str]) -> dict[str, str]:
     """Return heading -> text. The text before the first heading has the key ""."""
-    found: dict[str, list[str]] = {"": []}
-    here, fenced = "", False
+    sections: dict[str, list[str]] = {"": []}
+    section, fenced = "", False
     for line in lines[1:]:
         if line.startswith("```"):
             fenced = not fenced
         if line.startswith("## ") and not fenced:
-            here = line[3:].strip()
-            found[here] = []
+            section = line[3:].strip()
+            sections[section] = []
         else:
-            found[here].append(line)
+            sections[section].append(line)
     if fenced:
         raise InvalidRunbookError(f"{name}: a code block is not closed")
-    return {heading: "\n".join(body) for heading, body in found.items()}
+    return {heading: "\n".join(body) for heading, body in sections.items()}
 
 
 def _needs(name: str, text: str) -> dict[str, str]:
-    found = re.search(r"^Needs:(.*)$", text, re.M)
-    if not found:
+    match = re.search(r"^Needs:(.*)$", text, re.M)
+    if not match:
         raise InvalidRunbookError(
             f"{name}: there is no `Needs:` line below the title; list the variables, e.g. `Needs: CLUSTER`"
         )
     needs = {}
-    for part in re.split(r",\s*(?![^(]*\))", found[1].strip()):
+    for part in re.split(r",\s*(?![^(]*\))", match[1].strip()):
         word = re.fullmatch(r"([A-Z][A-Z_]*)(?:\s*\((.*)\))?", part.strip())
         if not word:
             raise InvalidRunbookError(
@@ -131,20 +133,20 @@ def _needs(name: str, text: str) -> dict[str, str]:
 
 
 def _blocks(name: str, text: str) -> Iterator[Block]:
-    about: list[str] = []
+    prose: list[str] = []
     lines = iter(text.splitlines())
     for line in lines:
         if not line.startswith("```"):
-            about.append(line.strip())
+            prose.append(line.strip())
             continue
         words = line[3:].split()
         body = list(itertools.takewhile(lambda inside: not inside.startswith("```"), lines))
         if words[:1] == ["sh"]:
-            yield _block(name, words[1:], "\n".join(body), _last_paragraph(about))
-        about = []
+            yield _block(name, words[1:], "\n".join(body), _last_paragraph(prose))
+        prose = []
 
 
-def _block(name: str, words: list[str], commands: str, about: str) -> Block:
+def _block(name: str, words: list[str], commands: str, prose: str) -> Block:
     try:
         purpose = Purpose(words[0]) if words else Purpose.DO
         timeout = int(words[1]) if len(words) > 1 else GATE_TIMEOUT
@@ -153,7 +155,7 @@ def _block(name: str, words: list[str], commands: str, about: str) -> Block:
             f"{name}: unknown block type `sh {' '.join(words)}`; expected one of {', '.join(Purpose)} after `sh`,"
             " and optionally a timeout in seconds"
         ) from None
-    return Block(purpose, commands, about, timeout if purpose is Purpose.GATE else 0)
+    return Block(purpose, commands, prose, timeout if purpose is Purpose.GATE else 0)
 
 
 def _last_paragraph(lines: list[str]) -> str:

@@ -74,8 +74,8 @@ class StateObject:
         if response := self._call("put_object", _CONFLICTS, Body=_encode(new), **condition):
             return Stored(new.revision, new.lock, new.archive, response["ETag"])
         # boto3 repeats a request whose response was lost, and the repetition conflicts with the first attempt.
-        found = self.read()
-        return found if found and _encode(found) == _encode(new) else None
+        stored = self.read()
+        return stored if stored and _encode(stored) == _encode(new) else None
 
     def require_conditional_writes(self, current: Stored) -> None:
         """Reject servers that ignore the conditions, and remove the object that was just created there."""

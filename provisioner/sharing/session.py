@@ -118,8 +118,8 @@ class SharedState:
     def _replace_own(self, new: Stored, held: Stored) -> Stored:
         written = self._object.write(new, held)
         # An earlier upload may have succeeded although it was reported as failed.
-        if written is None and (found := self._object.read()) and self._is_own(found.lock):
-            written = self._object.write(replace(new, revision=found.revision + 1), found)
+        if written is None and (stored := self._object.read()) and self._is_own(stored.lock):
+            written = self._object.write(replace(new, revision=stored.revision + 1), stored)
         if written is None:
             raise LockedError(
                 f"this run lost its lock on {self}",

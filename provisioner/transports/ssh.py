@@ -71,8 +71,8 @@ class SshTransport:
 
     async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = True) -> CommandResult:
         """Run the command without retries. `ReconnectingTransport` does the retries."""
-        given = base64.b64encode(stdin).decode()
-        response = await self._request({"op": "run", "argv": list(argv), "stdin": given})
+        encoded = base64.b64encode(stdin).decode()
+        response = await self._request({"op": "run", "argv": list(argv), "stdin": encoded})
         return CommandResult(response["exit"], response["out"], response["err"])
 
     async def stream_in(self, argv: Sequence[str], content: Iterator[bytes]) -> CommandResult:
@@ -157,9 +157,9 @@ class SshTransport:
         self._ended = self._ended or "it was closed"
         if self._watch is not None:
             self._watch.cancel()
-        await _in_thread(self._hang_up)
+        await _in_thread(self._close_connections)
 
-    def _hang_up(self) -> None:
+    def _close_connections(self) -> None:
         for connection in self._connections:
             hang_up(connection)
 
@@ -176,7 +176,7 @@ class SshTransport:
         elif not self._ended:
             self._fail_all(f"no response for {HEARTBEAT_INTERVAL * MAX_MISSED_HEARTBEATS:g} s")
             # Not in the pool, whose threads may all be blocked on dead connections.
-            threading.Thread(target=self._hang_up, daemon=True).start()
+            threading.Thread(target=self._close_connections, daemon=True).start()
 
     def start_helper(self, runtime: HostRuntime | None = None) -> None:
         """Start the helper with the host's Python or with `runtime`. Blocks. Raise HostUnfitError if that fails."""
@@ -264,20 +264,20 @@ class SshTransport:
         return message
 
     def _read_exactly(self, count: int) -> bytes:
-        found = bytearray()
-        while len(found) < count:
+        received = bytearray()
+        while len(received) < count:
             if self.helper:
                 self._send_heartbeat()
             try:
-                piece = self._channel.recv(count - len(found))
+                piece = self._channel.recv(count - len(received))
             except TimeoutError:
                 if not self.helper:
                     raise
                 continue
             if not piece:
                 raise EOFError("the connection ended")
-            found += piece
-        return bytes(found)
+            received += piece
+        return bytes(received)
 
     def _send_heartbeat(self) -> None:
         """Send a heartbeat if one is due. Skip it while another thread sends, because reading must not block."""

@@ -36,8 +36,8 @@ def _is_refused_null(schema: Schema, value: Any) -> bool:
 
 
 def _inner(schema: Schema) -> Schema | None:
-    found = schema.get("additionalProperties")
-    return found if isinstance(found, dict) else None
+    additional = schema.get("additionalProperties")
+    return additional if isinstance(additional, dict) else None
 
 
 def _default(schema: Schema, value: Any) -> None:
@@ -47,20 +47,20 @@ def _default(schema: Schema, value: Any) -> None:
             if part.get("default") is not None and (name not in value or _is_refused_null(part, value[name])):
                 value[name] = copy_object(part["default"])
         rest = _inner(schema)
-        for name, found in value.items():
+        for name, child in value.items():
             part = properties.get(name)
             if part is None:
                 if rest is None:
                     continue
                 part = rest
-                if _is_refused_null(part, found) and part.get("default") is not None:
-                    found = value[name] = copy_object(part["default"])
-            _default(part, found)
+                if _is_refused_null(part, child) and part.get("default") is not None:
+                    child = value[name] = copy_object(part["default"])
+            _default(part, child)
     elif isinstance(value, list):
         items = schema.get("items")
         if isinstance(items, dict):
-            for index, found in enumerate(value):
-                if _is_refused_null(items, found) and items.get("default") is not None:
+            for index, child in enumerate(value):
+                if _is_refused_null(items, child) and items.get("default") is not None:
                     value[index] = copy_object(items["default"])
                 _default(items, value[index])
 
@@ -79,5 +79,5 @@ def _drop_nulls(schema: Schema, value: Any) -> None:
     elif isinstance(value, list):
         items = schema.get("items")
         if isinstance(items, dict):
-            for found in value:
-                _drop_nulls(items, found)
+            for child in value:
+                _drop_nulls(items, child)

@@ -27,9 +27,9 @@ _BUCKET_BYTES = 200
 def _source_and_object_key(request: AdmissionRequest) -> str:
     event = request.obj or {}
     source = event.get("source") or event.get("deprecatedSource") or {}
-    about = event.get("involvedObject") or event.get("regarding") or {}
+    involved = event.get("involvedObject") or event.get("regarding") or {}
     parts = [source.get("component"), source.get("host")]
-    parts += [about.get(name) for name in ("kind", "namespace", "name", "uid", "apiVersion")]
+    parts += [involved.get(name) for name in ("kind", "namespace", "name", "uid", "apiVersion")]
     return "".join(part for part in parts if isinstance(part, str))
 
 
@@ -77,15 +77,15 @@ class EventRateLimit(Plugin):
     def __init__(self, plugin_context: PluginContext, clock: Callable[[], float] = monotonic) -> None:
         """Raises ValueError if the configuration is missing or invalid."""
         super().__init__(plugin_context)
-        given = plugin_context.configurations.get(self.name)
-        if given is None:
+        configuration = plugin_context.configurations.get(self.name)
+        if configuration is None:
             raise ValueError("EventRateLimit requires limits; configure them in --admission-control-config-file")
-        reader = given.open("Configuration", API_VERSIONS)
-        reader.known(given.fields, "", ("kind", "apiVersion", "limits"))
-        listed = reader.objects(given.fields.get("limits"), "limits")
+        reader = configuration.open("Configuration", API_VERSIONS)
+        reader.known(configuration.fields, "", ("kind", "apiVersion", "limits"))
+        listed = reader.objects(configuration.fields.get("limits"), "limits")
         if not listed:
             reader.errors.append(invalid("limits", [], "must not be empty"))
-        limits = [limit for at, one in listed if (limit := _limit(reader, one, at, clock)) is not None]
+        limits = [limit for at, entry in listed if (limit := _limit(reader, entry, at, clock)) is not None]
         reader.finish("event rate limit Configuration")
         self._limits = limits
 
@@ -96,12 +96,12 @@ class EventRateLimit(Plugin):
             raise errors[-1]
 
 
-def _limit(reader: ConfigReader, given: Fields, path: str, clock: Callable[[], float]) -> Limit | None:
-    reader.known(given, path, ("type", "qps", "burst", "cacheSize"))
-    kind = reader.text(given.get("type"), f"{path}.type")
+def _limit(reader: ConfigReader, fields: Fields, path: str, clock: Callable[[], float]) -> Limit | None:
+    reader.known(fields, path, ("type", "qps", "burst", "cacheSize"))
+    kind = reader.text(fields.get("type"), f"{path}.type")
     if kind not in _KEYS:
         reader.errors.append(not_supported(f"{path}.type", kind, list(_KEYS)))
-    numbers = {name: reader.number(given.get(name), f"{path}.{name}", 0) for name in ("qps", "burst", "cacheSize")}
+    numbers = {name: reader.number(fields.get(name), f"{path}.{name}", 0) for name in ("qps", "burst", "cacheSize")}
     for name in ("burst", "qps"):
         if numbers[name] <= 0:
             reader.errors.append(invalid(f"{path}.{name}", numbers[name], "must be positive"))

@@ -82,8 +82,8 @@ class ExtensionServer:
         """The server's part of discovery."""
         return AggregatedGroupVersion(self.group, self.version, *self._priorities, self._resources, self._current)
 
-    async def serve(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse:
-        return await self.remote.serve(request, found, user)
+    async def serve(self, request: web.BaseRequest, route: Route, user: UserInfo) -> web.StreamResponse:
+        return await self.remote.serve(request, route, user)
 
     def update(self, api_service: Object) -> None:
         """Update the priorities from the current APIService."""
@@ -143,8 +143,8 @@ class ExtensionServer:
             for part in self._registry.list(resources.ENDPOINT_SLICES, backend.namespace)
             if (part["metadata"].get("labels") or {}).get("kubernetes.io/service-name") == backend.service
         ]
-        found = availability_from_endpoints(backend, service, slices)
-        return found or await self._probe_discovery()
+        unavailable = availability_from_endpoints(backend, service, slices)
+        return unavailable or await self._probe_discovery()
 
     async def _probe_discovery(self) -> Availability:
         attempts = [asyncio.create_task(self._attempt()) for _ in range(_ATTEMPTS)]
@@ -199,27 +199,27 @@ class ExtensionServer:
         self._current = await self._try_fetch(self._fetch_resources(), "discovery")
         await self._try_fetch(self._fetch_openapi(), "OpenAPI documents")
 
-    async def _try_fetch(self, fetch: Awaitable[None], what: str) -> bool:
+    async def _try_fetch(self, fetch: Awaitable[None], description: str) -> bool:
         try:
             await fetch
         except _ERRORS as error:
-            log.warning("cannot fetch %s from APIService %s: %s", what, self.name, error)
+            log.warning("cannot fetch %s from APIService %s: %s", description, self.name, error)
             return False
         return True
 
     async def _fetch_resources(self) -> None:
         """Fetch aggregated discovery, falling back to legacy discovery."""
-        found = None
+        served = None
         status, _, body = await self._get("/apis", documents.AGGREGATED_ACCEPT)
         if status == 200:
-            found = documents.resources_of(body, self.group, self.version)
-        if found is None:
+            served = documents.resources_of(body, self.group, self.version)
+        if served is None:
             path = f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
             status, _, body = await self._get(path, "application/json")
-            found = documents.resources_of_list(body, self.group, self.version) if status == 200 else None
-        if found is None:
+            served = documents.resources_of_list(body, self.group, self.version) if status == 200 else None
+        if served is None:
             raise CannotConnectError(f"the server returned {status} without a resource list")
-        self._resources = found
+        self._resources = served
 
     async def _fetch_openapi(self) -> None:
         """Fetch the OpenAPI documents. They are optional, because kubectl works without them."""

@@ -101,10 +101,10 @@ class Registration:
 
     def _stored(self, group: str) -> dict[tuple[Resource, str], Object]:
         """Return the group's CRDs and APIServices, and forget those that were deleted."""
-        found = {key: obj for key in self._names.pop(group, ()) if (obj := self._registry.get(key[0], "", key[1]))}
-        if found:
-            self._names[group] = set(found)
-        return found
+        stored = {key: obj for key in self._names.pop(group, ()) if (obj := self._registry.get(key[0], "", key[1]))}
+        if stored:
+            self._names[group] = set(stored)
+        return stored
 
     async def _sync(self, group: str, built_in: Collection[str], at_start: Collection[str]) -> bool:
         stored = self._stored(group)

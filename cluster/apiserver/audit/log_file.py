@@ -67,9 +67,9 @@ class LogFile:
         # The file is opened for each batch, so it is recreated after being moved or deleted.
         if self._append(data, self._limit):
             return
-        with self._turn_to_rotate() as mine:
+        with self._turn_to_rotate() as has_turn:
             # Another worker may have rotated the file since, or may be rotating it now.
-            if mine:
+            if has_turn:
                 if self._append(data, self._limit):
                     return
                 self._rotate()
@@ -113,10 +113,10 @@ class LogFile:
         try:
             try:
                 fcntl.flock(directory, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                mine = True
+                has_turn = True
             except BlockingIOError:
-                mine = False
-            yield mine
+                has_turn = False
+            yield has_turn
         finally:
             os.close(directory)
 

@@ -174,9 +174,9 @@ class AuditQueue:
             return None
         return data
 
-    def _record_lost(self, number: int, why: str) -> None:
+    def _record_lost(self, number: int, reason: str) -> None:
         self.lost += number
         now = monotonic()
         if now - self._last_logged > _LOG_INTERVAL or not self._last_logged:
             self._last_logged = now
-            log.error("audit backend %s lost %d events, %d so far: %s", self._name, number, self.lost, why)
+            log.error("audit backend %s lost %d events, %d so far: %s", self._name, number, self.lost, reason)

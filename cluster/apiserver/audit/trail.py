@@ -77,11 +77,11 @@ class Trail:
         """The metadata in the request body, if the server has already decoded it."""
         self._reference: Object | None = None
         if attributes.is_resource:
-            given = {
+            reference = {
                 "resource": attributes.resource, "namespace": attributes.namespace, "name": attributes.name,
                 "apiGroup": attributes.group, "apiVersion": attributes.version, "subresource": attributes.subresource,
             }  # fmt: skip
-            self._reference = {key: value for key, value in given.items() if value}
+            self._reference = {key: value for key, value in reference.items() if value}
 
     def impersonates(self, user: UserInfo, constraint: str) -> None:
         self._impersonation = {"impersonatedUser": user_info(user)}
@@ -153,8 +153,8 @@ class Trail:
             return
         obj = _decoded(response.body, response.headers.get("Content-Type", ""))
         if isinstance(obj, dict) and obj.get("kind") == "Status":
-            found = {field: obj[field] for field in _STATUS_FIELDS if field in obj}
-            self._status = {"metadata": {}, **found, "code": response.status}
+            status_fields = {field: obj[field] for field in _STATUS_FIELDS if field in obj}
+            self._status = {"metadata": {}, **status_fields, "code": response.status}
         if full and obj is not None:
             self._objects["responseObject"] = self._without_omitted_fields(obj)
 
@@ -185,9 +185,9 @@ class Trail:
 
     def _without_omitted_fields(self, obj: Any) -> Any:
         if self.decided.omit_managed_fields and isinstance(obj, dict):
-            for one in (obj, *_parts(obj)):
-                if isinstance(one.get("metadata"), dict):
-                    one["metadata"].pop("managedFields", None)
+            for part in (obj, *_parts(obj)):
+                if isinstance(part.get("metadata"), dict):
+                    part["metadata"].pop("managedFields", None)
         return obj
 
 
@@ -202,14 +202,14 @@ def trail_of(request: web.BaseRequest) -> Trail | None:
 
 def source_addresses(request: web.BaseRequest) -> list[str]:
     """Return the source IPs, client first: from X-Forwarded-For, then X-Real-Ip, then the peer address."""
-    found = []
+    addresses = []
     for text in ",".join(request.headers.getall("X-Forwarded-For", [])).split(","):
-        found += _address(text)
-    found += [real for real in _address(request.headers.get("X-Real-Ip", "")) if real not in found]
+        addresses += _address(text)
+    addresses += [real for real in _address(request.headers.get("X-Real-Ip", "")) if real not in addresses]
     peer = request.remote or ""
-    if peer and (not found or found[-1] != peer):
-        found.append(peer)
-    return found
+    if peer and (not addresses or addresses[-1] != peer):
+        addresses.append(peer)
+    return addresses
 
 
 def _now() -> str:
@@ -241,6 +241,6 @@ def _decoded(data: bytes, content_type: str) -> Any:
 
 def _parts(obj: Mapping[str, Any]) -> list[Object]:
     """Return the items of a list, or the objects in a Table's rows."""
-    items = [one for one in obj.get("items") or [] if isinstance(one, dict)]
-    rows = [one.get("object") for one in obj.get("rows") or [] if isinstance(one, dict)]
-    return [*items, *(one for one in rows if isinstance(one, dict))]
+    items = [item for item in obj.get("items") or [] if isinstance(item, dict)]
+    rows = [row.get("object") for row in obj.get("rows") or [] if isinstance(row, dict)]
+    return [*items, *(row for row in rows if isinstance(row, dict))]

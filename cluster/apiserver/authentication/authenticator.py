@@ -206,13 +206,13 @@ class Authenticator:
             if (user := self.cached_user(_digest(token), None)) is not None:
                 return user
             try:
-                found = await self.authenticate_token(token, self.audiences)
+                authenticated = await self.authenticate_token(token, self.audiences)
             except TokenRejected as rejected:
                 log.info("token rejected: %s", rejected)
                 return None
-            if found is None:
+            if authenticated is None:
                 log.info("token rejected: no authenticator recognizes this token of %d characters", len(token))
-            return found.user if found else None
+            return authenticated.user if authenticated else None
         if self._anonymous or path in self._anonymous_paths:
             return ANONYMOUS
         return None
@@ -248,12 +248,12 @@ class Authenticator:
             return AuthenticatedToken(with_authenticated_group(user), own) if own or not audiences else None
         for source in self._others:
             try:
-                found = await source(token, audiences)
+                authenticated = await source(token, audiences)
             except TokenRejected as error:
                 rejected = rejected or error
                 continue
-            if found is not None:
-                return AuthenticatedToken(with_authenticated_group(found.user), found.audiences)
+            if authenticated is not None:
+                return AuthenticatedToken(with_authenticated_group(authenticated.user), authenticated.audiences)
         if rejected is not None:
             raise rejected
         return None
@@ -405,8 +405,8 @@ def _allows_client_authentication(certificate: x509.Certificate) -> bool:
 
 
 def _common_name(certificate: x509.Certificate) -> str:
-    found = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    return str(found[-1].value) if found else ""
+    attributes = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    return str(attributes[-1].value) if attributes else ""
 
 
 def _user_of(certificate: x509.Certificate, digest: bytes) -> UserInfo | None:

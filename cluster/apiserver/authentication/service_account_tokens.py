@@ -193,14 +193,16 @@ class TokenVerifier:
         return float(expires)
 
     def _check_audiences(self, claims: Mapping[str, Any], wanted: Sequence[str]) -> tuple[str, ...]:
-        given = claims.get("aud")
-        if isinstance(given, str):
-            given = [given]
-        if not isinstance(given, list) or not all(isinstance(audience, str) for audience in given):
+        token_audiences = claims.get("aud")
+        if isinstance(token_audiences, str):
+            token_audiences = [token_audiences]
+        if not isinstance(token_audiences, list) or not all(isinstance(audience, str) for audience in token_audiences):
             raise TokenRejected("the token has no audience")
-        granted = tuple(audience for audience in given if audience in wanted)
+        granted = tuple(audience for audience in token_audiences if audience in wanted)
         if not granted:
-            raise TokenRejected(f"token audiences {given!r} is invalid for the target audiences {list(wanted)!r}")
+            raise TokenRejected(
+                f"token audiences {token_audiences!r} is invalid for the target audiences {list(wanted)!r}"
+            )
         return granted
 
     async def _check_objects(
@@ -208,8 +210,8 @@ class TokenVerifier:
     ) -> UserInfo:
         """Check the bound objects, append them to `bound` and return the token's user."""
 
-        async def require(resource: resources.Resource, namespace: str, name: str, uid: str, what: str) -> None:
-            bound.append((resource, await self._require_object(resource, namespace, name, uid, what)))
+        async def require(resource: resources.Resource, namespace: str, name: str, uid: str, description: str) -> None:
+            bound.append((resource, await self._require_object(resource, namespace, name, uid, description)))
 
         private = claims.get(PRIVATE_CLAIM)
         if not isinstance(private, dict):
@@ -243,20 +245,22 @@ class TokenVerifier:
         return service_account_user(namespace, name, uid, extra)
 
     async def _require_object(
-        self, resource: resources.Resource, namespace: str, name: str, uid: str, what: str
+        self, resource: resources.Resource, namespace: str, name: str, uid: str, description: str
     ) -> Object:
         """Return the object, which must have this UID. Fall back to a consistent read on a cache miss."""
-        found = self._reader.get(resource, namespace, name)
-        if found is None or found["metadata"].get("uid") != uid:
-            found = await self._reader.get_current(resource, namespace, name)
-        if found is None:
-            raise TokenRejected(f"{what} {namespace}/{name} has been deleted")
-        if found["metadata"].get("uid") != uid:
-            raise TokenRejected(f"{what} {namespace}/{name} has been recreated (UID {found['metadata'].get('uid')})")
-        deleted = found["metadata"].get("deletionTimestamp")
+        obj = self._reader.get(resource, namespace, name)
+        if obj is None or obj["metadata"].get("uid") != uid:
+            obj = await self._reader.get_current(resource, namespace, name)
+        if obj is None:
+            raise TokenRejected(f"{description} {namespace}/{name} has been deleted")
+        if obj["metadata"].get("uid") != uid:
+            raise TokenRejected(
+                f"{description} {namespace}/{name} has been recreated (UID {obj['metadata'].get('uid')})"
+            )
+        deleted = obj["metadata"].get("deletionTimestamp")
         if deleted and parse_time(deleted).timestamp() + DELETION_LEEWAY < self._clock():
-            raise TokenRejected(f"{what} {namespace}/{name} is being deleted")
-        return found
+            raise TokenRejected(f"{description} {namespace}/{name} is being deleted")
+        return obj
 
     async def _legacy(self, token: str, claims: Mapping[str, Any], wanted: Sequence[str]) -> VerifiedToken:
         """Verify a legacy token, which does not expire and is valid only while its token Secret exists."""
@@ -342,8 +346,10 @@ class TokenIssuer:
         account = await self._get(resources.SERVICE_ACCOUNTS, namespace, name)
         uid = account["metadata"]["uid"]
         if (given_uid := (request.get("metadata") or {}).get("uid") or uid) != uid:
-            why = f"the UID in the token request ({given_uid}) does not match the UID of the service account ({uid})"
-            raise conflict(_TOKEN_REQUESTS.group, _TOKEN_REQUESTS.kind, name, why)
+            message = (
+                f"the UID in the token request ({given_uid}) does not match the UID of the service account ({uid})"
+            )
+            raise conflict(_TOKEN_REQUESTS.group, _TOKEN_REQUESTS.kind, name, message)
         spec = dict(request.get("spec") or {})
         seconds = spec.get("expirationSeconds")
         seconds = DEFAULT_EXPIRATION if seconds is None else seconds
@@ -433,21 +439,21 @@ class TokenIssuer:
         uid = bound["metadata"]["uid"]
         wanted_uid = reference.get("uid") or ""
         if wanted_uid and wanted_uid != uid:
-            why = (
+            message = (
                 f"the UID in the bound object reference ({wanted_uid}) does not match the UID in record."
                 " The object might have been deleted and then recreated"
             )
-            raise conflict("", kind, name, why)
+            raise conflict("", kind, name, message)
         claims[kind.lower()] = {"name": name, "uid": uid}
         return claims
 
     async def _get(self, resource: resources.Resource, namespace: str, name: str) -> Object:
-        found = self._reader.get(resource, namespace, name)
-        if found is None:
-            found = await self._reader.get_current(resource, namespace, name)
-        if found is None:
+        obj = self._reader.get(resource, namespace, name)
+        if obj is None:
+            obj = await self._reader.get_current(resource, namespace, name)
+        if obj is None:
             raise not_found(resource.group, resource.plural, name)
-        return found
+        return obj
 
 
 def service_account_user(namespace: str, name: str, uid: str, extra: Mapping[str, tuple[str, ...]]) -> UserInfo:
@@ -461,9 +467,9 @@ def service_account_groups(namespace: str) -> tuple[str, ...]:
 def _check_names(metadata: Object, namespace: str, name: str) -> None:
     """Check that the name and namespace in the body, if present, match the service account."""
     for field, wanted in (("name", name), ("namespace", namespace)):
-        if (given := metadata.get(field) or wanted) != wanted:
+        if (actual := metadata.get(field) or wanted) != wanted:
             error = f"must match the service account {field} if specified"
-            raise invalid_from(_TOKEN_REQUESTS, name, [invalid(f"metadata.{field}", given, error)])
+            raise invalid_from(_TOKEN_REQUESTS, name, [invalid(f"metadata.{field}", actual, error)])
 
 
 def _check_expiration(seconds: object) -> None:

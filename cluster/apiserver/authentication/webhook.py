@@ -109,8 +109,8 @@ class TokenWebhook:
             return None
         if not audiences:
             return ReviewedToken(user, ())
-        given = status.get("audiences") or self._own
-        granted = tuple(audience for audience in audiences if audience in given)
+        reported = status.get("audiences") or self._own
+        granted = tuple(audience for audience in audiences if audience in reported)
         return ReviewedToken(user, granted) if granted else None
 
     def _on_review_done(self, digest: bytes, task: asyncio.Task[ReviewedToken | None]) -> None:
@@ -122,15 +122,15 @@ class TokenWebhook:
         await self._client.close()
 
 
-def _user(given: object) -> UserInfo | None:
+def _user(value: object) -> UserInfo | None:
     """Parse the user. Return None if it has no name or contains values that are not strings."""
-    if not isinstance(given, dict) or not isinstance(given.get("username"), str) or not given["username"]:
+    if not isinstance(value, dict) or not isinstance(value.get("username"), str) or not value["username"]:
         return None
-    groups, extra = given.get("groups") or [], given.get("extra") or {}
+    groups, extra = value.get("groups") or [], value.get("extra") or {}
     lists = [groups, *(extra.values() if isinstance(extra, dict) else [None])]
-    if not all(isinstance(one, list) and all(isinstance(text, str) for text in one) for one in lists):
+    if not all(isinstance(values, list) and all(isinstance(text, str) for text in values) for values in lists):
         return None
-    uid = given.get("uid") or ""
+    uid = value.get("uid") or ""
     return UserInfo(
-        given["username"], tuple(groups), str(uid), {str(key): tuple(values) for key, values in extra.items()}
+        value["username"], tuple(groups), str(uid), {str(key): tuple(values) for key, values in extra.items()}
     )

@@ -111,11 +111,11 @@ class _Index:
     """An estimate in bytes. The rules share their strings with the cached roles."""
 
     def of(self, user: UserInfo) -> Iterator[Grant]:
-        if found := self.grants.get("u:" + user.name):
-            yield from found
+        if grants := self.grants.get("u:" + user.name):
+            yield from grants
         for group in user.groups:
-            if found := self.grants.get("g:" + group):
-                yield from found
+            if grants := self.grants.get("g:" + group):
+                yield from grants
 
 
 class RbacAuthorizer:

@@ -121,11 +121,11 @@ def review_spec(a: Attributes, *, selectors: bool = True) -> Object:
     """Return the SubjectAccessReview spec for the attributes."""
     spec: Object = {}
     if a.is_resource:
-        given = {
+        fields = {
             "namespace": a.namespace, "verb": a.verb, "group": a.group, "version": a.version, "resource": a.resource,
             "subresource": a.subresource, "name": a.name,
         }  # fmt: skip
-        resource_attributes: Object = {key: value for key, value in given.items() if value}
+        resource_attributes: Object = {key: value for key, value in fields.items() if value}
         if selectors:
             for name, text in (("labelSelector", a.label_selector), ("fieldSelector", a.field_selector)):
                 if text and (requirements := _requirements(text)):
@@ -151,15 +151,15 @@ def _requirements(text: str) -> list[Object]:
         parsed = Selector.parse(text).requirements
     except BadRequest:
         return []
-    found: list[Object] = []
-    for one in parsed:
-        if (operator := names.get(one.operator)) is None:
+    requirements: list[Object] = []
+    for term in parsed:
+        if (operator := names.get(term.operator)) is None:
             return []
-        requirement: Object = {"key": one.key, "operator": operator}
+        requirement: Object = {"key": term.key, "operator": operator}
         if operator in ("In", "NotIn"):
-            requirement["values"] = sorted(one.values)
-        found.append(requirement)
-    return found
+            requirement["values"] = sorted(term.values)
+        requirements.append(requirement)
+    return requirements
 
 
 def _as_v1beta1(spec: Object) -> Object:

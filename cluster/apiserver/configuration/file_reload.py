@@ -23,10 +23,10 @@ State = tuple[int, int, int] | None
 def _state(path: str) -> State:
     """Return (inode, modification time, size), or None if the file does not exist."""
     try:
-        found = os.stat(path)
+        stat = os.stat(path)
     except OSError:
         return None
-    return found.st_ino, found.st_mtime_ns, found.st_size
+    return stat.st_ino, stat.st_mtime_ns, stat.st_size
 
 
 class FileChanges:
@@ -40,11 +40,13 @@ class FileChanges:
         self._first = {path: _state(path) for path in paths if path}
         self._groups: list[_Group] = []
 
-    def on_change(self, what: str, paths: Iterable[str], reload: Callable[[], None]) -> None:
+    def on_change(self, description: str, paths: Iterable[str], reload: Callable[[], None]) -> None:
         """Call `reload` when a file changes. It must raise OSError or ValueError if the files are invalid."""
         named = tuple(path for path in paths if path)
         if named:
-            self._groups.append(_Group(what, named, reload, [self._first.get(path, _state(path)) for path in named]))
+            self._groups.append(
+                _Group(description, named, reload, [self._first.get(path, _state(path)) for path in named])
+            )
 
     def poll(self) -> None:
         for group in self._groups:
@@ -59,23 +61,25 @@ class FileChanges:
 
 
 class _Group:
-    def __init__(self, what: str, paths: tuple[str, ...], reload: Callable[[], None], loaded: list[State]) -> None:
-        self._what = what
+    def __init__(
+        self, description: str, paths: tuple[str, ...], reload: Callable[[], None], loaded: list[State]
+    ) -> None:
+        self._what = description
         self._paths = paths
         self._reload = reload
         self._loaded = loaded
         self._last_failed: list[State] = []
 
     def poll(self) -> None:
-        found = [_state(path) for path in self._paths]
-        if found == self._loaded:
+        states = [_state(path) for path in self._paths]
+        if states == self._loaded:
             return
         try:
             self._reload()
         except (OSError, ValueError) as error:
-            if found != self._last_failed:
-                self._last_failed = found
+            if states != self._last_failed:
+                self._last_failed = states
                 log.warning("cannot reload %s, keeping the previous version: %s", self._what, error)
             return
-        self._loaded = found
+        self._loaded = states
         log.info("reloaded %s: %s", self._what, ", ".join(self._paths))

@@ -50,27 +50,27 @@ class Converter:
         """Convert the objects to `api_version` in one webhook call. Raises ApiError with code 500."""
         if not objects:
             return []
-        what = f"conversion webhook for {objects[0]['apiVersion']}, Kind={objects[0]['kind']}"
+        description = f"conversion webhook for {objects[0]['apiVersion']}, Kind={objects[0]['kind']}"
         if not self._version:
-            raise _conversion_error(f"{what} failed: none of its conversionReviewVersions is supported")
+            raise _conversion_error(f"{description} failed: none of its conversionReviewVersions is supported")
         uid = str(uuid.uuid4())
         review = conversion_review.request(self._version, uid, objects, api_version)
         try:
             response = await self._client.post(self._address, review, _TIMEOUT_SECONDS)
             return conversion_review.converted(response, self._version, uid, objects, api_version)
         except CallError as error:
-            raise _conversion_error(f"{what} failed: {error}") from None
+            raise _conversion_error(f"{description} failed: {error}") from None
         except conversion_review.BadResponseError as error:
-            raise _conversion_error(f"{what} {error}") from None
+            raise _conversion_error(f"{description} {error}") from None
 
     async def entries(self, entries: Sequence[Entry], api_version: str) -> list[Entry]:
         """Return the entries in order, converted to `api_version` where needed. Raises ApiError with code 500."""
         results = {entry: self._get_cached(entry, api_version) for entry in entries}
-        for batch in _batches([entry for entry, found in results.items() if found is None]):
+        for batch in _batches([entry for entry, result in results.items() if result is None]):
             objects = await self.objects([_plain(entry) for entry in batch], api_version)
             for entry, obj in zip(batch, objects, strict=True):
                 results[entry] = self._add_to_cache(entry, Entry(encode_stored(obj), entry.revision))
-        return [found for entry in entries if (found := results[entry]) is not None]
+        return [converted for entry in entries if (converted := results[entry]) is not None]
 
     async def entries_serialized(self, entries: Sequence[Entry], api_version: str) -> list[Entry]:
         """Like `entries`, but one caller at a time, so that all watches of an event share one webhook call."""
@@ -89,17 +89,17 @@ class Converter:
     def _get_cached(self, entry: Entry, api_version: str) -> Entry | None:
         if entry.api_version == api_version:
             return entry
-        since, found = _converted.get((self._id, entry.uid, entry.revision, api_version), (0.0, None))
-        return found if monotonic() - since < _CACHE_SECONDS else None
+        since, cached = _converted.get((self._id, entry.uid, entry.revision, api_version), (0.0, None))
+        return cached if monotonic() - since < _CACHE_SECONDS else None
 
-    def _add_to_cache(self, entry: Entry, made: Entry) -> Entry:
+    def _add_to_cache(self, entry: Entry, converted: Entry) -> Entry:
         if not entry.revision:
-            return made  # dry-run results have no revision, so they cannot be cached
-        key = self._id, entry.uid, entry.revision, made.api_version
-        _converted.put(key, (monotonic(), made), len(made.item) + KIB)
+            return converted  # dry-run results have no revision, so they cannot be cached
+        key = self._id, entry.uid, entry.revision, converted.api_version
+        _converted.put(key, (monotonic(), converted), len(converted.item) + KIB)
         if self._sweep is None:
             self._sweep = asyncio.get_running_loop().call_later(_CACHE_SECONDS, self._evict_expired)
-        return made
+        return converted
 
     def _evict_expired(self) -> None:
         """Evict expired results, even if there are no more requests."""

@@ -104,7 +104,7 @@ class CustomResources:
     def resources(self) -> tuple[Resource, ...]:
         """All served resources, built-in and custom."""
         if self._resources is None:
-            custom = [one for name in sorted(self._serving) for one in self._serving[name][1]]
+            custom = [resource for name in sorted(self._serving) for resource in self._serving[name][1]]
             self._resources = (*self._others_served, *custom)
         return self._resources
 
@@ -113,19 +113,19 @@ class CustomResources:
         if group not in self._groups:
             return ()
         definitions = {*self._groups[group], *(name for name in self._built_in if name.partition(".")[2] == group)}
-        custom = [one for name in sorted(definitions) for one in self._serving.get(name, (b"", []))[1]]
-        return (*(one for one in self._others_served if one.group == group), *custom)
+        custom = [resource for name in sorted(definitions) for resource in self._serving.get(name, (b"", []))[1]]
+        return (*(resource for resource in self._others_served if resource.group == group), *custom)
 
     @property
     def openapi(self) -> "OpenApi | None":
         """The OpenAPI documents including custom resources, or None if there are no custom resources."""
-        custom = [resource for _, found in self._serving.values() for resource in found]
+        custom = [resource for _, served_resources in self._serving.values() for resource in served_resources]
         if not custom:
             return None
         if self._openapi is None:
             from cluster.apiserver.discovery.openapi import OpenApi
 
-            published = {(one.group, one.version, one.kind): _published(one) for one in custom}
+            published = {(resource.group, resource.version, resource.kind): _published(resource) for resource in custom}
             self._openapi = OpenApi(self.resources, published, self._digests)
         return self._openapi
 
@@ -180,19 +180,21 @@ class CustomResources:
 
     def _serve(self, name: str, state: bytes, definition: Object) -> None:
         spec = definition["spec"]
-        found = served(definition)
+        served_resources = served(definition)
         if definition is self._built_in.get(name) and (spec["group"], spec["names"]["plural"]) in self._read_only:
-            found = [replace(one, verbs=frozenset({"get", "list"})) for one in found]
+            served_resources = [
+                replace(served_resource, verbs=frozenset({"get", "list"})) for served_resource in served_resources
+            ]
         stored_as = f"{spec['group']}/{storage_version(definition)}"
         converter = self._converter(spec)
-        for resource in found:
+        for resource in served_resources:
             schemas().add_custom(resource.api_version, resource.kind, resource.schema)
-            where = storage_prefix(resource, custom=True)
-            cache = self._cache.register(where)
+            prefix = storage_prefix(resource, custom=True)
+            cache = self._cache.register(prefix)
             cache.forget_fields()
             kind = CustomKind(
                 resource=resource,
-                place=where,
+                place=prefix,
                 cache=cache,
                 strategy=InstanceStrategy(resource),
                 storage_version=stored_as,
@@ -201,7 +203,7 @@ class CustomResources:
                 converter=converter,
             )
             self._registry.put(kind)
-        self._serving[name] = (state, found)
+        self._serving[name] = (state, served_resources)
 
     def _converter(self, spec: Object) -> "Converter | None":
         conversion = spec.get("conversion") or {}
@@ -212,8 +214,8 @@ class CustomResources:
         return Converter(self._webhooks(), conversion)
 
     def _withdraw(self, name: str) -> None:
-        _, found = self._serving.pop(name, (b"", []))
-        for resource in found:
+        _, withdrawn = self._serving.pop(name, (b"", []))
+        for resource in withdrawn:
             kind = self._registry.drop(resource)
             self._digests.pop((resource.group, resource.version, resource.kind), None)
             schemas().remove_custom(resource.api_version, resource.kind)
@@ -288,8 +290,8 @@ class CustomResources:
         return known[1]
 
     def _in_group(self, group: str) -> list[Object]:
-        found = (self._registry.get(DEFINITIONS, "", name) for name in sorted(self._groups.get(group, ())))
-        return [definition for definition in found if definition is not None]
+        definitions = (self._registry.get(DEFINITIONS, "", name) for name in sorted(self._groups.get(group, ())))
+        return [definition for definition in definitions if definition is not None]
 
     async def _finalize(self, definition: Object) -> bool:
         finalizers = definition["metadata"].get("finalizers") or []
@@ -311,7 +313,7 @@ class CustomResources:
             await self._set_terminating(definition, "InstanceDeletionInProgress", text)
             return True
         ended = copy_object(definition)
-        ended["metadata"]["finalizers"] = [one for one in finalizers if one != FINALIZER]
+        ended["metadata"]["finalizers"] = [finalizer for finalizer in finalizers if finalizer != FINALIZER]
         await self._registry.update(DEFINITIONS, ended)
         return False
 
@@ -330,11 +332,11 @@ class CustomResources:
             spec["scope"] == "Namespaced",
             schema={"type": "object", "x-kubernetes-preserve-unknown-fields": True},
         )
-        where = storage_prefix(resource, custom=True)
+        prefix = storage_prefix(resource, custom=True)
         return CustomKind(
             resource=resource,
-            place=where,
-            cache=self._cache.register(where),
+            place=prefix,
+            cache=self._cache.register(prefix),
             strategy=InstanceStrategy(resource),
             storage_version=resource.api_version,
             custom=True,

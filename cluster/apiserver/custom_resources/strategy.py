@@ -36,12 +36,12 @@ class DefinitionStrategy(Strategy):
     async def begin_create(self, obj: Object, *, dry_run: bool) -> Undo | None:
         group = (obj.get("spec") or {}).get("group")
         if group in self._reserved:
-            why = f'Invalid value: "{group}": the group is reserved by this server'
+            detail = f'Invalid value: "{group}": the group is reserved by this server'
             raise invalid(
                 self.resource.group,
                 self.resource.kind,
                 obj["metadata"]["name"],
-                [("FieldValueInvalid", why, "spec.group")],
+                [("FieldValueInvalid", detail, "spec.group")],
             )
         return None
 

@@ -85,13 +85,13 @@ class FlowControl:
             attributes.subresource, attributes.namespace,
             "" if attributes.is_resource else attributes.path,
         )  # fmt: skip
-        found = self._flow_cache.get(key)
-        if found is None:
-            found = self._flow_cache.put(key, self._find(attributes), size_of(key, limit=8 * KIB) + 600)
-        return found
+        flow = self._flow_cache.get(key)
+        if flow is None:
+            flow = self._flow_cache.put(key, self._find(attributes), size_of(key, limit=8 * KIB) + 600)
+        return flow
 
     def _find(self, attributes: Attributes) -> Flow:
-        schema = next((one for one in self._schemas if one.matches(attributes)), schemas.CATCH_ALL)
+        schema = next((candidate for candidate in self._schemas if candidate.matches(attributes)), schemas.CATCH_ALL)
         flow_key = f"{schema.name}\0{schema.flow_of(attributes)}".encode()
         number = int.from_bytes(hashlib.blake2b(flow_key, digest_size=8).digest())
         return Flow(self._levels[schema.level], number, schema.uid)
@@ -125,7 +125,7 @@ class FlowControl:
     def _configure(self) -> None:
         self._stale = False
         self._flow_cache.clear()
-        settings = {one.name: one for one in map(limits.read_level, self._registry.list(PRIORITY_LEVELS))}
+        settings = {level.name: level for level in map(limits.read_level, self._registry.list(PRIORITY_LEVELS))}
         for mandatory in (limits.EXEMPT, limits.CATCH_ALL):
             settings.setdefault(mandatory.name, mandatory)
         for name, own in settings.items():

@@ -76,10 +76,10 @@ def read(text: str, now: float) -> Scrape:
                 labels = dict(_LABEL.findall(label_text))
                 key = labels.get("namespace", ""), labels.get("pod", ""), labels.get("container", "")
                 _add_sample(containers.setdefault(key, _Samples()), measure, values, now)
-    found = Scrape(_point(node))
+    scrape = Scrape(_point(node))
     for (namespace, pod, container), samples in containers.items():
-        found.pods.setdefault((namespace, pod), {})[container] = _point(samples)
-    return found
+        scrape.pods.setdefault((namespace, pod), {})[container] = _point(samples)
+    return scrape
 
 
 def _add_sample(samples: _Samples, measure: str, values: str, now: float) -> None:
@@ -132,20 +132,20 @@ class NodePoints:
         pods: dict[PodName, Mapping[str, Usage]] = {}
         for name, containers in scrape.pods.items():
             known, earlier = self._last.pods.get(name, {}), self.pods.get(name, {})
-            found: dict[str, Usage] = {}
+            usages: dict[str, Usage] = {}
             for container, point in containers.items():
                 before = known.get(container)
                 if point is not None and before is not None and point.at == before.at and container in earlier:
                     # the runtime has not updated its counters since the last scrape
-                    found[container] = earlier[container]
+                    usages[container] = earlier[container]
                     continue
                 if point is not None and (before is None or before.at < point.start):
                     age = point.at - point.start
                     before = Point(point.start, 0.0, 0.0, point.start) if FRESH_SECONDS <= age < fresh_for else None
                 if (used := usage(point, before)) is not None:
-                    found[container] = used
-            if len(found) == len(containers):
-                pods[name] = found
+                    usages[container] = used
+            if len(usages) == len(containers):
+                pods[name] = usages
         self.pods = pods
         self._last = scrape
         self.changed = monotonic()

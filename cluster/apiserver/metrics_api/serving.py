@@ -84,17 +84,17 @@ class MetricsApi:
 
     def _pods(self, namespace: str) -> Iterable[tuple[Entry, Object]]:
         cache = self._registry.kind(resources.PODS).cache
-        found: dict[tuple[str, str], list[tuple[str, Mapping[str, Usage]]]] = {}
+        by_pod: dict[tuple[str, str], list[tuple[str, Mapping[str, Usage]]]] = {}
         for node, points in self.source.points.items():
             for pod, containers in points.pods.items():
                 if not namespace or pod[0] == namespace:
-                    found.setdefault(pod, []).append((node, containers))
-        for pod in sorted(found):
+                    by_pod.setdefault(pod, []).append((node, containers))
+        for pod in sorted(by_pod):
             entry = cache.get(*pod)
             if entry is None:
                 continue
             bound_to = selection.field_values(resources.PODS, entry).get("spec.nodeName")
-            for node, containers in found[pod]:
+            for node, containers in by_pod[pod]:
                 if node == bound_to:  # ignore metrics from nodes that the Pod is not bound to
                     oldest = min(containers.values(), key=lambda used: used.at)
                     listed = [{"name": name, "usage": _amounts(used)} for name, used in sorted(containers.items())]

@@ -32,9 +32,9 @@ class DebugPages:
     def serves(self, path: str) -> bool:
         return path in _KINDS
 
-    async def serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
+    async def serve(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         """Raises NotAcceptable."""
-        kind = _KINDS[found.path.rstrip("/")]
+        kind = _KINDS[route.path.rstrip("/")]
         content: Object = {"flags": self._flags} if kind == "Flagz" else self._status()
         for media, wanted in clauses(request.headers.get("Accept") or "text/plain"):
             if media in _TEXT:
@@ -43,7 +43,7 @@ class DebugPages:
             if is_known and media in (responses.JSON, responses.YAML):
                 head = {"kind": kind, "apiVersion": f"{_GROUP}/{wanted['v']}", "metadata": {"name": _NAME}}
                 response = responses.json(head | content)
-                return response if media == responses.JSON else await responses.as_yaml(response, found.path)
+                return response if media == responses.JSON else await responses.as_yaml(response, route.path)
         raise not_acceptable(f"text/plain, application/json;as={kind};g={_GROUP};v={_VERSIONS[0]}")
 
     def _status(self) -> Object:

@@ -92,17 +92,17 @@ class NonResourceHandler:
     async def _render_metrics(self) -> str:
         return self._metrics.render()
 
-    async def serve(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse:
-        path = found.path.rstrip("/") or "/"
+    async def serve(self, request: web.BaseRequest, route: Route, user: UserInfo) -> web.StreamResponse:
+        path = route.path.rstrip("/") or "/"
         if self._prometheus is not None and self._prometheus.serves(path):
-            return await self._prometheus.serve(request, found)
+            return await self._prometheus.serve(request, route)
         for pages in self._more:
             if pages.serves(path):
-                return await pages.serve(request, found)
-        response = await self._health.serve(path, found.query)  # for any method: HAProxy checks with OPTIONS
+                return await pages.serve(request, route)
+        response = await self._health.serve(path, route.query)  # for any method: HAProxy checks with OPTIONS
         if response is not None:
             return response
-        if found.method not in ("GET", "HEAD"):
+        if route.method not in ("GET", "HEAD"):
             if path in ("/version", "/api", "/apis"):
                 raise method_not_allowed()
             return responses.no_such_page(path)
@@ -120,7 +120,7 @@ class NonResourceHandler:
                 async with asyncio.timeout(_CATCH_UP_SECONDS):
                     await self.catch_up()
         if path.startswith("/openapi"):
-            return await self._openapi(request, path, found.query.text("hash"))
+            return await self._openapi(request, path, route.query.text("hash"))
         if path == "/" or path.startswith("/api"):
             return self._discovery(request, path)
         return responses.page_not_found()
@@ -135,7 +135,7 @@ class NonResourceHandler:
             negotiate(accept, available="application/json, application/yaml")
         aggregated = [server.served for server in self._aggregator.remote.values()]
         if self._prometheus is not None:
-            taken = {one.group for one in aggregated}
+            taken = {server.group for server in aggregated}
             aggregated += [
                 # Every series is a resource in these groups. The list would be long, and clients do not use it.
                 api_groups.AggregatedGroupVersion(
@@ -164,24 +164,24 @@ class NonResourceHandler:
         merged = self._merge()[1] if others else None
 
         def build() -> "Document | Swagger | None":
-            found = openapi.serve(path, "" if as_protobuf else accept, served, own)
-            if found is not None and merged is not None:
+            built = openapi.serve(path, "" if as_protobuf else accept, served, own)
+            if built is not None and merged is not None:
                 if path == "/openapi/v3":
-                    found = merged.index(own, served, others)
+                    built = merged.index(own, served, others)
                 elif path == "/openapi/v2":
-                    found = merged.version_2(own, served, others)
-            return found
+                    built = merged.version_2(own, served, others)
+            return built
 
         # The v2 document contains all CRDs and takes long to build, so v3 documents do not queue behind it.
-        found = await threads.run(_VERSION_2 if path == "/openapi/v2" else "OpenAPI v3", build)
-        if isinstance(found, swagger.Swagger):
-            return await self._swagger(request, found, as_protobuf=as_protobuf)
-        response = _page(request, found)
-        if found is None or not wanted_hash:
+        document = await threads.run(_VERSION_2 if path == "/openapi/v2" else "OpenAPI v3", build)
+        if isinstance(document, swagger.Swagger):
+            return await self._swagger(request, document, as_protobuf=as_protobuf)
+        response = _page(request, document)
+        if document is None or not wanted_hash:
             return response
-        if f'"{wanted_hash}"' != found.etag:
+        if f'"{wanted_hash}"' != document.etag:
             # The hash is from another server or is outdated, so redirect to the current document.
-            return web.Response(status=301, headers={"Location": f"{path}?hash={found.etag.strip(chr(34))}"})
+            return web.Response(status=301, headers={"Location": f"{path}?hash={document.etag.strip(chr(34))}"})
         response.headers["Cache-Control"] = "public, immutable"
         year = utc_now() + timedelta(days=365)
         response.headers["Expires"] = format_datetime(year, usegmt=True)
@@ -213,16 +213,16 @@ class NonResourceHandler:
         return self._merged
 
 
-def _page(request: web.BaseRequest, found: Any) -> web.StreamResponse:
+def _page(request: web.BaseRequest, document: Any) -> web.StreamResponse:
     """Return the document with its ETag, or 304 if the client has it cached."""
-    if found is None:
+    if document is None:
         return responses.page_not_found()
     headers = {"Vary": "Accept"}
-    if found.etag:
-        headers["ETag"] = found.etag
-        if request.headers.get("If-None-Match") == found.etag:
+    if document.etag:
+        headers["ETag"] = document.etag
+        if request.headers.get("If-None-Match") == document.etag:
             return web.Response(status=304, headers=headers)
-    return responses.body(found.body, headers=headers, content_type=found.content_type)
+    return responses.body(document.body, headers=headers, content_type=document.content_type)
 
 
 def _token_page(request: web.BaseRequest, path: str, data: bytes) -> web.StreamResponse:

@@ -41,10 +41,10 @@ _TEMPLATE_GENERATION = b"deprecated.daemonset.template.generation"
 
 
 def _metadata(entry: Entry) -> bytes:
-    found = encoded_metadata(entry)
-    if entry.kind != "DaemonSet" or _TEMPLATE_GENERATION not in found:
-        return found
-    metadata = orjson.loads(found)
+    encoded = encoded_metadata(entry)
+    if entry.kind != "DaemonSet" or _TEMPLATE_GENERATION not in encoded:
+        return encoded
+    metadata = orjson.loads(encoded)
     annotations = metadata.get("annotations") or {}
     annotations.pop(_TEMPLATE_GENERATION.decode(), None)
     if not annotations:

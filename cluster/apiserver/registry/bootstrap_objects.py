@@ -142,12 +142,12 @@ def api_services() -> list[Object]:
     """Return an APIService for each built-in group version."""
     priorities = {(row["group"], row["version"]): row for row in _table("bootstrap_api_services.json")}
     served = dict.fromkeys((resource.group, resource.version) for resource in resources.ALL)
-    found = []
+    objects = []
     for group, version in served:
         if group == "apiregistration.k8s.io":
             continue  # as upstream, this group has no APIService of its own
         row = priorities.get((group, version), {"groupPriorityMinimum": 16000, "versionPriority": 10})
-        found.append(
+        objects.append(
             {
                 "apiVersion": "apiregistration.k8s.io/v1",
                 "kind": "APIService",
@@ -163,7 +163,7 @@ def api_services() -> list[Object]:
                 },
             }
         )
-    return found
+    return objects
 
 
 async def _ensure(
@@ -239,10 +239,10 @@ def _merge_role(present: Object, wanted: Object) -> Object | None:
         return None
     changed = _with_labels_and_annotations(present, wanted)
     if aggregation := wanted.get("aggregationRule"):
-        have = (present.get("aggregationRule") or {}).get("clusterRoleSelectors") or []
-        missing = [s for s in aggregation["clusterRoleSelectors"] if s not in have]
+        existing = (present.get("aggregationRule") or {}).get("clusterRoleSelectors") or []
+        missing = [s for s in aggregation["clusterRoleSelectors"] if s not in existing]
         if missing:
-            changed["aggregationRule"] = {"clusterRoleSelectors": [*have, *missing]}
+            changed["aggregationRule"] = {"clusterRoleSelectors": [*existing, *missing]}
     else:
         held = rules_of(present)
         lacking = [rule for rule in rules_of(wanted) if missing_rules(held, [rule])]
@@ -259,11 +259,11 @@ def _merge_binding(present: Object, wanted: Object) -> Object | None:
         log.warning("not reconciling binding %s: it refers to a non-default role", wanted["metadata"]["name"])
         return None
     changed = _with_labels_and_annotations(present, wanted)
-    have = present.get("subjects") or []
-    known = {_subject(s) for s in have}
+    existing = present.get("subjects") or []
+    known = {_subject(s) for s in existing}
     missing = [s for s in wanted.get("subjects") or () if _subject(s) not in known]
     if missing:
-        changed["subjects"] = [*have, *missing]
+        changed["subjects"] = [*existing, *missing]
     return changed if changed != present else None
 
 

@@ -265,11 +265,13 @@ class Writer:
             raise
 
     def _track(self, kind: Kind, old: Object | None, new: Object, context: WriteContext, subresource: str) -> None:
-        given = restore_empty_values(new, [given for given in context.given_empty if given.written])
+        restored = restore_empty_values(
+            new, [empty_value for empty_value in context.given_empty if empty_value.written]
+        )
         rules.managed_fields.on_update(
             kind.resource, old, new, context.field_manager or "unknown", now_text(), subresource
         )
-        for holder, key in given:
+        for holder, key in restored:
             holder[key] = None
 
     async def admit_subresource(
@@ -403,8 +405,8 @@ class Writer:
         if version and version != before["resourceVersion"]:
             raise conflict(resource.group, resource.plural, name, STALE)
         if not version and not strategy.unconditional_update:
-            why = "Invalid value: 0: must be specified for an update"
-            causes = [("FieldValueInvalid", why, "metadata.resourceVersion")]
+            detail = "Invalid value: 0: must be specified for an update"
+            causes = [("FieldValueInvalid", detail, "metadata.resourceVersion")]
             raise invalid(resource.group, resource.plural, name, causes)
         keep_metadata(metadata, before)
         await threads.run_if(context.large, context.user, _apply_defaults, kind, new, old, context, subresource)
@@ -440,7 +442,8 @@ class Writer:
         try:
             strategy.prepare_for_update(new, old, subresource)
             if strategy.counts_empty and any(
-                given.path[0] != "metadata" and is_still_unset(new, given) for given in context.given_empty
+                empty_value.path[0] != "metadata" and is_still_unset(new, empty_value)
+                for empty_value in context.given_empty
             ):
                 metadata["generation"] = before.get("generation", 0) + 1
             await threads.run_if(
@@ -529,13 +532,13 @@ def surely_not_written(error: Exception) -> bool:
 
 def check_namespace(kind: Kind, namespace: str, metadata: Object) -> None:
     """Set the namespace from the URL, and reject a body that specifies another one."""
-    given = metadata.get("namespace") or ""
+    object_namespace = metadata.get("namespace") or ""
     if not kind.resource.namespaced:
-        if given:
+        if object_namespace:
             raise BadRequest("the namespace of the provided object does not match the namespace sent on the request")
         metadata.pop("namespace", None)
         return
-    if given and given != namespace:
+    if object_namespace and object_namespace != namespace:
         raise BadRequest("the namespace of the provided object does not match the namespace sent on the request")
     metadata["namespace"] = namespace
 
@@ -564,12 +567,12 @@ def check_conditions(kind: Kind, metadata: Object, before: Object) -> None:
         raise ApiError(f'strconv.ParseUint: parsing "{version}": invalid syntax', code=500, reason="")
     if metadata.get("uid") and metadata["uid"] != before["uid"]:
         namespace, name = before.get("namespace", ""), before["name"]
-        why = (
+        message = (
             f"StorageError: invalid object, Code: 4, Key: /registry/{kind.place}/"
             f"{namespace + '/' if namespace else ''}{name}, ResourceVersion: 0, AdditionalErrorMsg: "
             f"Precondition failed: UID in precondition: {metadata['uid']}, UID in object meta: {before['uid']}"
         )
-        raise conflict(resource.group, resource.plural, name, why)
+        raise conflict(resource.group, resource.plural, name, message)
 
 
 def keep_metadata(metadata: Object, before: Object) -> None:

@@ -65,10 +65,10 @@ class PodStrategy(Strategy):
 
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
         if subresource == "status":
-            status, was = new.setdefault("status", {}), old.get("status") or {}
+            status, old_status = new.setdefault("status", {}), old.get("status") or {}
             if not status.get("qosClass"):
-                keep(status, was, "qosClass")
-            _keep_observed_generation(status, was)
+                keep(status, old_status, "qosClass")
+            _keep_observed_generation(status, old_status)
             return
         drop_pod_fields(new.get("spec") or {}, old.get("spec") or {})
         if subresource != "binding" and new.get("spec") != old.get("spec"):
@@ -105,21 +105,21 @@ def _resized_spec(new: Object, old: Object) -> Object:
             continue
         merged = []
         for container, before in zip(wanted, present, strict=True):
-            one = {**before}
-            keep(one, container, "resources")
-            keep(one, container, "resizePolicy")
-            merged.append(one)
+            resized = {**before}
+            keep(resized, container, "resources")
+            keep(resized, container, "resizePolicy")
+            merged.append(resized)
         if merged:
             changed[key] = merged
     return changed
 
 
-def _keep_observed_generation(status: Object, was: Object) -> None:
+def _keep_observed_generation(status: Object, old_status: Object) -> None:
     """Keep observedGeneration if the kubelet does not report it."""
-    if not status.get("observedGeneration") and was.get("observedGeneration"):
-        status["observedGeneration"] = was["observedGeneration"]
+    if not status.get("observedGeneration") and old_status.get("observedGeneration"):
+        status["observedGeneration"] = old_status["observedGeneration"]
     known: dict[str, list[int]] = {}
-    for condition in was.get("conditions") or ():
+    for condition in old_status.get("conditions") or ():
         known.setdefault(condition.get("type", ""), []).append(condition.get("observedGeneration") or 0)
     for condition in status.get("conditions") or ():
         seen = known.get(condition.get("type", ""))
@@ -160,9 +160,9 @@ def _apply_app_armor_annotations(annotations: Object, spec: Object) -> None:
     pod_profile = (spec.get("securityContext") or {}).get("appArmorProfile")
     for key in ("initContainers", "containers"):
         for container in spec.get(key) or ():
-            given = annotations.get(_APP_ARMOR + container.get("name", ""))
+            annotation = annotations.get(_APP_ARMOR + container.get("name", ""))
             context = container.get("securityContext") or {}
-            profile = app_armor_profile(given)
+            profile = app_armor_profile(annotation)
             if profile is not None and context.get("appArmorProfile") is None and profile != pod_profile:
                 container["securityContext"] = {**context, "appArmorProfile": profile}
 

@@ -33,8 +33,8 @@ class TemplateStrategy(Generational):
 def _pod_spec(obj: Object) -> Object:
     spec = obj.get("spec") or {}
     job = (spec.get("jobTemplate") or {}).get("spec") or spec
-    found: Object = (obj.get("template") or job.get("template") or {}).get("spec") or {}
-    return found
+    pod_spec: Object = (obj.get("template") or job.get("template") or {}).get("spec") or {}
+    return pod_spec
 
 
 class ReplicationControllerStrategy(TemplateStrategy):
@@ -63,14 +63,14 @@ class DaemonSetStrategy(TemplateStrategy):
 
     def reset_for_create(self, obj: Object) -> None:
         super().reset_for_create(obj)
-        given = (obj["metadata"].get("annotations") or {}).get(self._ANNOTATION) or ""
-        self._mark(obj, max(int(given), 1) if given.isdecimal() else 1)
+        annotation = (obj["metadata"].get("annotations") or {}).get(self._ANNOTATION) or ""
+        self._mark(obj, max(int(annotation), 1) if annotation.isdecimal() else 1)
 
     def reset_for_update(self, new: Object, old: Object, subresource: str) -> None:
         """Treat an omitted annotation as a change to 0 for field ownership. The server still sets the stored value."""
         super().reset_for_update(new, old, subresource)
-        given = (new["metadata"].get("annotations") or {}).get(self._ANNOTATION) or ""
-        self._mark(new, int(given) if given.isdecimal() else 0)
+        annotation = (new["metadata"].get("annotations") or {}).get(self._ANNOTATION) or ""
+        self._mark(new, int(annotation) if annotation.isdecimal() else 0)
 
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
         super().prepare_for_update(new, old, subresource)
@@ -98,8 +98,8 @@ class StatefulSetStrategy(TemplateStrategy):
 def _rolling_update(stateful_set: Object) -> Object:
     """Return the rollingUpdate settings. Their maxUnavailable field is behind a disabled feature gate."""
     strategy = (stateful_set.get("spec") or {}).get("updateStrategy") or {}
-    found: Object = strategy.get("rollingUpdate") or {}
-    return found
+    rolling_update: Object = strategy.get("rollingUpdate") or {}
+    return rolling_update
 
 
 class JobStrategy(TemplateStrategy):
@@ -145,14 +145,14 @@ class PersistentVolumeStrategy(Strategy):
         obj["status"]["lastPhaseTransitionTime"] = format_time(utc_now())
 
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
-        status, was = new.get("status") or {}, old.get("status") or {}
+        status, old_status = new.get("status") or {}, old.get("status") or {}
         if subresource != "status":
             return
-        if status.get("phase") != was.get("phase"):
-            if status.get("lastPhaseTransitionTime") in (None, was.get("lastPhaseTransitionTime")):
+        if status.get("phase") != old_status.get("phase"):
+            if status.get("lastPhaseTransitionTime") in (None, old_status.get("lastPhaseTransitionTime")):
                 status["lastPhaseTransitionTime"] = format_time(utc_now())
         elif not status.get("lastPhaseTransitionTime"):
-            keep(status, was, "lastPhaseTransitionTime")
+            keep(status, old_status, "lastPhaseTransitionTime")
 
 
 class ClaimStrategy(Strategy):
@@ -170,13 +170,13 @@ class ClaimStrategy(Strategy):
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
         if subresource:
             return
-        spec, was = new.get("spec") or {}, old.get("spec") or {}
-        if was.get("dataSourceRef") is None:
+        spec, old_spec = new.get("spec") or {}, old.get("spec") or {}
+        if old_spec.get("dataSourceRef") is None:
             _drop_cross_namespace_source(spec)
-            if was.get("dataSource") is None:
+            if old_spec.get("dataSource") is None:
                 _drop_unknown(spec)
         _sync_data_sources(spec)
-        _sync_data_sources(was)
+        _sync_data_sources(old_spec)
 
 
 def _drop_cross_namespace_source(spec: Object) -> None:

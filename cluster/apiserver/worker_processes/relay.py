@@ -27,7 +27,7 @@ class Relay:
         self._exits = 0
 
     def add(self, child: Child) -> None:
-        child.channel.on_call.update(page=partial(self._page, child), all=self._ask_all, first=self._ask_first)
+        child.channel.on_call.update(page=partial(self._page, child), all=self._ask_all, first=self._call_first)
         for total in self._sums.values():
             total.add(child.pid)
 
@@ -44,31 +44,33 @@ class Relay:
         async def refresh(child: Child) -> None:
             total.record(child.pid, await child.channel.call(path))
 
-        others = [one for one in self._children.values() if one is not asking and one.state is not State.STARTING]
+        others = [
+            child for child in self._children.values() if child is not asking and child.state is not State.STARTING
+        ]
         await self._for_each(others, refresh)
-        return prometheus_text.page(self._with_own(total.lines()) if path == METRICS else total.lines())
+        return prometheus_text.page(self._with_supervisor_metrics(total.lines()) if path == METRICS else total.lines())
 
-    def _with_own(self, lines: list[str]) -> list[str]:
+    def _with_supervisor_metrics(self, lines: list[str]) -> list[str]:
         # The start time is the supervisor's, because a change would tell Prometheus that the counters were reset.
         start = "process_start_time_seconds"
-        lines = [prometheus_text.sample(start, {}, self._started) if one.startswith(start) else one for one in lines]
-        ready = [one for one in self._children.values() if one.state is State.READY]
+        lines = [prometheus_text.sample(start, {}, self._started) if line.startswith(start) else line for line in lines]
+        ready = [child for child in self._children.values() if child.state is State.READY]
         workers, exits = "hanse_apiserver_ready_workers", "hanse_apiserver_worker_restarts_total"
         connections = "hanse_apiserver_worker_connections"
         own = {
-            workers: [prometheus_text.sample(workers, {}, sum(one.responsive for one in ready))],
+            workers: [prometheus_text.sample(workers, {}, sum(child.responsive for child in ready))],
             exits: [prometheus_text.sample(exits, {}, self._exits)],
             connections: [
-                prometheus_text.sample(connections, {"worker": str(one.index)}, one.connections) for one in ready
+                prometheus_text.sample(connections, {"worker": str(child.index)}, child.connections) for child in ready
             ],
         }
         return [*lines, *prometheus_text.counters_and_gauges(own)]
 
     async def _ask_all(self, topic: str, *arguments: Any) -> None:
-        ready = [one for one in self._children.values() if one.state is State.READY and one.responsive]
+        ready = [child for child in self._children.values() if child.state is State.READY and child.responsive]
         await self._for_each(ready, lambda child: child.channel.call(topic, *arguments))
 
-    async def _ask_first(self, topic: str, *arguments: Any) -> Any:
+    async def _call_first(self, topic: str, *arguments: Any) -> Any:
         first = self._children.get(0)
         if first is None or first.state is not State.READY or not first.responsive:
             raise NoAnswer("worker 0 is not available")

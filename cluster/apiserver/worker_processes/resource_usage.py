@@ -24,7 +24,9 @@ def share(api: MetricsApi, worker: Worker) -> None:
         """Return the time and the usage of every node. It is None if it has not changed since the given time."""
         await api.source.fresh()
         points = api.source.points.items()
-        return monotonic(), {name: one.usage_only() if one.changed >= since else None for name, one in points}
+        return monotonic(), {
+            name: node_points.usage_only() if node_points.changed >= since else None for name, node_points in points
+        }
 
     worker.register(_TOPIC, changes)
 
@@ -42,10 +44,10 @@ class _Copy:
         """Do nothing: requests trigger the copying."""
 
     async def fresh(self) -> None:
-        asked = monotonic()
+        requested_at = monotonic()
         try:
             async with asyncio.timeout(2 * REFRESH_WAIT_SECONDS), self._lock:
-                if self._copied < asked:
+                if self._copied < requested_at:
                     self._copied, changes = await self._worker.ask_first(_TOPIC, self._copied)
                     self.points = {name: changed or self.points[name] for name, changed in changes.items()}
         except (NoAnswer, TimeoutError) as error:

@@ -80,18 +80,18 @@ class Supervisor:
     def _candidates(self) -> list[Child]:
         """Return the workers that get new connections."""
         children = list(self._children.values())
-        serving = [one for one in children if one.state in (State.LISTENING, State.READY) and not one.killed]
+        serving = [child for child in children if child.state in (State.LISTENING, State.READY) and not child.killed]
         if not self._started:
             # Wait for all workers, or the first would get every client that is reconnecting after a restart.
             return serving if len(serving) == self._count else []
-        serving = [one for one in serving if one.state is State.READY] or serving
-        return [one for one in serving if one.responsive] or serving
+        serving = [child for child in serving if child.state is State.READY] or serving
+        return [child for child in serving if child.responsive] or serving
 
     # Starting.
 
     async def _start(self, index: int) -> None:
         del self._due[index]
-        inherited = [*self._dispatcher.sockets, *(end for one in self._children.values() for end in one.sockets)]
+        inherited = [*self._dispatcher.sockets, *(end for worker in self._children.values() for end in worker.sockets)]
         try:
             child = Child(index)
             child.start(self._main, self._count, self._port, inherited)
@@ -128,13 +128,13 @@ class Supervisor:
         child.state, child.was_ready = State.READY, True
         if self._started:
             child.channel.notify("started")
-        elif not self._stopping and sum(one.was_ready for one in self._children.values()) == self._count:
+        elif not self._stopping and sum(sibling.was_ready for sibling in self._children.values()) == self._count:
             self._open_port()
             if self._failed:
                 return
             self._started = True
-            for one in self._children.values():
-                one.channel.notify("started")
+            for worker in self._children.values():
+                worker.channel.notify("started")
             systemd.notify_ready()
 
     # Failures.
@@ -143,7 +143,7 @@ class Supervisor:
         for child in self._children.values():
             child.silence += REPORT_SECONDS
         candidates = self._candidates()
-        any_responds = self._stopping or any(one.responsive for one in self._children.values())
+        any_responds = self._stopping or any(worker.responsive for worker in self._children.values())
         for child in self._children.values():
             if self._started and child not in candidates:
                 self._dispatcher.take_back(child)
@@ -164,8 +164,8 @@ class Supervisor:
             code = os.waitstatus_to_exitcode(status)
             if self._stopping and (code == 0 or not child.was_ready):
                 continue
-            how = f"was ended by signal {-code}" if code < 0 else f"exited with code {code}"
-            log.error("worker %d (process %d) %s", child.index, pid, how)
+            outcome = f"was ended by signal {-code}" if code < 0 else f"exited with code {code}"
+            log.error("worker %d (process %d) %s", child.index, pid, outcome)
             if self._stopping:
                 self._failed = True
             else:
@@ -173,7 +173,7 @@ class Supervisor:
 
     def _replace(self, index: int, *, was_ready: bool) -> None:
         """Schedule a new worker, or stop if the server cannot start."""
-        if not self._started or not (was_ready or any(one.was_ready for one in self._children.values())):
+        if not self._started or not (was_ready or any(child.was_ready for child in self._children.values())):
             self._failed = True
             self._stop()
             return

@@ -106,12 +106,12 @@ class AddonManager:
         gone = [key for key, file in record.files.items() if key not in defined and file not in folder.broken]
         await record.save({**record.files, **wanted})
         failed, waiting = await self._apply(folder.addons)
-        left = {key: why for key in reversed(gone) if (why := await self._prune(key, record))}
+        left = {key: problem for key in reversed(gone) if (problem := await self._prune(key, record))}
         await record.save({key: file for key, file in record.files.items() if key not in gone or key in left})
         problems = {
             **folder.broken,
-            **{f"{key} of {wanted[key]}": why for key, why in failed.items()},
-            **{f"{key} (no longer in any manifest)": why for key, why in left.items()},
+            **{f"{key} of {wanted[key]}": message for key, message in failed.items()},
+            **{f"{key} (no longer in any manifest)": message for key, message in left.items()},
         }
         self._report(problems, record)
         return bool(problems or waiting)
@@ -141,7 +141,7 @@ class AddonManager:
 
     async def _versions(self, addons: Mapping[AddonKey, Addon]) -> dict[AddonKey, str]:
         """Return the resourceVersion of every object with a mode label, using one list request per kind."""
-        found = {}
+        versions = {}
         for api_version, kind in sorted({(addon.wanted["apiVersion"], key.kind) for key, addon in addons.items()}):
             resource = self._kinds.known(api_version, kind)
             if resource is None:
@@ -155,8 +155,8 @@ class AddonManager:
                 metadata = item["metadata"]
                 namespace = metadata.get("namespace") or ("" if resources.by_kind(api_version, kind) else "default")
                 key = AddonKey(resource.group, kind, namespace, metadata["name"])
-                found[key] = metadata["resourceVersion"]
-        return found
+                versions[key] = metadata["resourceVersion"]
+        return versions
 
     async def _write(self, resource: Resource, key: AddonKey, addon: Addon) -> str:
         """Write an addon and return its resourceVersion, or "" for an existing EnsureExists object. Raises ApiError."""
@@ -200,23 +200,23 @@ class AddonManager:
     def _report(self, problems: Mapping[str, str], record: AddonRecord | None) -> None:
         """Report each problem once, and again only when it changes."""
         FAILING.set(len(problems))
-        for what, why in problems.items():
-            if self._reported.get(what) == why:
+        for subject, problem in problems.items():
+            if self._reported.get(subject) == problem:
                 continue
-            log.warning("cannot apply addon %s: %s", what, why)
-            self._record_event(record, "AddonNotApplied", f"{what}: {why}")
+            log.warning("cannot apply addon %s: %s", subject, problem)
+            self._record_event(record, "AddonNotApplied", f"{subject}: {problem}")
         self._reported = dict(problems)
 
     def _record_event(self, record: AddonRecord | None, reason: str, message: str) -> None:
         if record is not None and record.config_map is not None:
-            about = {**record.config_map, "apiVersion": "v1", "kind": "ConfigMap"}
-            self._events.record(about, "Warning", reason, message)
+            config_map = {**record.config_map, "apiVersion": "v1", "kind": "ConfigMap"}
+            self._events.record(config_map, "Warning", reason, message)
 
 
 def _will_be_served(key: AddonKey, addons: Iterable[AddonKey]) -> bool:
     """Return whether the addons include a CRD for the object's group. A CRD is served shortly after it is applied."""
-    definitions = (one for one in addons if one.kind == "CustomResourceDefinition")
-    return bool(key.group) and any(one.name.partition(".")[2] == key.group for one in definitions)
+    definitions = (addon for addon in addons if addon.kind == "CustomResourceDefinition")
+    return bool(key.group) and any(definition.name.partition(".")[2] == key.group for definition in definitions)
 
 
 class _Kinds:
@@ -234,20 +234,20 @@ class _Kinds:
         """Return the resource for a kind. Raises NotFound if the kind is not served."""
         if self.known(api_version, kind) is None:
             await self._discover()
-        found = self.known(api_version, kind)
-        if found is None:
+        resource = self.known(api_version, kind)
+        if resource is None:
             raise NotFound(f"the API server does not serve {api_version} {kind}")
-        return found
+        return resource
 
     async def in_group(self, group: str, kind: str) -> Resource | None:
         """Return the kind's resource in any version, or None. Raises ApiError if discovery fails for the group."""
-        found = next((r for r in resources.ALL if (r.group, r.kind) == (group, kind)), None)
-        if found is None:
+        resource = next((r for r in resources.ALL if (r.group, r.kind) == (group, kind)), None)
+        if resource is None:
             missing = await self._discover()
-            found = next((r for r in self._served.values() if (r.group, r.kind) == (group, kind)), None)
-            if found is None and any(name.partition("/")[0] == group for name in missing):
+            resource = next((r for r in self._served.values() if (r.group, r.kind) == (group, kind)), None)
+            if resource is None and any(name.partition("/")[0] == group for name in missing):
                 raise ApiError(f"discovery failed for API group {group}")
-        return found
+        return resource
 
     async def _discover(self) -> list[str]:
         served, missing = await served_resources(self._client)

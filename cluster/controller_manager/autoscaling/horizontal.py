@@ -51,13 +51,13 @@ class _Status:
         self.conditions = copy_object({"all": (self.autoscaler.get("status") or {}).get("conditions") or []})["all"]
 
     def set_condition(self, kind: str, status: str, reason: str, message: str) -> None:
-        found = next((one for one in self.conditions if one["type"] == kind), None)
-        if found is None:
-            found = {"type": kind}
-            self.conditions.append(found)
-        if found.get("status") != status:
-            found["lastTransitionTime"] = self.now
-        found |= {"status": status, "reason": reason, "message": message}
+        condition = next((entry for entry in self.conditions if entry["type"] == kind), None)
+        if condition is None:
+            condition = {"type": kind}
+            self.conditions.append(condition)
+        if condition.get("status") != status:
+            condition["lastTransitionTime"] = self.now
+        condition |= {"status": status, "reason": reason, "message": message}
 
     def build(self, current: int, desired: int, metrics: Sequence[Object], *, rescaled: bool = False) -> Object:
         before = self.autoscaler.get("status") or {}
@@ -146,10 +146,10 @@ class HorizontalPodAutoscalerController:
             elif wanted < current:
                 reason = "All metrics below target"
             window = self._settings.horizontal_pod_autoscaler_downscale_stabilization
-            found = limited(history, spec, current, wanted, now, down_window=window)
-            for condition in found.conditions:
+            decision = limited(history, spec, current, wanted, now, down_window=window)
+            for condition in decision.conditions:
                 status.set_condition(*condition)
-            desired = found.replicas
+            desired = decision.replicas
         if desired != current:
             await self._rescale(autoscaler, resource, scale, desired, reason, status, metrics)
             history.rescaled(spec.get("behavior"), current, desired, now)
@@ -169,12 +169,12 @@ class HorizontalPodAutoscalerController:
     async def _resource_of(self, reference: Object) -> Resource | None:
         """Return the referenced kind's resource, ignoring the version. Raises ApiError."""
         wanted = str(reference.get("apiVersion") or "").rpartition("/")[0], reference["kind"]
-        found = self._served.get(wanted)
-        if found is None:
+        resource = self._served.get(wanted)
+        if resource is None:
             served = (await preferred_resources(self._client))[0]
-            self._served = {(one.group, one.kind): one for one in reversed(served)}
-            found = self._served.get(wanted)
-        return found
+            self._served = {(candidate.group, candidate.kind): candidate for candidate in reversed(served)}
+            resource = self._served.get(wanted)
+        return resource
 
     async def _rescale(
         self, autoscaler: Object, resource: Resource, scale: Object, desired: int, reason: str, status: _Status,
@@ -231,15 +231,15 @@ class HorizontalPodAutoscalerController:
         now = utc_now()
         for metric in spec.get("metrics") or ():
             try:
-                found = await evaluate_metric(metric, target, settings, self._sources, self._resource_of, now)
+                result = await evaluate_metric(metric, target, settings, self._sources, self._resource_of, now)
             except FailedMetric as failure:
                 self._events.record(autoscaler, "Warning", failure.reason, failure.why)
                 failures.append(failure)
                 statuses.append({"type": ""})
             else:
-                results.append(found)
-                statuses.append(found.status)
-        best = max(results, key=lambda one: one.replicas, default=None)
+                results.append(result)
+                statuses.append(result.status)
+        best = max(results, key=lambda candidate: candidate.replicas, default=None)
         if best is None or (failures and best.replicas < current):
             # Do not scale down while some metrics are unavailable.
             first = failures[0] if failures else FailedMetric("InvalidMetricSourceType", "no metrics", "no metrics")
@@ -253,48 +253,48 @@ class HorizontalPodAutoscalerController:
         return best.replicas, best.metric, statuses
 
     async def _report_failure(
-        self, autoscaler: Object, status: _Status, current: int, metrics: Sequence[Object], why: str
+        self, autoscaler: Object, status: _Status, current: int, metrics: Sequence[Object], message: str
     ) -> None:
         before = (autoscaler.get("status") or {}).get("desiredReplicas", 0)
         await self._write_status(autoscaler, status.build(current, before, metrics))
-        self._events.record(autoscaler, "Warning", "FailedComputeMetricsReplicas", why)
+        self._events.record(autoscaler, "Warning", "FailedComputeMetricsReplicas", message)
 
     def _selector(self, autoscaler: Object, key: Key, scale: Object, status: _Status) -> Selector:
         """Return the target's Pod selector. If it is unusable, record the reason and raise ScalingError."""
         text = (scale.get("status") or {}).get("selector") or ""
         if not text:
             self._events.record(autoscaler, "Warning", "SelectorRequired", "selector is required")
-            why = "the HPA target's scale is missing a selector"
-            status.set_condition("ScalingActive", "False", "InvalidSelector", why)
+            message = "the HPA target's scale is missing a selector"
+            status.set_condition("ScalingActive", "False", "InvalidSelector", message)
             raise ScalingError("selector is required")
         try:
             selector = Selector.parse(text)
         except ApiError as error:
-            why = f"couldn't convert selector into a corresponding internal selector object: {error.message}"
-            self._reject_selector(autoscaler, status, "InvalidSelector", why)
+            message = f"couldn't convert selector into a corresponding internal selector object: {error.message}"
+            self._reject_selector(autoscaler, status, "InvalidSelector", message)
         self._selectors[key] = selector
         labels = [pod["metadata"].get("labels") for pod in self._pods.list(key.namespace)]
-        counted = [one for one in labels if selector.matches(one)]
+        counted = [pod_labels for pod_labels in labels if selector.matches(pod_labels)]
         rivals = sorted(
             str(other)
             for other, foreign in self._selectors.items()
-            if other.namespace == key.namespace and any(foreign.matches(one) for one in counted)
+            if other.namespace == key.namespace and any(foreign.matches(pod_labels) for pod_labels in counted)
         )
         if len(rivals) > 1:
-            why = f"pods by selector {text} are controlled by multiple HPAs: [{' '.join(rivals)}]"
-            self._reject_selector(autoscaler, status, "AmbiguousSelector", why)
+            message = f"pods by selector {text} are controlled by multiple HPAs: [{' '.join(rivals)}]"
+            self._reject_selector(autoscaler, status, "AmbiguousSelector", message)
         return selector
 
-    def _reject_selector(self, autoscaler: Object, status: _Status, reason: str, why: str) -> NoReturn:
+    def _reject_selector(self, autoscaler: Object, status: _Status, reason: str, message: str) -> NoReturn:
         """Record a selector problem and raise ScalingError."""
-        self._events.record(autoscaler, "Warning", reason, why)
-        status.set_condition("ScalingActive", "False", reason, why)
-        raise ScalingError(why)
+        self._events.record(autoscaler, "Warning", reason, message)
+        status.set_condition("ScalingActive", "False", reason, message)
+        raise ScalingError(message)
 
     def _tolerance(self, behavior: Object) -> Tolerance:
         def given(rules: str) -> float:
-            found = (behavior.get(rules) or {}).get("tolerance", self._settings.horizontal_pod_autoscaler_tolerance)
-            return float(Quantity.parse(found).decimal)
+            tolerance = (behavior.get(rules) or {}).get("tolerance", self._settings.horizontal_pod_autoscaler_tolerance)
+            return float(Quantity.parse(tolerance).decimal)
 
         return Tolerance(given("scaleDown"), given("scaleUp"))
 

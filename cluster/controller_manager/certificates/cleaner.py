@@ -26,10 +26,10 @@ DECIDED, PENDING = dt.timedelta(hours=1), dt.timedelta(hours=24)
 def is_expired(request: Object, now: dt.datetime) -> bool:
     """Return whether the request is past its retention period."""
     for kind in ("Denied", "Failed", "Approved"):
-        found = condition(request, kind)
-        if found is None or (kind == "Approved" and not (request.get("status") or {}).get("certificate")):
+        entry = condition(request, kind)
+        if entry is None or (kind == "Approved" and not (request.get("status") or {}).get("certificate")):
             continue
-        return now - parse_time(found.get("lastUpdateTime") or request["metadata"]["creationTimestamp"]) > DECIDED
+        return now - parse_time(entry.get("lastUpdateTime") or request["metadata"]["creationTimestamp"]) > DECIDED
     return now - parse_time(request["metadata"]["creationTimestamp"]) > PENDING
 
 

@@ -39,27 +39,27 @@ _SERVER_USAGES = ({"server auth", "digital signature", "key encipherment"}, {"se
 
 def validation_errors(signer: str, usages: set[str], request: SigningRequest) -> list[str]:
     """Return the reasons why this signer must not sign the request; empty if it is valid."""
-    found = []
+    errors = []
     content = request.content
     if signer in (KUBELET_CLIENT, KUBELET_SERVING):
         if list(content.organizations) != [NODES_GROUP]:
-            found.append(f"organization is {list(content.organizations)}, not system:nodes")
+            errors.append(f"organization is {list(content.organizations)}, not system:nodes")
         if not content.common_name.startswith("system:node:"):
-            found.append(f"subject common name {content.common_name!r} does not begin with system:node:")
+            errors.append(f"subject common name {content.common_name!r} does not begin with system:node:")
     names, addresses = list(content.dns_names), list(content.ip_addresses)
     if request.other_names:
-        found.append(f"alternative names {', '.join(request.other_names)} are not allowed")
+        errors.append(f"alternative names {', '.join(request.other_names)} are not allowed")
     if signer in (KUBELET_CLIENT,) and (names or addresses):
-        found.append("subject alternative names are not allowed")
+        errors.append("subject alternative names are not allowed")
     if signer == KUBELET_SERVING and not (names or addresses):
-        found.append("at least one of dnsNames or ipAddresses is needed")
+        errors.append("at least one of dnsNames or ipAddresses is needed")
     allowed = _SERVER_USAGES if signer == KUBELET_SERVING else _CLIENT_USAGES
     if signer == CLIENT_SIGNER:
         if "client auth" not in usages or not usages <= _CLIENT_USAGES[0]:
-            found.append(f"usages {sorted(usages)} are not valid for a client certificate")
+            errors.append(f"usages {sorted(usages)} are not valid for a client certificate")
     elif usages not in allowed:
-        found.append(f"usages are {sorted(usages)}, not one of {[sorted(a) for a in allowed]}")
-    return found
+        errors.append(f"usages are {sorted(usages)}, not one of {[sorted(a) for a in allowed]}")
+    return errors
 
 
 def required_access(csr: Object, request: SigningRequest) -> str:
@@ -118,8 +118,8 @@ class CertificateSigningController:
             return
         access = required_access(csr, request)
         if access and await self._is_authorized(csr, access):
-            whose = "self kubelet client" if access == "selfnodeclient" else "kubelet client"
-            message = f"Auto approving {whose} certificate after SubjectAccessReview."
+            certificate_kind = "self kubelet client" if access == "selfnodeclient" else "kubelet client"
+            message = f"Auto approving {certificate_kind} certificate after SubjectAccessReview."
             await self._decide(csr, "Approved", "AutoApproved", message)
 
     async def _is_authorized(self, csr: Object, access: str) -> bool:
@@ -175,10 +175,10 @@ class CertificateSigningController:
         changed.setdefault("status", {})["certificate"] = base64.b64encode(pem).decode()
         await self._client.update(REQUESTS, changed, subresource="status")
 
-    async def _fail(self, csr: Object, why: str) -> None:
+    async def _fail(self, csr: Object, message: str) -> None:
         if condition(csr, "Failed") is None:
             await self._client.update(
-                REQUESTS, _with_condition(csr, "Failed", "SignerValidationFailure", why), subresource="status"
+                REQUESTS, _with_condition(csr, "Failed", "SignerValidationFailure", message), subresource="status"
             )
 
 

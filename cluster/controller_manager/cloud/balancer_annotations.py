@@ -99,11 +99,11 @@ class _Annotations:
         return pairs
 
 
-def _ports(given: Iterable[Object], annotations: _Annotations) -> tuple[Port, ...]:
+def _ports(service_ports: Iterable[Object], annotations: _Annotations) -> tuple[Port, ...]:
     certificate, encrypted = annotations.text("ssl-cert"), annotations.items("ssl-ports") or ("*",)
     encrypts = annotations.text("backend-protocol") in ("ssl", "https")
     ports: dict[int, Port] = {}
-    for service_port in given:
+    for service_port in service_ports:
         number, protocol = service_port["port"], service_port.get("protocol") or "TCP"
         if protocol not in ("TCP", "UDP"):
             raise ValueError(f"port {number} is {protocol}, but AWS load balancers support only TCP and UDP")

@@ -81,8 +81,8 @@ class CloudNodeLifecycleController:
     async def _sync_node(self, node: Object, state: str) -> None:
         name = node["metadata"]["name"]
         if state == "gone" or (not state and not _is_ready(node) and _age(node) > KNOWN_AFTER):
-            why = f"Deleting node {name} because it does not exist in the cloud provider"
-            self._events.record(node, "Normal", "DeletingNode", why)
+            message = f"Deleting node {name} because it does not exist in the cloud provider"
+            self._events.record(node, "Normal", "DeletingNode", message)
             with contextlib.suppress(NotFound):
                 await self._client.delete(resources.NODES, name)
         elif state == "interrupted":
@@ -93,8 +93,8 @@ class CloudNodeLifecycleController:
     async def _drain(self, node: Object) -> None:
         name = node["metadata"]["name"]
         if not _is_cordoned(node):
-            why = f"Evicting Pods from node {name} because the cloud provider is reclaiming its instance"
-            self._events.record(node, "Warning", "SpotInterruption", why)
+            message = f"Evicting Pods from node {name} because the cloud provider is reclaiming its instance"
+            self._events.record(node, "Warning", "SpotInterruption", message)
             changed = copy_object(node)
             changed["spec"]["unschedulable"] = True
             await self._client.update(resources.NODES, changed)
@@ -102,7 +102,7 @@ class CloudNodeLifecycleController:
 
     async def _taint(self, node: Object, *, wanted: bool) -> None:
         changed = copy_object(node)
-        taints = [one for one in node["spec"].get("taints") or () if one["key"] != SHUTDOWN]
+        taints = [taint for taint in node["spec"].get("taints") or () if taint["key"] != SHUTDOWN]
         if wanted:
             stamp = format_time(utc_now())
             taints.append({"key": SHUTDOWN, "effect": "NoSchedule", "timeAdded": stamp})

@@ -110,8 +110,8 @@ class DeviceTaintEvictionController:
         for pod in self._consumers(claim):
             if left is not None:
                 self._events.record(pod, "Normal", _EVENT_REASON, "Marking for deletion")
-                why = "Device Taint manager: deleting due to NoExecute taint"
-                await delete_as_disrupted(self._client, pod, "DeletionByDeviceTaintManager", why)
+                message = "Device Taint manager: deleting due to NoExecute taint"
+                await delete_as_disrupted(self._client, pod, "DeletionByDeviceTaintManager", message)
             elif was_waiting:
                 self._events.record(pod, "Normal", _EVENT_REASON, "Cancelling deletion")
         return None

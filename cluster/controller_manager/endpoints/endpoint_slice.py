@@ -123,8 +123,8 @@ def plan_slices(
         same = [s for s in existing if _slice_key(s) in left and _ports_key(s.get("ports") or ()) == ports]
         for obj in same:
             del left[_slice_key(obj)]
-        made, changed, emptied = _distribute(service, ports, members, same, family, zones)
-        create += made
+        created, changed, emptied = _distribute(service, ports, members, same, family, zones)
+        create += created
         update += changed
         left |= {_slice_key(s): s for s in emptied}
     reusable = list(left.values())
@@ -178,9 +178,9 @@ def _with(obj: Object, labels: Mapping[str, str], endpoints: list[Object]) -> Ob
     return changed
 
 
-def _updated_slice(old: Object, made: Object) -> Object:
-    changed = _with(old, made["metadata"]["labels"], made["endpoints"])
-    changed["ports"] = made["ports"]
+def _updated_slice(old: Object, desired: Object) -> Object:
+    changed = _with(old, desired["metadata"]["labels"], desired["endpoints"])
+    changed["ports"] = desired["ports"]
     return changed
 
 
@@ -299,8 +299,8 @@ class EndpointSliceController:
         shares: Shares | None,
     ) -> dict[str, str]:
         """Return the zone hint for each address. `shares` is None if topology-aware routing is disabled."""
-        found: dict[str, str] = {}
-        kind, reason, why = "Warning", "TopologyAwareHintsDisabled", "Topology Aware Hints has been disabled"
+        zone_by_address: dict[str, str] = {}
+        kind, reason, message = "Warning", "TopologyAwareHintsDisabled", "Topology Aware Hints has been disabled"
         if shares is not None:
             current = {
                 endpoint["addresses"][0]: hints["forZones"][0]["name"]
@@ -309,17 +309,17 @@ class EndpointSliceController:
                 if (hints := endpoint.get("hints") or {}).get("forZones")
             }
             try:
-                found = allocate_zones(backends, shares, current)
-                kind, reason, why = "Normal", "TopologyAwareHintsEnabled", "Topology Aware Hints has been enabled"
+                zone_by_address = allocate_zones(backends, shares, current)
+                kind, reason, message = "Normal", "TopologyAwareHintsEnabled", "Topology Aware Hints has been enabled"
             except NoFairHints as error:
-                why = str(error)
+                message = str(error)
         location = key_of(service), family
         before = self._hint_messages.pop(location, None)
         if shares is not None:
-            self._hint_messages[location] = why
-        if before != why and (shares is not None or before is not None):
-            self._events.record(service, kind, reason, f"{why}, addressType: {family}")
-        return found
+            self._hint_messages[location] = message
+        if before != message and (shares is not None or before is not None):
+            self._events.record(service, kind, reason, f"{message}, addressType: {family}")
+        return zone_by_address
 
     async def _apply(self, key: Key, plan: SlicePlan) -> None:
         stamp = format_time(utc_now())

@@ -66,7 +66,10 @@ class IngressCleanupController:
 
     async def _clean(self) -> None:
         """Remove the status and Services that the ingress wrote. Idempotent. Raises ApiError."""
-        classes = {one["metadata"]["name"]: one for one in (await self._client.list(CLASSES))["items"]}
+        classes = {
+            ingress_class["metadata"]["name"]: ingress_class
+            for ingress_class in (await self._client.list(CLASSES))["items"]
+        }
         for ingress in (await self._client.list(INGRESSES))["items"]:
             if is_managed_ingress(ingress, classes) and ((ingress.get("status") or {}).get("loadBalancer") or {}).get(
                 "ingress"
@@ -79,11 +82,11 @@ class IngressCleanupController:
                     await self._client.delete(resources.SERVICES, key.name, namespace=key.namespace)
         gateway_classes = await self._items(kinds.GATEWAY_CLASSES)
         managed = kinds.managed_class_names(gateway_classes)
-        for one in gateway_classes:
-            if one["metadata"]["name"] in managed:
+        for gateway_class in gateway_classes:
+            if gateway_class["metadata"]["name"] in managed:
                 await self._write(
                     kinds.GATEWAY_CLASSES,
-                    one,
+                    gateway_class,
                     {"conditions": pending_conditions("Accepted"), "supportedFeatures": None},
                 )
         for gateway in await self._items(kinds.GATEWAYS):
@@ -97,7 +100,7 @@ class IngressCleanupController:
         for kind in kinds.ROUTES:
             for route in await self._items(kind):
                 parents = (route.get("status") or {}).get("parents") or []
-                others = [one for one in parents if one["controllerName"] != kinds.CONTROLLER]
+                others = [parent for parent in parents if parent["controllerName"] != kinds.CONTROLLER]
                 if others != parents:
                     await self._write(kind, route, {"parents": others})
 
@@ -118,4 +121,6 @@ class IngressCleanupController:
 def pending_conditions(*types: str) -> list[Object]:
     """Return the default conditions that the Gateway API CRDs define for unreconciled objects."""
     common = {"status": "Unknown", "reason": "Pending", "message": "Waiting for controller"}
-    return [{"type": one, **common, "lastTransitionTime": "1970-01-01T00:00:00Z"} for one in types]
+    return [
+        {"type": condition_type, **common, "lastTransitionTime": "1970-01-01T00:00:00Z"} for condition_type in types
+    ]

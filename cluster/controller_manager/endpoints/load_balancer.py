@@ -64,7 +64,7 @@ class LoadBalancerController:
         await self.controller.run()
 
     def _pool_changed(self, *versions: Object) -> None:
-        if any(POOL_LABEL in (each["metadata"].get("labels") or {}) for each in versions):
+        if any(POOL_LABEL in (obj["metadata"].get("labels") or {}) for obj in versions):
             for service in self._services.list():
                 self.controller.enqueue(service)
 
@@ -134,31 +134,33 @@ class LoadBalancerController:
                 self._events.record(service, "Warning", reason, message)
         before[reason] = messages
 
-    async def _reject(self, service: Object, why: NoAddress, previous: Object | None) -> None:
+    async def _reject(self, service: Object, error: NoAddress, previous: Object | None) -> None:
         self._assigned.pop(key_of(service), None)
-        if (condition(service, BALANCED) or {}).get("message") != str(why):
-            self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"Cannot assign an address: {why}")
+        if (condition(service, BALANCED) or {}).get("message") != str(error):
+            self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"Cannot assign an address: {error}")
         elif previous == condition(service, PREVIOUS):
             return
-        await self._write(service, (), "NoAddress", str(why), previous)
+        await self._write(service, (), "NoAddress", str(error), previous)
 
     def _addresses(self, service: Object, pools: list[Network]) -> tuple[str, ...]:
         """Return one address per IP family that the Service and the pools share. Raises NoAddress if there is none."""
         named, known = _families_of(service), {pool.version for pool in pools}
-        families = [each for each in named if each.version in known or wanted_address(service, each)] or named[:1]
+        families = [
+            address for address in named if address.version in known or wanted_address(service, address)
+        ] or named[:1]
         prefers = service["spec"].get("ipFamilyPolicy") == "PreferDualStack"
-        found: list[str] = []
+        addresses: list[str] = []
         errors: list[NoAddress] = []
         for family in families:
             try:
-                found.append(self._address(service, pools, family))
+                addresses.append(self._address(service, pools, family))
             except NoAddress as rejection:
                 if not prefers or wanted_address(service, family):
                     raise
                 errors.append(rejection)
-        if not found:
+        if not addresses:
             raise errors[0]
-        return tuple(found)
+        return tuple(addresses)
 
     def _address(self, service: Object, pools: list[Network], family: Family) -> str:
         """Return the Service's previous or current address if it is valid, otherwise a new one. Raises NoAddress."""
@@ -173,7 +175,7 @@ class LoadBalancerController:
         present = family.first_of(self._assigned.get(key_of(service)) or _addresses_of(service))
         wanted = wanted_address(service, family)
         for known in filter(None, (family.first_of(previous_addresses(service, now)), present)):
-            is_free = all(may_share(service, each) for each in taken.get(known, ()))
+            is_free = all(may_share(service, holder) for holder in taken.get(known, ()))
             if is_free and wanted in ("", known) and is_in_pools(known, pools):
                 return known
         for address, other in reserved:
@@ -187,12 +189,12 @@ class LoadBalancerController:
 
     def _known_pools(self, name: str = "") -> tuple[list[Network], bool]:
         """Return the addresses of all valid pools, or of the named one, and whether every pool is valid."""
-        found: list[Network] = []
+        networks: list[Network] = []
         is_complete = True
         for pool in self._pools.list():
             if POOL_LABEL in (pool["metadata"].get("labels") or {}):
                 try:
-                    found += read_pool(pool, name)
+                    networks += read_pool(pool, name)
                     if has_gap(pool):
                         raise ValueError("the ConfigMap or one of its keys has no addresses")
                 except ValueError as error:
@@ -203,7 +205,7 @@ class LoadBalancerController:
                         "InvalidAddressPool",
                         f"Invalid address pool; Services keep their addresses: {error}",
                     )
-        return found, is_complete
+        return networks, is_complete
 
     async def _write(
         self, service: Object, addresses: Sequence[str], reason: str, message: str, previous: Object | None = None
@@ -211,7 +213,9 @@ class LoadBalancerController:
         """Write the Service's addresses and condition. An empty `reason` removes the conditions."""
         now = utc_now()
         status = service.get("status") or {}
-        conditions = [each for each in status.get("conditions") or () if each.get("type") not in (BALANCED, PREVIOUS)]
+        conditions = [
+            existing for existing in status.get("conditions") or () if existing.get("type") not in (BALANCED, PREVIOUS)
+        ]
         if reason:
             conditions.append(
                 {
@@ -241,4 +245,4 @@ def _families_of(service: Object) -> list[Family]:
 
 def _addresses_of(service: Object) -> tuple[str, ...]:
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-    return tuple(each["ip"] for each in ingress if each.get("ip"))
+    return tuple(entry["ip"] for entry in ingress if entry.get("ip"))

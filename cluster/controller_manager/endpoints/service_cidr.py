@@ -41,11 +41,11 @@ def is_allocatable(network: Network, address: str) -> bool:
     return host in network and host not in (network.network_address, last)
 
 
-def would_orphan_addresses(terminating: Object, every: Iterable[Object], addresses: Iterable[str]) -> bool:
+def would_orphan_addresses(terminating: Object, all_cidrs: Iterable[Object], addresses: Iterable[str]) -> bool:
     """Return whether deleting the range would leave a Service address outside all other ranges."""
     others = [
         network
-        for other in every
+        for other in all_cidrs
         if other["metadata"]["name"] != terminating["metadata"]["name"]
         for network in networks_of(other)
     ]

@@ -43,7 +43,7 @@ def outcome(job: Object) -> str:
 
 def surplus_history(cron_job: Object, jobs: Sequence[Object]) -> list[Object]:
     """Return the oldest finished Jobs that exceed the history limits."""
-    found: list[Object] = []
+    surplus: list[Object] = []
     for kind, field, default in (
         ("Complete", "successfulJobsHistoryLimit", 3),
         ("Failed", "failedJobsHistoryLimit", 1),
@@ -53,8 +53,8 @@ def surplus_history(cron_job: Object, jobs: Sequence[Object]) -> list[Object]:
             (job for job in jobs if outcome(job) == kind),
             key=lambda job: (str((job.get("status") or {}).get("startTime") or "never"), str(job["metadata"]["name"])),
         )
-        found += finished[: max(len(finished) - (default if limit is None else int(limit)), 0)]
-    return found
+        surplus += finished[: max(len(finished) - (default if limit is None else int(limit)), 0)]
+    return surplus
 
 
 def job_of(cron_job: Object, scheduled: datetime.datetime) -> Object:
@@ -152,20 +152,20 @@ class CronJobController:
             name, result = job["metadata"]["name"], outcome(job)
             if not result:
                 if uid not in active:
-                    why = f"Saw a job that the controller did not create or forgot: {name}"
-                    self._events.record(cron_job, "Warning", "UnexpectedJob", why)
+                    message = f"Saw a job that the controller did not create or forgot: {name}"
+                    self._events.record(cron_job, "Warning", "UnexpectedJob", message)
                 continue
             if active.pop(uid, None) is not None:
-                why = f"Saw completed job: {name}, condition: {result}"
-                self._events.record(cron_job, "Normal", "SawCompletedJob", why)
+                message = f"Saw completed job: {name}, condition: {result}"
+                self._events.record(cron_job, "Normal", "SawCompletedJob", message)
             ended = (job.get("status") or {}).get("completionTime")
             if ended and ended > str(status.get("lastSuccessfulTime") or ""):
                 status["lastSuccessfulTime"] = ended
         for uid, reference in list(active.items()):
             if uid not in existing and await self._is_deleted(reference):
                 del active[uid]
-                why = f"Active job went missing: {reference['name']}"
-                self._events.record(cron_job, "Normal", "MissingJob", why)
+                message = f"Active job went missing: {reference['name']}"
+                self._events.record(cron_job, "Normal", "MissingJob", message)
         status["active"] = list(active.values())
 
     async def _is_deleted(self, reference: Object) -> bool:

@@ -196,8 +196,8 @@ class JobController:
             return
         completions = job["spec"].get("completions")
         if completions is not None and job["status"].get("succeeded", 0) > int(completions):
-            why = "Too many succeeded pods running after completion count reached"
-            self._events.record(job, "Warning", "TooManySucceededPods", why)
+            message = "Too many succeeded pods running after completion count reached"
+            self._events.record(job, "Warning", "TooManySucceededPods", message)
         self._events.record(job, "Normal", "Completed", "Job completed")
 
     async def _write(self, job: Object, stored: Object | None) -> Object:
@@ -287,15 +287,15 @@ class JobController:
         return failure
 
     async def _create(self, tally: Tally, indexes: Sequence[int | None]) -> ApiError | None:
-        made: list[Object] = []
+        created: list[Object] = []
 
         async def create(number: int) -> None:
             index = indexes[number]
             replaced = None if index is None else tally.awaiting.get(index)
-            made.append(await self._writer.create(tally.job, pod_for(tally.job, index, replaced)))
+            created.append(await self._writer.create(tally.job, pod_for(tally.job, index, replaced)))
 
         _, failure = await slow_start(len(indexes), create)
-        tally.active = [*tally.active, *made]
+        tally.active = [*tally.active, *created]
         return failure
 
 

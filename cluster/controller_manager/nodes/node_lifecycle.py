@@ -58,14 +58,14 @@ def readiness(node: Object) -> str:
 
 def no_schedule_keys(node: Object) -> set[str]:
     """Return the keys of the NoSchedule taints that the Node's conditions require."""
-    found = {
+    keys = {
         key
         for c in (node.get("status") or {}).get("conditions") or ()
         if (key := _CONDITION_TAINTS.get((c.get("type", ""), c.get("status", "")))) is not None
     }
     if (node.get("spec") or {}).get("unschedulable"):
-        found.add(_UNSCHEDULABLE)
-    return found
+        keys.add(_UNSCHEDULABLE)
+    return keys
 
 
 def taints_for(node: Object, *, execute: bool | None, now: datetime.datetime) -> list[Object]:
@@ -97,12 +97,12 @@ def taints_for(node: Object, *, execute: bool | None, now: datetime.datetime) ->
 def unknown_conditions(node: Object, now: datetime.datetime) -> list[Object]:
     """Return the Node's conditions after its heartbeats have timed out."""
     stamp = format_time(now)
-    found = []
+    updated = []
     conditions = list((node.get("status") or {}).get("conditions") or ())
     for kind in WATCHED:
         before = next((c for c in conditions if c["type"] == kind), None)
         if before is None:
-            found.append(
+            updated.append(
                 {
                     "type": kind,
                     "status": "Unknown",
@@ -113,7 +113,7 @@ def unknown_conditions(node: Object, now: datetime.datetime) -> list[Object]:
                 }
             )
         elif before["status"] != "Unknown":
-            found.append(
+            updated.append(
                 before
                 | {
                     "status": "Unknown",
@@ -123,8 +123,8 @@ def unknown_conditions(node: Object, now: datetime.datetime) -> list[Object]:
                 }
             )
         else:
-            found.append(before)
-    return [*(c for c in conditions if c["type"] not in WATCHED), *found]
+            updated.append(before)
+    return [*(c for c in conditions if c["type"] not in WATCHED), *updated]
 
 
 @dataclass(slots=True)

@@ -110,6 +110,6 @@ class TaintEvictionController:
             self._since[uid], self._until[uid] = since, until
             return Requeue((until - now).total_seconds())
         self._events.record(pod, "Normal", "TaintManagerEviction", f"Marking for deletion Pod {key}")
-        why = "Taint manager: deleting due to NoExecute taint"
-        await delete_as_disrupted(self._client, pod, "DeletionByTaintManager", why)
+        message = "Taint manager: deleting due to NoExecute taint"
+        await delete_as_disrupted(self._client, pod, "DeletionByTaintManager", message)
         return None

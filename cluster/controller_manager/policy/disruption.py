@@ -58,10 +58,10 @@ def budget_status(budget: Object, pods: Sequence[Object], expected: int, now: da
     return status
 
 
-def failed_status(budget: Object, why: str, now: datetime.datetime) -> Object:
+def failed_status(budget: Object, message: str, now: datetime.datetime) -> Object:
     """Return a status that allows no disruptions, for when the expected Pod count is unknown."""
     status = {**(budget.get("status") or {}), "disruptionsAllowed": 0}
-    entry = _condition(budget, 0, now, "SyncFailed", why)
+    entry = _condition(budget, 0, now, "SyncFailed", message)
     del entry["observedGeneration"]
     if status.get("observedGeneration"):
         entry["observedGeneration"] = status["observedGeneration"]
@@ -156,8 +156,8 @@ class DisruptionController:
         try:
             expected = await self._expected_pods(budget, pods)
         except ApiError as error:
-            why = f"Failed to calculate the number of expected pods: {error}"
-            self._events.record(budget, "Warning", "CalculateExpectedPodCountFailed", why)
+            message = f"Failed to calculate the number of expected pods: {error}"
+            self._events.record(budget, "Warning", "CalculateExpectedPodCountFailed", message)
             await self._write(budget, failed_status(budget, str(error), now))
             raise
         status = budget_status(budget, pods, expected, now)
@@ -166,8 +166,8 @@ class DisruptionController:
         expired = ((budget.get("status") or {}).get("disruptedPods") or {}).keys() - disrupted.keys()
         for pod in pods:
             if pod["metadata"]["name"] in expired and not pod["metadata"].get("deletionTimestamp"):
-                why = f"Pod was expected by PDB {key} to be deleted but it wasn't"
-                self._events.record(pod, "Warning", "NotDeleted", why)
+                message = f"Pod was expected by PDB {key} to be deleted but it wasn't"
+                self._events.record(pod, "Warning", "NotDeleted", message)
         if not disrupted:
             return None
         return Requeue(DELETION_TIMEOUT - (now - min(map(parse_time, disrupted.values()))).total_seconds())
@@ -187,18 +187,18 @@ class DisruptionController:
             if reference is None:
                 unmanaged = True
             elif reference["uid"] not in scales:
-                found = await self._scales.of(reference, key_of(pod))
-                if not found:
+                scale = await self._scales.of(reference, key_of(pod))
+                if not scale:
                     raise NotFound(f'found no controllers for pod "{pod["metadata"]["name"]}"')
-                scales |= found
+                scales |= scale
         if unmanaged:
-            why = (
+            message = (
                 f"Pods selected by this PodDisruptionBudget (selector: {format_selector(budget['spec']['selector'])}) "
                 "were found to be unmanaged. As a result, the status of the PDB cannot be calculated correctly, which "
                 'may result in undefined behavior. To account for these pods please set ".spec.minAvailable" field of '
                 "the PDB to an integer value."
             )
-            self._events.record(budget, "Warning", "UnmanagedPods", why)
+            self._events.record(budget, "Warning", "UnmanagedPods", message)
         return sum(scales.values())
 
     # --- stale DisruptionTarget conditions ---

@@ -35,37 +35,37 @@ _SETTLE = 0.2  # seconds, to batch related changes
 
 def counted_kinds(hard: Iterable[str]) -> set[str]:
     """Return the qualified names of the resources to count for the given quota keys."""
-    found = set()
+    kinds = set()
     for name in hard:
         if name.startswith("count/"):
-            found.add(name.removeprefix("count/"))
+            kinds.add(name.removeprefix("count/"))
         elif name in quota.BARE_COUNTS:
-            found.add(name)
+            kinds.add(name)
         elif name.startswith("services."):
-            found.add(resources.SERVICES.qualified)
+            kinds.add(resources.SERVICES.qualified)
         elif name.endswith(quota.DEVICE_CLASS_SUFFIX):
-            found.add(DEVICE_CLAIMS)
+            kinds.add(DEVICE_CLAIMS)
         elif name in ("persistentvolumeclaims", "requests.storage") or quota.STORAGE_CLASS_SUFFIX in name:
-            found.add(CLAIMS.qualified)
+            kinds.add(CLAIMS.qualified)
         else:  # pods and compute resources
-            found.add(resources.PODS.qualified)
-    return found
+            kinds.add(resources.PODS.qualified)
+    return kinds
 
 
 def used_of(
-    existing: Object, found: Mapping[str, Sequence[Object]], now: datetime.datetime | None = None
+    existing: Object, listed: Mapping[str, Sequence[Object]], now: datetime.datetime | None = None
 ) -> dict[str, str]:
     """
     Compute the quota's `status.used`.
 
     Args:
         existing: The quota.
-        found: The countable objects in its namespace, by qualified resource name.
+        listed: The countable objects in its namespace, by qualified resource name.
         now: As for `quota.usage_of`.
     """
     hard = (existing.get("spec") or {}).get("hard") or {}
-    used = {name: quota.ZERO for name in hard if counted_kinds([name]) <= found.keys()}
-    for qualified, objects in found.items():
+    used = {name: quota.ZERO for name in hard if counted_kinds([name]) <= listed.keys()}
+    for qualified, objects in listed.items():
         for obj in objects:
             if scopes_match(existing, qualified, obj):
                 for name, amount in quota.constrained(used, quota.usage_of(qualified, obj, now)).items():
@@ -174,8 +174,8 @@ class ResourceQuotaController:
         known = {resource.qualified: resource for resource in resources.ALL}
         groups = {kind.partition(".")[2] for kind in kinds - known.keys()}
         if groups := {group for group in groups if _GROUP.fullmatch(group)}:
-            found, _ = await preferred_resources_of(self._client, groups)
-            known |= {resource.qualified: resource for resource in found}
+            served, _ = await preferred_resources_of(self._client, groups)
+            known |= {resource.qualified: resource for resource in served}
         return [known[kind] for kind in sorted(kinds & known.keys())]
 
 

@@ -56,21 +56,21 @@ class LocalContents:
         """Take the snapshot, or poll its progress. Raises NoSource or ApiError."""
         source = content["spec"]["source"]
         if handle := source.get("snapshotHandle"):
-            found = of_content({**content, "status": {"snapshotHandle": handle}})
-            await self._write(content, found)
+            origin = of_content({**content, "status": {"snapshotHandle": handle}})
+            await self._write(content, origin)
             return None
         volume = self._volumes.get(Key("", source["volumeHandle"]))
         if volume is None or not is_local(volume):
             raise NoSource(f"volume {source['volumeHandle']} no longer exists")
-        found, name = of_volume(volume), f"snap-{content['metadata']['name'].removeprefix('snapcontent-')}"
-        node = self._node(found.host)
+        origin, name = of_volume(volume), f"snap-{content['metadata']['name'].removeprefix('snapcontent-')}"
+        node = self._node(origin.host)
         if node is None:
-            raise NoSource(f"volume {found.name} is on node {found.host}, which is no longer in the cluster")
+            raise NoSource(f"volume {origin.name} is on node {origin.host}, which is no longer in the cluster")
         chosen = self._classes.get(Key("", content["spec"].get("volumeSnapshotClassName") or "")) or {}
         live = (chosen.get("parameters") or {}).get(IN_USE) == "copy"
-        if await found.copied(self._disks, node, name, found.size, live=live) is None:
+        if await origin.copied(self._disks, node, name, origin.size, live=live) is None:
             return Requeue(COPY_POLL_INTERVAL)
-        await self._write(content, LocalSource(found.host, name, found.size, found.mode, found.is_image))
+        await self._write(content, LocalSource(origin.host, name, origin.size, origin.mode, origin.is_image))
         return None
 
     async def _write(self, content: Object, taken: LocalSource) -> None:
@@ -78,14 +78,14 @@ class LocalContents:
         size = {"restoreSize": taken.size} if taken.size else {}
         await self._client.update(kinds.CONTENTS, {**content, "status": status | size}, subresource="status")
 
-    async def _report_error(self, content: Object, why: str) -> None:
+    async def _report_error(self, content: Object, message: str) -> None:
         """Record an error in the status and as an Event, unless it is unchanged."""
         status = content.get("status") or {}
-        if (status.get("error") or {}).get("message") == why:
+        if (status.get("error") or {}).get("message") == message:
             return
-        updated = {**status, "readyToUse": False, "error": {"message": why, "time": format_time(utc_now())}}
+        updated = {**status, "readyToUse": False, "error": {"message": message, "time": format_time(utc_now())}}
         written = await self._client.update(kinds.CONTENTS, {**content, "status": updated}, subresource="status")
-        self._events.record(written, "Warning", "SnapshotCreationFailed", f"Failed to create snapshot: {why}")
+        self._events.record(written, "Warning", "SnapshotCreationFailed", f"Failed to create snapshot: {message}")
 
     async def _finalize(self, content: Object) -> None:
         """Finalize a deleted VolumeSnapshotContent, but only once its VolumeSnapshot is also being deleted."""

@@ -37,11 +37,13 @@ class Snapshots:
         self.snapshots = Informer(client, kinds.SNAPSHOTS)
         self.contents = Informer(client, kinds.CONTENTS)
         self.classes = Informer(client, kinds.CLASSES)
-        self.snapshots.add_index(_BY_CLAIM, lambda one: [str(Key(key_of(one).namespace, source_claim(one)))])
+        self.snapshots.add_index(
+            _BY_CLAIM, lambda snapshot: [str(Key(key_of(snapshot).namespace, source_claim(snapshot)))]
+        )
         self.controller = Controller("volume-snapshots", self.reconcile, workers=5)
-        enqueue, about = self.controller.enqueue, self._content_changed
+        enqueue, on_content_change = self.controller.enqueue, self._content_changed
         self.snapshots.add_handler(enqueue, lambda _, new: enqueue(new), self._enqueue_siblings)
-        self.contents.add_handler(about, lambda _, new: about(new), about)
+        self.contents.add_handler(on_content_change, lambda _, new: on_content_change(new), on_content_change)
         self.classes.add_handler(self._class_changed, lambda _, new: self._class_changed(new))
 
     # --- event handlers ---
@@ -59,8 +61,8 @@ class Snapshots:
             self.controller.enqueue(other)
 
     def _content_changed(self, content: Object) -> None:
-        about = content["spec"]["volumeSnapshotRef"]
-        self.controller.queue.add(Key(about.get("namespace") or "", about.get("name") or ""))
+        snapshot_ref = content["spec"]["volumeSnapshotRef"]
+        self.controller.queue.add(Key(snapshot_ref.get("namespace") or "", snapshot_ref.get("name") or ""))
 
     def _class_changed(self, _: Object) -> None:
         for snapshot in self.snapshots.list():
@@ -92,7 +94,7 @@ class Snapshots:
 
     async def _add_finalizers(self, snapshot: Object) -> Object:
         present = snapshot["metadata"].get("finalizers") or []
-        missing = [one for one in (kinds.SOURCE_SNAPSHOT, kinds.BOUND_SNAPSHOT) if one not in present]
+        missing = [finalizer for finalizer in (kinds.SOURCE_SNAPSHOT, kinds.BOUND_SNAPSHOT) if finalizer not in present]
         if not missing:
             return snapshot
         changed = copy_object(snapshot)
@@ -136,21 +138,21 @@ class Snapshots:
             snapshot["spec"]["volumeSnapshotClassName"] = chosen["metadata"]["name"]
             snapshot = await self._client.update(kinds.SNAPSHOTS, snapshot)
         try:
-            made = await self._client.create(kinds.CONTENTS, wanted)
+            created = await self._client.create(kinds.CONTENTS, wanted)
         except AlreadyExists:  # created before a restart
             return await self._client.get(kinds.CONTENTS, wanted["metadata"]["name"])
         text = f"Waiting for a snapshot {key_of(snapshot)} to be created by the CSI driver."
         self._events.record(snapshot, "Normal", "CreatingSnapshot", text)
-        return made
+        return created
 
-    async def _report_error(self, snapshot: Object, why: str) -> None:
+    async def _report_error(self, snapshot: Object, message: str) -> None:
         """Record an error in the status and as an Event, unless it is unchanged."""
         status = snapshot.get("status") or {}
-        if (status.get("error") or {}).get("message") == why:
+        if (status.get("error") or {}).get("message") == message:
             return
-        updated = {**status, "readyToUse": False, "error": {"message": why, "time": format_time(utc_now())}}
+        updated = {**status, "readyToUse": False, "error": {"message": message, "time": format_time(utc_now())}}
         await self._client.update(kinds.SNAPSHOTS, {**snapshot, "status": updated}, subresource="status")
-        self._events.record(snapshot, "Warning", "SnapshotContentCreationFailed", why)
+        self._events.record(snapshot, "Warning", "SnapshotContentCreationFailed", message)
 
     # --- source claim protection ---
 
@@ -167,7 +169,7 @@ class Snapshots:
         claim = self._claims.get(key)
         if claim is None:
             return
-        if any(self._is_being_taken(one) for one in self.snapshots.by_index(_BY_CLAIM, str(key))):
+        if any(self._is_being_taken(candidate) for candidate in self.snapshots.by_index(_BY_CLAIM, str(key))):
             if not is_being_deleted(claim):  # another snapshot may have removed the finalizer
                 await self._protect_claim(claim)
             return
@@ -200,7 +202,7 @@ class Snapshots:
         if source_claim(snapshot):
             await self._sync_claim_finalizer(snapshot)
         finalizers = snapshot["metadata"].get("finalizers") or []
-        left = [one for one in finalizers if one not in (kinds.SOURCE_SNAPSHOT, kinds.BOUND_SNAPSHOT)]
+        left = [finalizer for finalizer in finalizers if finalizer not in (kinds.SOURCE_SNAPSHOT, kinds.BOUND_SNAPSHOT)]
         if left != finalizers:
             changed = copy_object(snapshot)
             changed["metadata"]["finalizers"] = left
@@ -212,8 +214,8 @@ class Snapshots:
     async def _known_content(self, snapshot: Object) -> Object | None:
         """Return the snapshot's content, checking live so that a newly created one is not leaked."""
         name = content_name(snapshot)
-        if (found := self.contents.get(Key("", name))) is not None:
-            return found
+        if (content := self.contents.get(Key("", name))) is not None:
+            return content
         try:
             return await self._client.get(kinds.CONTENTS, name)
         except NotFound:

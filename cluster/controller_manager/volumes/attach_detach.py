@@ -149,13 +149,15 @@ class AttachDetachController:
         elif error and error != before.get("attachError"):
             self._report_attach_failure(new, error.get("message") or "")
 
-    def _report_attach_failure(self, attachment: Object, why: str) -> None:
-        self._record_pod_events(attachment, "Warning", "FailedAttachVolume", "AttachVolume.Attach failed", f": {why}")
+    def _report_attach_failure(self, attachment: Object, message: str) -> None:
+        self._record_pod_events(
+            attachment, "Warning", "FailedAttachVolume", "AttachVolume.Attach failed", f": {message}"
+        )
 
-    def _record_pod_events(self, attachment: Object, kind: str, reason: str, what: str, why: str) -> None:
+    def _record_pod_events(self, attachment: Object, kind: str, reason: str, summary: str, message: str) -> None:
         volume = self._volumes.find(volume_of(attachment))
         if volume is not None:
-            text = f'{what} for volume "{volume["metadata"]["name"]}" {why}'
+            text = f'{summary} for volume "{volume["metadata"]["name"]}" {message}'
             for pod in self._volumes.users(volume_of(attachment)).get(attachment["spec"]["nodeName"], ()):
                 self._events.record(pod, kind, reason, text)
 

@@ -274,11 +274,11 @@ class VolumeBinder:
 
     def _report_mode_mismatch(self, volume: Object, claim: Object) -> None:
         wanted = f'requested PersistentVolumeClaim "{claim["metadata"]["name"]}"'
-        why = f"Cannot bind PersistentVolume to {wanted} due to incompatible volumeMode."
-        self._record_event(volume, Note("Warning", "VolumeMismatch", why))
+        message = f"Cannot bind PersistentVolume to {wanted} due to incompatible volumeMode."
+        self._record_event(volume, Note("Warning", "VolumeMismatch", message))
         offered = f'PersistentVolume "{volume["metadata"]["name"]}"'
-        why = f"Cannot bind {offered} to requested PersistentVolumeClaim due to incompatible volumeMode."
-        self._record_event(claim, Note("Warning", "VolumeMismatch", why))
+        message = f"Cannot bind {offered} to requested PersistentVolumeClaim due to incompatible volumeMode."
+        self._record_event(claim, Note("Warning", "VolumeMismatch", message))
 
     async def _change_volume(self, volume: Object, step: VolumeStep) -> None:
         phase, message = step.phase, step.note.message if step.note else ""

@@ -114,8 +114,8 @@ class LocalProvisioner:
             return None
         if self._volumes.get(Key("", volume_name(claim))) is not None:
             return None  # the binder takes over
-        if why := unsupported_reason(claim, storage_class):
-            self._events.record(claim, "Warning", "ProvisioningFailed", why)
+        if problem := unsupported_reason(claim, storage_class):
+            self._events.record(claim, "Warning", "ProvisioningFailed", problem)
         elif is_copy:
             return await self._copy(claim, storage_class)
         elif chosen:
@@ -152,12 +152,12 @@ class LocalProvisioner:
             try:
                 location = await self._disks.make(node_name, name, requested_bytes(claim), as_image=as_image)
             except ApiError as error:
-                why = f"node {node_name}: {error}"
+                message = f"node {node_name}: {error}"
                 metrics.ERRORS.inc(LOCAL_PROVISIONER, "provision")
                 if error.http_code == INSUFFICIENT_STORAGE or not is_ready(node):
-                    await self._reschedule(claim, why)
+                    await self._reschedule(claim, message)
                     return
-                self._events.record(claim, "Warning", "ProvisioningFailed", why)
+                self._events.record(claim, "Warning", "ProvisioningFailed", message)
                 raise
         await self._make_volume(claim, volume_for(claim, storage_class, node, location))
 
@@ -171,9 +171,9 @@ class LocalProvisioner:
         if storage_class is not None and (warning := ignored_parameters(storage_class)):
             self._events.record(claim, "Warning", "IgnoredParameters", warning)
 
-    async def _reschedule(self, claim: Object, why: str) -> None:
+    async def _reschedule(self, claim: Object, message: str) -> None:
         """Clear the selected Node, so that the scheduler selects another."""
-        self._events.record(claim, "Warning", "ProvisioningFailed", f"{why}; selecting another Node")
+        self._events.record(claim, "Warning", "ProvisioningFailed", f"{message}; selecting another Node")
         changed = copy_object(claim)
         del changed["metadata"]["annotations"][annotations.SELECTED_NODE]
         await self._client.update(CLAIMS, changed)
@@ -209,13 +209,15 @@ class LocalProvisioner:
             await self._disks.make(node, volume["metadata"]["name"], requested_bytes(claim), as_image=as_image)
         except ApiError as error:
             if error.http_code == HTTPStatus.CONFLICT:
-                why = f"node {node} cannot resize a mounted file system; the volume grows when its Pods are restarted"
-                self._events.record(claim, "Normal", "FileSystemResizeRequired", why)
-                await self._write_resize(claim, {}, "NodeResizePending", "FileSystemResizePending", why)
+                message = (
+                    f"node {node} cannot resize a mounted file system; the volume grows when its Pods are restarted"
+                )
+                self._events.record(claim, "Normal", "FileSystemResizeRequired", message)
+                await self._write_resize(claim, {}, "NodeResizePending", "FileSystemResizePending", message)
                 return False
-            why = f"node {node}: {error}"
-            self._events.record(claim, "Warning", "VolumeResizeFailed", why)
-            await self._write_resize(claim, {}, _IN_PROGRESS, "ControllerResizeError", why)
+            message = f"node {node}: {error}"
+            self._events.record(claim, "Warning", "VolumeResizeFailed", message)
+            await self._write_resize(claim, {}, _IN_PROGRESS, "ControllerResizeError", message)
             raise
         return True
 
@@ -226,10 +228,10 @@ class LocalProvisioner:
         status = {**claim["status"], **fields}
         old = status.pop("conditions", None) or ()
         status.pop("allocatedResourceStatuses", None)
-        conditions = [one for one in old if one["type"] not in _RESIZE_CONDITIONS or one["type"] == condition]
+        conditions = [entry for entry in old if entry["type"] not in _RESIZE_CONDITIONS or entry["type"] == condition]
         if state:
             status["allocatedResourceStatuses"] = {"storage": state}
-            if not any(one["type"] == condition for one in conditions):
+            if not any(entry["type"] == condition for entry in conditions):
                 begun = {
                     "type": condition,
                     "status": "True",
@@ -257,14 +259,14 @@ class LocalProvisioner:
         if phase == "Bound" or not (unwanted or is_being_deleted(volume)):
             return self._report_missing_node(volume) if phase == "Bound" and node is None else None
         if node is None or not deletes:
-            why = (
+            detail = (
                 f"{host_of_volume(volume)}, which is no longer in the cluster"
                 if node is None
                 else host_of_volume(volume)
             )
             path = volume["spec"]["local"]["path"]
             self._events.record(
-                volume, "Normal", "VolumeLeft", f"the volume's directory was not deleted: {path} on {why}"
+                volume, "Normal", "VolumeLeft", f"the volume's directory was not deleted: {path} on {detail}"
             )
         elif has_kubelet(node):
             if not is_ready(node):
@@ -272,8 +274,8 @@ class LocalProvisioner:
             try:
                 await self._disks.remove(node["metadata"]["name"], key.name)
             except ApiError as error:
-                why = f"node {node['metadata']['name']}: {error}"
-                self._events.record(volume, "Warning", "VolumeFailedDelete", why)
+                detail = f"node {node['metadata']['name']}: {error}"
+                self._events.record(volume, "Warning", "VolumeFailedDelete", detail)
                 metrics.ERRORS.inc(LOCAL_PROVISIONER, "delete")
                 raise
         await self._delete_volume(volume)
@@ -301,9 +303,9 @@ class LocalProvisioner:
         if claim is None or is_being_deleted(claim):
             return None
         namespace, name = key_of(claim)
-        why = (
+        detail = (
             f"the data is on node {host_of_volume(volume)}, which is no longer in the cluster: add the node again, or "
             f"discard the data with `kubectl delete pvc {name} -n {namespace}`"
         )
-        self._events.record(claim, "Warning", "NodeOfVolumeGone", why)
+        self._events.record(claim, "Warning", "NodeOfVolumeGone", detail)
         return Requeue(EVENT_REPEAT_INTERVAL)

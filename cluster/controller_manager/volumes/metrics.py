@@ -60,14 +60,14 @@ def count_bindings(volumes: Informer, claims: Informer) -> None:
     """Export the `pv_collector` metrics from these caches."""
 
     def where(informer: Informer, *, bound: bool) -> Iterable[Object]:
-        return (one for one in informer.list() if ((one.get("status") or {}).get("phase") == "Bound") == bound)
+        return (obj for obj in informer.list() if ((obj.get("status") or {}).get("phase") == "Bound") == bound)
 
     def labels(claim: Object) -> tuple[str, ...]:
         return key_of(claim).namespace, class_of_claim(claim), claim["spec"].get("volumeAttributesClassName") or ""
 
-    VOLUMES.rows = lambda: ((plugin_of(one), volume_mode(one)) for one in volumes.list())
-    BOUND_VOLUMES.rows = lambda: ((class_of_volume(one),) for one in where(volumes, bound=True))
-    UNBOUND_VOLUMES.rows = lambda: ((class_of_volume(one),) for one in where(volumes, bound=False))
+    VOLUMES.rows = lambda: ((plugin_of(volume), volume_mode(volume)) for volume in volumes.list())
+    BOUND_VOLUMES.rows = lambda: ((class_of_volume(volume),) for volume in where(volumes, bound=True))
+    UNBOUND_VOLUMES.rows = lambda: ((class_of_volume(volume),) for volume in where(volumes, bound=False))
     BOUND_CLAIMS.rows = lambda: map(labels, where(claims, bound=True))
     UNBOUND_CLAIMS.rows = lambda: map(labels, where(claims, bound=False))
 

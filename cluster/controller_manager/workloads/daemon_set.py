@@ -83,8 +83,8 @@ class DaemonSetController:
         if not self._written.seen(uid):
             return Requeue(CATCH_UP)
         if set_selector(daemon_set).empty:
-            why = "This daemon set is selecting all pods. A non-empty selector is required."
-            self._events.record(daemon_set, "Warning", "SelectingAll", why)
+            message = "This daemon set is selecting all pods. A non-empty selector is required."
+            self._events.record(daemon_set, "Warning", "SelectingAll", message)
             return None
         history = await self._keeper.sync(daemon_set)
         digest, nodes = hash_of(history.update), self._nodes.list()
@@ -140,22 +140,22 @@ class DaemonSetController:
         return failure or create_failure
 
     def _report_terminated(self, daemon_set: Object, pod: Object) -> None:
-        where = f"daemon pod {key_of(pod)} on node {node_of(pod)}"
+        description = f"daemon pod {key_of(pod)} on node {node_of(pod)}"
         if phase(pod) == "Failed":
-            why = f"Found failed {where}, will try to kill it"
-            self._events.record(daemon_set, "Warning", "FailedDaemonPod", why)
+            message = f"Found failed {description}, will try to kill it"
+            self._events.record(daemon_set, "Warning", "FailedDaemonPod", message)
         else:
-            why = f"Found succeeded {where}, will try to delete it"
-            self._events.record(daemon_set, "Normal", "SucceededDaemonPod", why)
+            message = f"Found succeeded {description}, will try to delete it"
+            self._events.record(daemon_set, "Normal", "SucceededDaemonPod", message)
 
 
 def _group_by_node(pods: list[Object]) -> dict[str, list[Object]]:
     """Group Pods by Node, omitting terminal Pods that are being deleted (a finalizer may keep them)."""
-    found: dict[str, list[Object]] = {}
+    by_node: dict[str, list[Object]] = {}
     for pod in pods:
         if (name := node_of(pod)) and not (is_terminal(pod) and is_being_deleted(pod)):
-            found.setdefault(name, []).append(pod)
-    return found
+            by_node.setdefault(name, []).append(pod)
+    return by_node
 
 
 def pod_for(daemon_set: Object, node: str, digest: str) -> Object:

@@ -178,20 +178,20 @@ class DeploymentController:
     async def _roll_back(self, state: Rollout, revision: int) -> None:
         """Restore a revision's template and remove the rollback annotation. The next sync rolls it out."""
         state.new = state.new or await self._create_new(state)
-        deployment, found = state.deployment, find_revision(state.every, revision)
+        deployment, target = state.deployment, find_revision(state.every, revision)
         kind, reason, changed = "Warning", "DeploymentRollbackRevisionNotFound", without_rollback(deployment)
-        if found is None:
-            why = "Unable to find the revision to rollback to." if revision else "Unable to find last revision."
-        elif same_template(found["spec"]["template"], deployment["spec"]["template"]):
+        if target is None:
+            message = "Unable to find the revision to rollback to." if revision else "Unable to find last revision."
+        elif same_template(target["spec"]["template"], deployment["spec"]["template"]):
             reason = "DeploymentRollbackTemplateUnchanged"
             name = deployment["metadata"]["name"]
-            why = f'The rollback revision contains the same template as current deployment "{name}"'
+            message = f'The rollback revision contains the same template as current deployment "{name}"'
         else:
-            kind, reason, changed = "Normal", "DeploymentRollback", rolled_back(deployment, found)
-            why = f'Rolled back deployment "{deployment["metadata"]["name"]}" to revision {revision_of(found)}'
+            kind, reason, changed = "Normal", "DeploymentRollback", rolled_back(deployment, target)
+            message = f'Rolled back deployment "{deployment["metadata"]["name"]}" to revision {revision_of(target)}'
         written = await self._client.update(resources.DEPLOYMENTS, changed)
         self._written.wrote(deployment["metadata"]["uid"], self._deployments, written)
-        self._events.record(deployment, kind, reason, why)
+        self._events.record(deployment, kind, reason, message)
 
     async def _roll(self, state: Rollout) -> Requeue | None:
         state.new = state.new or await self._create_new(state)
@@ -285,12 +285,12 @@ class DeploymentController:
         await self._set_progressing(state, progress.NEW_CREATED, message)
         return created
 
-    async def _report_create_failure(self, deployment: Object, why: str) -> None:
-        self._events.record(deployment, "Warning", progress.NOT_CREATED, why)
+    async def _report_create_failure(self, deployment: Object, message: str) -> None:
+        self._events.record(deployment, "Warning", progress.NOT_CREATED, message)
         if progress.progress_deadline(deployment) is None:
             return
         before, now = condition(deployment, "Progressing"), utc_now()
-        entry = progress.make_condition(before, "Progressing", "False", progress.NOT_CREATED, why, now)
+        entry = progress.make_condition(before, "Progressing", "False", progress.NOT_CREATED, message, now)
         if entry is not before:
             await self._update_status(_with_condition(deployment, entry))
 

@@ -99,7 +99,7 @@ def observed_status(owner: Object, seen: Observed, failure: ApiError | None, pla
         status["terminatingReplicas"] = seen.terminating
     conditions = [c for c in before.get("conditions") or () if c.get("type") != "ReplicaFailure"]
     if failure is not None:
-        was = next((c for c in before.get("conditions") or () if c.get("type") == "ReplicaFailure"), None)
+        previous = next((c for c in before.get("conditions") or () if c.get("type") == "ReplicaFailure"), None)
         fresh = {
             "type": "ReplicaFailure",
             "status": "True",
@@ -107,7 +107,7 @@ def observed_status(owner: Object, seen: Observed, failure: ApiError | None, pla
             "message": str(failure),
             "lastTransitionTime": format_time(utc_now()),
         }
-        conditions.append(was or fresh)  # keep the first failure until it is resolved
+        conditions.append(previous or fresh)  # keep the first failure until it is resolved
     if conditions:
         status["conditions"] = conditions
     return status

@@ -48,7 +48,7 @@ def claim_name(stateful_set: Object, template: Object, ordinal: int) -> str:
 
 def claims_of(stateful_set: Object, ordinal: int) -> list[Object]:
     """The PersistentVolumeClaims of one Pod."""
-    found = []
+    claims = []
     for template in stateful_set["spec"].get("volumeClaimTemplates") or ():
         claim = copy_object(template)
         labels = (stateful_set["spec"].get("selector") or {}).get("matchLabels") or {}
@@ -59,8 +59,10 @@ def claims_of(stateful_set: Object, ordinal: int) -> list[Object]:
         }
         metadata["labels"] = {**(metadata.get("labels") or {}), **labels}
         metadata["ownerReferences"] = metadata.get("ownerReferences") or claim_retention.first_owners(stateful_set)
-        found.append({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim["spec"]})
-    return found
+        claims.append(
+            {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim["spec"]}
+        )
+    return claims
 
 
 def identity_labels(name: str, ordinal: int) -> dict[str, str]:
@@ -222,11 +224,11 @@ class StatefulSetController:
         self._record_pod_event(stateful_set, "Delete", name)
 
     def _record_pod_event(self, stateful_set: Object, verb: str, subject: str, error: ApiError | None = None) -> None:
-        what = f"{verb} Pod {subject} in StatefulSet {stateful_set['metadata']['name']}"
+        action = f"{verb} Pod {subject} in StatefulSet {stateful_set['metadata']['name']}"
         if error is None:
-            self._events.record(stateful_set, "Normal", f"Successful{verb}", f"{what} successful")
+            self._events.record(stateful_set, "Normal", f"Successful{verb}", f"{action} successful")
         else:
-            self._events.record(stateful_set, "Warning", f"Failed{verb}", f"{what} failed error: {error}")
+            self._events.record(stateful_set, "Warning", f"Failed{verb}", f"{action} failed error: {error}")
 
     # --- claims --------------------------------------------------------------------------------------------
 
@@ -245,15 +247,15 @@ class StatefulSetController:
                 continue  # claims outlive their Pods by design
             except ApiError as error:
                 if not is_being_emptied(error):
-                    what = f"Create Claim {claim['metadata']['name']} for Pod {name} in StatefulSet"
-                    why = f"{what} {stateful_set['metadata']['name']} failed error: {error}"
-                    self._events.record(stateful_set, "Warning", "FailedCreate", why)
+                    action = f"Create Claim {claim['metadata']['name']} for Pod {name} in StatefulSet"
+                    failure = f"{action} {stateful_set['metadata']['name']} failed error: {error}"
+                    self._events.record(stateful_set, "Warning", "FailedCreate", failure)
                 message = f"failed to create PVC {claim['metadata']['name']}: {error}"
                 raise type(error)(message, details=error.details, code=error.http_code) from error.__cause__
             self._written.wrote(stateful_set["metadata"]["uid"], self._claims, created)
-            what = f"Create Claim {claim['metadata']['name']} Pod {name} in StatefulSet"
-            why = f"{what} {stateful_set['metadata']['name']} success"
-            self._events.record(stateful_set, "Normal", "SuccessfulCreate", why)
+            action = f"Create Claim {claim['metadata']['name']} Pod {name} in StatefulSet"
+            failure = f"{action} {stateful_set['metadata']['name']} success"
+            self._events.record(stateful_set, "Normal", "SuccessfulCreate", failure)
 
     async def _set_claim_owners(self, stateful_set: Object, pods: Mapping[int, Object], step: Step) -> None:
         """Set the claims' owner references according to the retention policy, before any Pod is deleted."""
@@ -264,11 +266,11 @@ class StatefulSetController:
                 if owners is None or not (ordinal in step.reached or claim_retention.is_urgent(claim, owners)):
                     continue
                 if claim_retention.has_other_controller(claim, stateful_set, pod):
-                    why = (
+                    message = (
                         f"PersistentVolumeClaim {claim['metadata']['name']} has a conflicting OwnerReference that acts "
                         "as a managing controller, the retention policy is ignored for this claim"
                     )
-                    self._events.record(stateful_set, "Warning", "ConflictingController", why)
+                    self._events.record(stateful_set, "Warning", "ConflictingController", message)
                 changed = copy_object(claim)
                 changed["metadata"]["ownerReferences"] = list(owners)
                 written = await self._client.update(CLAIMS, changed)

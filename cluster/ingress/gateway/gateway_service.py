@@ -49,9 +49,12 @@ def verified_services(services: Iterable[Object], gateways: Iterable[Object]) ->
 
     A target port must be in the range for Gateways. If several Services name a port, the oldest keeps it.
     """
-    owners = {(one["metadata"]["namespace"], one["metadata"]["name"], one["metadata"]["uid"]) for one in gateways}
+    owners = {
+        (gateway["metadata"]["namespace"], gateway["metadata"]["name"], gateway["metadata"]["uid"])
+        for gateway in gateways
+    }
     taken: set[int] = set()
-    found = []
+    verified = []
     for service in sorted(filter(is_gateway_service, services), key=_age):
         owner = _owner(service)
         if owner is None or (service["metadata"]["namespace"], owner["name"], owner.get("uid")) not in owners:
@@ -62,13 +65,13 @@ def verified_services(services: Iterable[Object], gateways: Iterable[Object]) ->
             if isinstance(target, int) and target in GATEWAY_PORTS and target not in taken:
                 taken.add(target)
                 ports.append(port)
-        found.append({**service, "spec": {**service["spec"], "ports": ports}})
-    return found
+        verified.append({**service, "spec": {**service["spec"], "ports": ports}})
+    return verified
 
 
 def claimed_ports(services: Iterable[Object]) -> set[int]:
     """Return the target ports of all labeled Services. Unverified ones count, since they may get an owner again."""
-    ports = (port for one in services if is_gateway_service(one) for port in one["spec"].get("ports") or ())
+    ports = (port for service in services if is_gateway_service(service) for port in service["spec"].get("ports") or ())
     return {port["targetPort"] for port in ports if isinstance(port.get("targetPort"), int)}
 
 
@@ -77,22 +80,25 @@ def _age(service: Object) -> tuple[str, Key]:
 
 
 def _owner(service: Object) -> Object | None:
-    return next((one for one in service["metadata"].get("ownerReferences") or () if one["kind"] == "Gateway"), None)
+    return next(
+        (reference for reference in service["metadata"].get("ownerReferences") or () if reference["kind"] == "Gateway"),
+        None,
+    )
 
 
 def bindings(services: Iterable[Object]) -> dict[Key, ServiceBinding]:
     """Return the addresses and port mappings of verified Gateway Services, keyed by Gateway."""
-    found = {}
+    by_gateway = {}
     for service in services:
         owner = _owner(service)
         if owner is None or not is_gateway_service(service):
             continue
         ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-        found[Key(service["metadata"]["namespace"], owner["name"])] = ServiceBinding(
-            tuple(one["ip"] for one in ingress if one.get("ip")),
+        by_gateway[Key(service["metadata"]["namespace"], owner["name"])] = ServiceBinding(
+            tuple(entry["ip"] for entry in ingress if entry.get("ip")),
             {port["port"]: port["targetPort"] for port in service["spec"].get("ports") or ()},
         )
-    return found
+    return by_gateway
 
 
 def desired_services(
@@ -106,8 +112,8 @@ def desired_services(
     taken = {*claimed, *(port for binding in present.values() for port in binding.ports.values())}
     free = (port for port in GATEWAY_PORTS if port not in taken)
     used = Counter(key.namespace for key, binding in present.items() for _ in binding.ports)
-    found = []
-    for translated in sorted(gateways, key=lambda one: key_of(one.gateway)):
+    desired = []
+    for translated in sorted(gateways, key=lambda entry: key_of(entry.gateway)):
         if refusal(translated.gateway) is not None:
             continue
         key = key_of(translated.gateway)
@@ -120,8 +126,8 @@ def desired_services(
                 target_ports[port] = target
                 used[key.namespace] += 1
         if target_ports:
-            found.append(_service(translated.gateway, target_ports))
-    return found
+            desired.append(_service(translated.gateway, target_ports))
+    return desired
 
 
 def _service(gateway: Object, target_ports: Mapping[int, int]) -> Object:
@@ -129,7 +135,7 @@ def _service(gateway: Object, target_ports: Mapping[int, int]) -> Object:
     infrastructure = spec.get("infrastructure") or {}
     name = metadata["name"]
     labels = {**(infrastructure.get("labels") or {}), GATEWAY_SERVICE_LABEL: "", GATEWAY_LABEL: name[:_LONGEST_NAME]}
-    address = next((one.get("value") for one in spec.get("addresses") or ()), None)
+    address = next((entry.get("value") for entry in spec.get("addresses") or ()), None)
     return {
         "apiVersion": "v1",
         "kind": "Service",
@@ -163,17 +169,19 @@ def _service(gateway: Object, target_ports: Mapping[int, int]) -> Object:
     }
 
 
-def differs(have: Object, wanted: Object) -> bool:
+def differs(existing: Object, wanted: Object) -> bool:
     """Return whether the Service lacks part of the desired state. Fields added by others are ignored."""
-    ports = [{key: port.get(key) for key in ("name", "port", "targetPort")} for port in have["spec"].get("ports") or ()]
+    ports = [
+        {key: port.get(key) for key in ("name", "port", "targetPort")} for port in existing["spec"].get("ports") or ()
+    ]
     desired = [{key: port[key] for key in ("name", "port", "targetPort")} for port in wanted["spec"]["ports"]]
-    same_address = (have["spec"].get("loadBalancerIP") or "") == wanted["spec"].get("loadBalancerIP", "")
+    same_address = (existing["spec"].get("loadBalancerIP") or "") == wanted["spec"].get("loadBalancerIP", "")
     return (
         ports != desired
         or not same_address
-        or (_owner(have) or {}).get("uid") != wanted["metadata"]["ownerReferences"][0]["uid"]
+        or (_owner(existing) or {}).get("uid") != wanted["metadata"]["ownerReferences"][0]["uid"]
         or any(
-            not (wanted["metadata"][key].items() <= (have["metadata"].get(key) or {}).items())
+            not (wanted["metadata"][key].items() <= (existing["metadata"].get(key) or {}).items())
             for key in ("labels", "annotations")
         )
     )
@@ -185,12 +193,12 @@ def stale_services(services: Iterable[Object], gateways: Collection[Key]) -> lis
 
     Services of deleted Gateways are garbage collected.
     """
-    found = []
+    stale = []
     for service in services:
         owned = bindings([service])
         if owned and next(iter(owned)) not in gateways:
-            found.append(service)
-    return found
+            stale.append(service)
+    return stale
 
 
 # --- per-node EndpointSlices ---

@@ -93,9 +93,11 @@ class GatewaySource:
 
     def refused(self, refusals: Iterable[Refusal]) -> None:
         """Record the routes that HAProxy rejected, so that their status reports it."""
-        found = {(one.owner.kind, Key(one.owner.namespace, one.owner.name)): one.why for one in refusals}
-        if found != self._refused:
-            self._refused = found
+        reasons = {
+            (refusal.owner.kind, Key(refusal.owner.namespace, refusal.owner.name)): refusal.why for refusal in refusals
+        }
+        if reasons != self._refused:
+            self._refused = reasons
             self.trigger_sync()
 
     def _on_change(self, _: Object) -> None:
@@ -173,8 +175,8 @@ class GatewaySource:
         return verified_services(self._shared.services.list(), self._kinds.list(kinds.GATEWAYS))
 
     def _labels(self, namespace: str) -> dict[str, str]:
-        found = self._namespaces.get(Key("", namespace)) or {}
-        return dict((found.get("metadata") or {}).get("labels") or {})
+        obj = self._namespaces.get(Key("", namespace)) or {}
+        return dict((obj.get("metadata") or {}).get("labels") or {})
 
     # --- writing -------------------------------------------------------------------------------------------
 
@@ -185,7 +187,7 @@ class GatewaySource:
 
     def _class(self) -> Iterator[Write]:
         """Create the default GatewayClass if Gateway API is installed."""
-        present = {one["metadata"]["name"] for one in self._kinds.list(kinds.GATEWAY_CLASSES)}
+        present = {gateway_class["metadata"]["name"] for gateway_class in self._kinds.list(kinds.GATEWAY_CLASSES)}
         if self._kinds.serves(kinds.GATEWAY_CLASSES) and kinds.CLASS not in present:
             wanted = {
                 "apiVersion": kinds.GATEWAY_CLASSES.api_version,
@@ -200,23 +202,25 @@ class GatewaySource:
         present = self._verified()
         for wanted in desired_services(self._translation.gateways, bindings(present), claimed_ports(services.list())):
             key = key_of(wanted)
-            have = services.get(key)
-            if have is None:
+            existing = services.get(key)
+            if existing is None:
                 yield partial(self._client.create, resources.SERVICES, wanted)
-            elif not is_gateway_service(have):
+            elif not is_gateway_service(existing):
                 log.warning("cannot create Gateway Service %s: an unrelated Service has that name", key)
-            elif differs(have, wanted):
+            elif differs(existing, wanted):
                 change = {"metadata": wanted["metadata"], "spec": wanted["spec"]}
                 yield partial(self._client.patch, resources.SERVICES, key.name, change, namespace=key.namespace)
-        for service in stale_services(present, {key_of(one.gateway) for one in self._translation.gateways}):
+        for service in stale_services(
+            present, {key_of(translated.gateway) for translated in self._translation.gateways}
+        ):
             key = key_of(service)  # its Gateway now has another class
             yield partial(self._client.delete, resources.SERVICES, key.name, namespace=key.namespace)
 
     def _unverified_slices(self) -> Iterator[Write]:
         """Delete the EndpointSlices that point at nodes for a Service that has no Gateway or no valid port."""
         verified = {key_of(service) for service in self._verified() if service["spec"]["ports"]}
-        for each in self._shared.slices.list():
-            key, labels = key_of(each), each["metadata"].get("labels") or {}
+        for endpoint_slice in self._shared.slices.list():
+            key, labels = key_of(endpoint_slice), endpoint_slice["metadata"].get("labels") or {}
             service = Key(key.namespace, labels.get(SERVICE_LABEL) or "")
             if labels.get(MANAGER_LABEL) == GATEWAY_MANAGER and service not in verified:
                 yield partial(self._client.delete, resources.ENDPOINT_SLICES, key.name, namespace=key.namespace)
@@ -230,9 +234,9 @@ class GatewaySource:
     def _statuses(self, now: str) -> Iterable[tuple[Object, Object]]:
         classes = list(self._kinds.list(kinds.GATEWAY_CLASSES))
         managed = kinds.managed_class_names(classes)
-        for one in classes:
-            if one["metadata"]["name"] in managed:
-                yield one, class_status(one, now)
+        for gateway_class in classes:
+            if gateway_class["metadata"]["name"] in managed:
+                yield gateway_class, class_status(gateway_class, now)
         for gateway in self._translation.gateways:
             yield gateway.gateway, gateway_status(gateway, now)
         translated = set()
@@ -253,7 +257,7 @@ class GatewaySource:
             if service["spec"]["ports"]
             for address in addresses_for_service(service, self._node.addresses)
         )
-        await write_all(partial(offer, self._client, self._shared.slices, one) for one in wanted)
+        await write_all(partial(offer, self._client, self._shared.slices, endpoint_slice) for endpoint_slice in wanted)
 
 
 def _resource_of(obj: Object) -> Resource:

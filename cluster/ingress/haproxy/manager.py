@@ -122,7 +122,7 @@ class HaproxyManager:
                 log.warning("reloading HAProxy because a runtime change failed: %s", why)
                 self._running = before  # if the reload fails too, the next attempt repeats the change
                 config = await self._reload(traffic)
-        rejections = (Refusal(owner, why) for (owner, _), why in self._rejected.items())
+        rejections = (Refusal(owner, message) for (owner, _), message in self._rejected.items())
         return Applied((*config.refusals, *rejections))
 
     async def set_endpoints(self, service: ServicePort, endpoints: tuple[Endpoint, ...]) -> None:
@@ -268,7 +268,9 @@ class HaproxyManager:
 
         Return None if the configuration is invalid without any of them.
         """
-        pems = dict.fromkeys(fingerprint(one.pem) for each in traffic.listeners for one in each.certificates)
+        pems = dict.fromkeys(
+            fingerprint(certificate.pem) for listener in traffic.listeners for certificate in listener.certificates
+        )
         suspects: list[Owner | str] = [*pems, *sorted({route.owner for route in _all_routes(traffic)})]
         valid, invalid = -1, len(suspects)  # numbers of suspects with which the configuration is valid and invalid
         while invalid - valid > 1:
@@ -290,7 +292,7 @@ class HaproxyManager:
                 self._unmatchable.discard((owner, routes))
 
     def _without_rejected(self, traffic: Traffic) -> Traffic:
-        rejected, unmatchable = ({owner for owner, _ in those} for those in (self._rejected, self._unmatchable))
+        rejected, unmatchable = ({owner for owner, _ in refusals} for refusals in (self._rejected, self._unmatchable))
         if not rejected and not self._bad_certificates:
             return traffic
         routes = (
@@ -312,9 +314,12 @@ def _without(traffic: Traffic, excluded: Collection[Owner | str]) -> Traffic:
     """Remove the routes of these owners and the certificates with these fingerprints."""
     listeners = tuple(
         dataclasses.replace(
-            each, certificates=tuple(one for one in each.certificates if fingerprint(one.pem) not in excluded)
+            listener,
+            certificates=tuple(
+                certificate for certificate in listener.certificates if fingerprint(certificate.pem) not in excluded
+            ),
         )
-        for each in traffic.listeners
+        for listener in traffic.listeners
     )
     return dataclasses.replace(
         traffic,

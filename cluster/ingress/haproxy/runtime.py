@@ -48,12 +48,12 @@ class Worker:
         _require(command, await self.query(command), expected)
 
     async def servers(self, backend: str) -> list[Server]:
-        found = []
+        servers = []
         for line in (await self.query(f"show servers state {backend}")).splitlines():
             fields = line.split()
             if len(fields) > 6 and fields[1] == backend and fields[3] != BY_SERVICE:
-                found.append(Server(fields[3], not int(fields[6]) & _MAINTENANCE))
-        return found
+                servers.append(Server(fields[3], not int(fields[6]) & _MAINTENANCE))
+        return servers
 
     async def set_servers(self, backend: str, wanted: Sequence[Endpoint], options: str, has_cookie: bool) -> list[str]:
         """
@@ -62,19 +62,19 @@ class Worker:
         Return the names of servers that remain unused until a reload. They are not deleted, because HAProxy refuses
         to delete a server that still has connections.
         """
-        have = {server.name: server for server in await self.servers(backend)}
+        current = {server.name: server for server in await self.servers(backend)}
         names = {f"{endpoint.address}:{endpoint.port}": endpoint for endpoint in wanted}
         for name in names:
-            if name not in have:
+            if name not in current:
                 await self._execute(f"add server {backend}/{name} {name}{options}", "New server registered.")
                 if has_cookie:  # a server that is added at runtime has no cookie value until they are recomputed
                     await self._execute(f"enable dynamic-cookie backend {backend}")
                 await self._execute(f"enable server {backend}/{name}")
-            elif not have[name].serves:
+            elif not current[name].serves:
                 await self._execute(f"set server {backend}/{name} state ready")
-        leaving = [name for name in have if name not in names]
+        leaving = [name for name in current if name not in names]
         for name in leaving:
-            if have[name].serves:
+            if current[name].serves:
                 await self._execute(f"set server {backend}/{name} state maint")
         return leaving
 

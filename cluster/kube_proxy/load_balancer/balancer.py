@@ -286,13 +286,13 @@ class Balancer:
             return  # the previous holder keeps serving briefly
         if monotonic() - self._renewed_at < LEASE_DURATION - HEARTBEAT_INTERVAL:
             # Another node may have just acquired it.
-            asyncio.get_running_loop().call_later(LINGER, self._dispute, address, mac)
+            asyncio.get_running_loop().call_later(LINGER, self._on_address_conflict, address, mac)
             return
         log.info("%s was taken over by %s while the API was unreachable", address, mac)
         self._yielded.add(address)
         held.until = monotonic()
 
-    def _dispute(self, address: str, mac: str) -> None:
+    def _on_address_conflict(self, address: str, mac: str) -> None:
         held = self._held.get(address)
         if held is not None and not held.until and address not in self._disputed:
             self._disputed.add(address)

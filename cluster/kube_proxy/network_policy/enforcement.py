@@ -143,10 +143,10 @@ class PolicyEnforcer:
         self._touch()
 
     def _release_waiting(self, waiting: list[asyncio.Future[None]]) -> None:
-        for each in waiting:
-            if not each.done():  # the kubelet may have timed out
-                each.set_result(None)
-        self._waiting = [each for each in self._waiting if not each.done()]
+        for waiter in waiting:
+            if not waiter.done():  # the kubelet may have timed out
+                waiter.set_result(None)
+        self._waiting = [future for future in self._waiting if not future.done()]
 
     def _pod_changed(self, key: Key) -> None:
         """Update a Pod's rules. For local Pods, prefer the kubelet's report, then the local informer."""
@@ -197,18 +197,20 @@ class PolicyEnforcer:
                 task.cancel()
             await asyncio.gather(*watching, return_exceptions=True)
 
-    async def _sync_loop(self, every: Sequence[PolicyRules]) -> None:
+    async def _sync_loop(self, all_rules: Sequence[PolicyRules]) -> None:
         pause = RETRY
         while len(self.policies):
             self._wake.clear()
             try:
-                await self._sync(every)
+                await self._sync(all_rules)
                 pause = RETRY
-                timeout = CLEANUP_DELAY if any(rules.table.has_pending_deletions for rules in every) else CHECK_PERIOD
+                timeout = (
+                    CLEANUP_DELAY if any(rules.table.has_pending_deletions for rules in all_rules) else CHECK_PERIOD
+                )
             except NftablesError as error:
                 SYNC_FAILURES.inc()
                 log.error("%s. Replacing the entire table in %.0f s.", error, pause)
-                for rules in every:
+                for rules in all_rules:
                     rules.table.invalidate()
                 timeout, pause = pause, min(pause * 2, MAX_RETRY)
             try:
@@ -216,16 +218,16 @@ class PolicyEnforcer:
                     await self._wake.wait()
                 await asyncio.sleep(DEBOUNCE)
             except TimeoutError:
-                for rules in every if timeout == CHECK_PERIOD else ():
+                for rules in all_rules if timeout == CHECK_PERIOD else ():
                     if not await asyncio.to_thread(table_exists, self._nftables, TABLE, rules.family):
                         log.warning("the NetworkPolicy table was removed externally; recreating it")
                         rules.table.invalidate()
 
-    async def _sync(self, every: Sequence[PolicyRules]) -> None:
+    async def _sync(self, all_rules: Sequence[PolicyRules]) -> None:
         """Compile and apply the pending changes. Raises NftablesError."""
         changed_at, self._changed_at = self._changed_at, 0.0
         waiting = list(self._waiting)
-        for rules in every:
+        for rules in all_rules:
             rules.compile()
             text = rules.table.transaction()
             if text:
@@ -234,7 +236,7 @@ class PolicyEnforcer:
         self._release_waiting(waiting)
         if changed_at:
             SYNC_SECONDS.observe(monotonic() - changed_at)
-        for rules in every:
+        for rules in all_rules:
             if rules.tightened:
                 rules.tightened = False
                 await self._terminate_forbidden(rules)
@@ -280,11 +282,11 @@ def _follow(informer: Informer, changed: Callable[[Key], None]) -> None:
 
 def _flows_of(pods: set[str], family: Family) -> list[Flow]:
     """Return the flows of these Pods, except those to or from the node, which policies do not filter."""
-    here = {address.address for addresses in psutil.net_if_addrs().values() for address in addresses}
+    local_addresses = {address.address for addresses in psutil.net_if_addrs().values() for address in addresses}
     return [
         flow
         for flow in tracked_flows(family)
         if (flow.source in pods or flow.reply_source.address in pods)
-        and flow.source not in here
-        and flow.reply_source.address not in here
+        and flow.source not in local_addresses
+        and flow.reply_source.address not in local_addresses
     ]

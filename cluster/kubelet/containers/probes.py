@@ -50,7 +50,7 @@ class PodProbes:
             self._tasks.pop(gone).cancel()
         for known in (self._started, self._ready):
             known.intersection_update(running)
-        self._failed = {key: why for key, why in self._failed.items() if key in running}
+        self._failed = {key: message for key, message in self._failed.items() if key in running}
         before = _reported_probe_results(pod)
         for item in all_containers(pod):
             run = observed.latest(item.name)

@@ -54,8 +54,8 @@ async def stop_container(
     began = monotonic()
     hook = orjson.loads(run.annotations.get(PRE_STOP_ANNOTATION) or "null")
     if hook and grace > 0 and run.state is ContainerState.RUNNING:
-        found = find_container(pod, run.name) if pod is not None else None
-        spec: Object = found.spec if found is not None else {"name": run.name}
+        container = find_container(pod, run.name) if pod is not None else None
+        spec: Object = container.spec if container is not None else {"name": run.name}
         warn = partial(record, "", "Warning")
         try:
             async with asyncio.timeout(grace):

@@ -69,7 +69,7 @@ class CredentialProviders:
     async def logins(self, pod: Object, image: str) -> list[Login]:
         """Return the plugins' credentials for an image, the most specific first."""
         name = without_version(qualified_name(image))
-        found: list[tuple[str, Login]] = []
+        logins: list[tuple[str, Login]] = []
         for provider in self._providers:
             if not any(matches_image(pattern, name) for pattern in provider.images):
                 continue
@@ -77,10 +77,10 @@ class CredentialProviders:
                 account = await self._account(provider.token, pod) if provider.token is not None else Account()
                 if account is not None:
                     response = await self._response(provider, name, account)
-                    found += ((pattern, replace(login, source=account.source)) for pattern, login in response.logins)
+                    logins += ((pattern, replace(login, source=account.source)) for pattern, login in response.logins)
             except (PluginFailed, ApiError) as error:
                 log.warning("credential provider %s returned no credentials for %s: %s", provider.name, name, error)
-        return matching_credentials(image, found)
+        return matching_credentials(image, logins)
 
     async def _account(self, wanted: TokenAttributes, pod: Object) -> Account | None:
         """Return the pod's account, or None if it does not meet the plugin's requirements. Raises ApiError."""
@@ -88,19 +88,19 @@ class CredentialProviders:
         if not name or self._objects is None:
             return None if wanted.needs_account else Account()
         namespace = pod["metadata"]["namespace"]
-        found = await self._objects.get(Reference(resources.SERVICE_ACCOUNTS, namespace, name))
-        if found is None:
+        account = await self._objects.get(Reference(resources.SERVICE_ACCOUNTS, namespace, name))
+        if account is None:
             return None
-        account_annotations = found["metadata"].get("annotations") or {}
+        account_annotations = account["metadata"].get("annotations") or {}
         if any(key not in account_annotations for key in wanted.required_annotations):
             return None
         keys = (*wanted.required_annotations, *wanted.optional_annotations)
         annotations = tuple((key, account_annotations[key]) for key in keys if key in account_annotations)
         token = await self._objects.token(pod, {"audience": wanted.audience})
-        parts = [namespace, name, found["metadata"]["uid"], annotations]
+        parts = [namespace, name, account["metadata"]["uid"], annotations]
         if wanted.by_token:
             parts.append(hashlib.sha256(token.encode()).hexdigest())
-        source = CredentialSource("ServiceAccount", namespace, name, found["metadata"]["uid"])
+        source = CredentialSource("ServiceAccount", namespace, name, account["metadata"]["uid"])
         return Account(token, annotations, orjson.dumps(parts).decode(), source)
 
     async def _response(self, provider: CredentialProvider, image: str, account: Account) -> PluginResponse:
@@ -111,14 +111,14 @@ class CredentialProviders:
                 until, kept = self._cache.get((provider.name, scope, account.key), (0.0, None))
                 if kept is not None and self._clock() < until:
                     return kept
-            found = await run_plugin(provider, image, account)
-            if found.seconds > 0:
-                scope = {"Image": image, "Registry": registry_of(image)}.get(found.scope, _GLOBAL)
+            response = await run_plugin(provider, image, account)
+            if response.seconds > 0:
+                scope = {"Image": image, "Registry": registry_of(image)}.get(response.scope, _GLOBAL)
                 now = self._clock()
                 self._cache = {key: entry for key, entry in self._cache.items() if entry[0] > now}
-                self._cache[provider.name, scope, account.key] = (now + found.seconds, found)
+                self._cache[provider.name, scope, account.key] = (now + response.seconds, response)
             self._locks.pop(turn, None)
-            return found
+            return response
 
 
 async def run_plugin(provider: CredentialProvider, image: str, account: Account) -> PluginResponse:

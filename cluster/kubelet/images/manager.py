@@ -39,9 +39,9 @@ class ImageError(Exception):
 
 def pull_policy(container: Object) -> str:
     """Return the pull policy, defaulting it for static pods: Always for :latest or no tag, else IfNotPresent."""
-    given = container.get("imagePullPolicy")
-    if given:
-        return str(given)
+    policy = container.get("imagePullPolicy")
+    if policy:
+        return str(policy)
     last = str(container.get("image", "")).rpartition("/")[2]
     return "IfNotPresent" if "@" in last or (":" in last and not last.endswith(":latest")) else "Always"
 
@@ -97,9 +97,9 @@ class ImagePuller:
         tried after those of the pull secrets.
         """
         reference, policy = str(container.get("image") or ""), pull_policy(container)
-        if wrong := name_error(reference):
+        if problem := name_error(reference):
             shown = reference[:MAX_REFERENCE_LENGTH]
-            message = f'Failed to apply default image tag "{shown}": couldn\'t parse image name "{shown}": {wrong}'
+            message = f'Failed to apply default image tag "{shown}": couldn\'t parse image name "{shown}": {problem}'
             record("Warning", "InspectFailed", message)
             raise ImageError("InvalidImageName", message)
         try:

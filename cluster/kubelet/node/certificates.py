@@ -68,18 +68,18 @@ def managed_certificates(
     settings: KubeletSettings, client: ApiClient, addresses: Sequence[str]
 ) -> list[ManagedCertificate]:
     """Return the existing certificates that the settings enable rotation for."""
-    found = []
+    certificates = []
     own, key = client.config.cert_file, client.config.key_file
     if settings.rotate_certificates and own and key:
-        found.append(ManagedCertificate(own.stem, PairFiles(own, key)))
+        certificates.append(ManagedCertificate(own.stem, PairFiles(own, key)))
         others = [(name, PairFiles.at(own.with_name(name))) for name in NODE_SERVICES]
-        found += [ManagedCertificate(name, files) for name, files in others if files.certificate.exists()]
+        certificates += [ManagedCertificate(name, files) for name, files in others if files.certificate.exists()]
     if settings.rotate_server_certificate:
         certificate, key = serving_pair(settings, addresses)
-        found.append(
+        certificates.append(
             ManagedCertificate(certificate.stem, PairFiles(certificate, key), True, not settings.tls_cert_file)
         )
-    return found
+    return certificates
 
 
 def finish_renewals(settings: KubeletSettings) -> None:
@@ -120,34 +120,34 @@ class CertificateManager:
         """Run until cancelled."""
         kept = managed_certificates(self._settings, self._client, self._addresses)
         while True:
-            waits = [await self.check(one) for one in kept]
+            waits = [await self.check(managed) for managed in kept]
             self.warn()
             await asyncio.sleep(min([*waits, CHECK_INTERVAL]))
 
-    async def check(self, one: ManagedCertificate) -> float:
+    async def check(self, managed: ManagedCertificate) -> float:
         """Renew the certificate if it is due. Return the seconds until the next check."""
         try:
-            one.files.finish()
-            former = one.files.certificate.read_bytes()
+            managed.files.finish()
+            former = managed.files.certificate.read_bytes()
             life = read_validity(former)
-            ttl = SERVER_TTL if one.serves else CLIENT_TTL
+            ttl = SERVER_TTL if managed.serves else CLIENT_TTL
             ttl.set_function(lambda: int((life.not_after - self._now()).total_seconds()))
             wait = (life.renew_at - self._now()).total_seconds()
-            if wait > 0 and not (one.is_generated and self._is_self_signed(former)):
+            if wait > 0 and not (managed.is_generated and self._is_self_signed(former)):
                 return wait
-            if await self._renew(one, former):
-                log.info("renewed certificate %s; the previous one expires at %s", one.name, life.not_after)
-            self._pauses.pop(one.name, None)
+            if await self._renew(managed, former):
+                log.info("renewed certificate %s; the previous one expires at %s", managed.name, life.not_after)
+            self._pauses.pop(managed.name, None)
         except (NotRenewedError, ApiError, OSError, ValueError) as error:
             ERRORS.inc()
-            pause = self._pauses.get(one.name, FIRST_PAUSE)
-            self._pauses[one.name] = min(2 * pause, LAST_PAUSE)
-            why = str(error) or type(error).__name__
-            log.warning("cannot renew certificate %s, retrying in %g s: %s", one.name, pause, why)
+            pause = self._pauses.get(managed.name, FIRST_PAUSE)
+            self._pauses[managed.name] = min(2 * pause, LAST_PAUSE)
+            failure = str(error) or type(error).__name__
+            log.warning("cannot renew certificate %s, retrying in %g s: %s", managed.name, pause, failure)
             return pause
         return 0.0
 
-    async def _renew(self, one: ManagedCertificate, former: bytes) -> bool:
+    async def _renew(self, managed: ManagedCertificate, former: bytes) -> bool:
         """Request a new certificate under the same identity. Return whether it was installed."""
         # Imported lazily: the cryptography library uses 9 MB, and most kubelets restart before they need it.
         from cluster.client.certificate_requests import DeniedError, ask_for_certificate
@@ -155,11 +155,11 @@ class CertificateManager:
         from cluster.pki.issue import Usage
         from cluster.pki.signing_request import signer_of
 
-        wanted = self._serving_content() if one.serves else inspect_certificate(former).content
-        usage = Usage.SERVER if one.serves else Usage.CLIENT
+        wanted = self._serving_content() if managed.serves else inspect_certificate(former).content
+        usage = Usage.SERVER if managed.serves else Usage.CLIENT
         config = self._client.config
-        if not one.serves:
-            config = dataclasses.replace(config, cert_file=one.files.certificate, key_file=one.files.key)
+        if not managed.serves:
+            config = dataclasses.replace(config, cert_file=managed.files.certificate, key_file=managed.files.key)
         async with ApiClient(config, user_agent="kubelet") as client:
             try:
                 pair = await ask_for_certificate(
@@ -171,7 +171,7 @@ class CertificateManager:
                 raise NotRenewedError("timed out waiting for the request to be approved and signed") from error
         if not is_issued_by(pair.certificate_pem, self._authorities()):
             raise NotRenewedError("the new certificate was signed by an untrusted CA")
-        return one.files.install(pair.certificate_pem, pair.key_pem, instead_of=former)
+        return managed.files.install(pair.certificate_pem, pair.key_pem, instead_of=former)
 
     def _serving_content(self) -> "CertificateContent":
         from cluster.pki.catalogue import split_names
@@ -210,8 +210,8 @@ class CertificateManager:
                     f"Certificate {name} was not renewed and expires at {life.not_after:%Y-%m-%d %H:%M}Z", days
                 )
 
-    def _record_warning(self, what: str, days: int) -> None:
-        message = f"{what}, in less than {days} days; run `provision certs rotate --due`."
+    def _record_warning(self, subject: str, days: int) -> None:
+        message = f"{subject}, in less than {days} days; run `provision certs rotate --due`."
         log.warning("%s", message)
         name = self._settings.node_name
         node: Object = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "uid": name}}

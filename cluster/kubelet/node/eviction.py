@@ -59,7 +59,7 @@ def observations(pressure: Pressure, memory_bytes: int, images: Disk | None) -> 
     """Return the observation for each measurable signal. `images` is the image file system."""
     node = Disk(pressure.disk_available, pressure.disk_capacity, pressure.inodes_free, pressure.inodes)
     images = images or node
-    found = {
+    observed = {
         Signal.MEMORY: Observation(pressure.memory_available, memory_bytes),
         Signal.NODEFS: Observation(node.available, node.capacity),
         Signal.NODEFS_INODES: Observation(node.inodes_free, node.inodes),
@@ -67,7 +67,7 @@ def observations(pressure: Pressure, memory_bytes: int, images: Disk | None) -> 
         Signal.IMAGEFS_INODES: Observation(images.inodes_free, images.inodes),
         Signal.PIDS: Observation(pressure.pids_max - pressure.pids_used, pressure.pids_max),
     }
-    return {signal: seen for signal, seen in found.items() if seen.capacity > 0}
+    return {signal: seen for signal, seen in observed.items() if seen.capacity > 0}
 
 
 def victims(candidates: Iterable[Candidate], resource: str) -> list[Candidate]:
@@ -103,8 +103,8 @@ def eviction_message(shortage: Shortage, candidate: Candidate) -> str:
     return "".join(parts)
 
 
-def _larger(what: str, name: str, used: int, request: int, resource: str) -> str:
-    using = f"{what} {name} was using {_binary(used)}, request is {_binary(request)}"
+def _larger(description: str, name: str, used: int, request: int, resource: str) -> str:
+    using = f"{description} {name} was using {_binary(used)}, request is {_binary(request)}"
     return f"{using}, has larger consumption of {resource}. "
 
 
@@ -223,14 +223,16 @@ class EvictionLoop:
         if worst.resource == PIDS:
             return Candidate(worker.pod, await asyncio.to_thread(self._cgroups.processes, worker.pod), {})
         parts = parts_of(worst.signal, separate_image_fs=self._image_directory is not None)
-        found: dict[str, int] = {}
+        used_by_container: dict[str, int] = {}
         for run in worker.observed.containers:
             if run.state is ContainerState.RUNNING and run.id in usage:
-                one, layer = usage[run.id], NOTHING
+                container_usage, layer = usage[run.id], NOTHING
                 if "layers" in parts:
-                    layer = DiskUse(one.writable_layer_bytes, one.writable_layer_inodes)
-                found[run.name] = one.memory_working_set if worst.resource == MEMORY else _part(layer, worst.resource)
-        total = sum(found.values())
+                    layer = DiskUse(container_usage.writable_layer_bytes, container_usage.writable_layer_inodes)
+                used_by_container[run.name] = (
+                    container_usage.memory_working_set if worst.resource == MEMORY else _part(layer, worst.resource)
+                )
+        total = sum(used_by_container.values())
         if worst.resource != MEMORY and "logs" in parts:
             directories = (
                 self._settings.pods_dir / worker.uid,
@@ -238,7 +240,7 @@ class EvictionLoop:
             )
             for directory in directories:
                 total += _part(await asyncio.to_thread(use_below, directory), worst.resource)
-        return Candidate(worker.pod, total, found)
+        return Candidate(worker.pod, total, used_by_container)
 
 
 def _on_one_disk(directory: Path, root_dir: str) -> bool:

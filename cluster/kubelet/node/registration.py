@@ -145,8 +145,8 @@ class NodeRegistration:
     async def _adopt(self, client: ApiClient, node: Object) -> None:
         """Update the kubelet's labels on an existing Node. Taints are left to the operator."""
         wanted = {**default_labels(self._settings.node_name, self._machine.architecture), **self._settings.node_labels}
-        have = node["metadata"].get("labels") or {}
-        missing = {k: v for k, v in wanted.items() if have.get(k) != v}
+        current = node["metadata"].get("labels") or {}
+        missing = {k: v for k, v in wanted.items() if current.get(k) != v}
         if missing:
             patch = {"metadata": {"labels": missing}}
             self.node = await client.patch(resources.NODES, self._settings.node_name, patch, patch_type="strategic")

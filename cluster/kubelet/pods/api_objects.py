@@ -31,15 +31,15 @@ class Reference(NamedTuple):
 def references(pod: Object) -> set[Reference]:
     """Return every ConfigMap and Secret that the pod refers to."""
     namespace = pod["metadata"]["namespace"]
-    found = {
+    referenced = {
         Reference(resources.CONFIG_MAPS if "onfigMap" in field else resources.SECRETS, namespace, name)
         for field, name in _referenced_names(pod)
         if name
     }
     for secret in pod["spec"].get("imagePullSecrets") or ():
         if secret.get("name"):
-            found.add(Reference(resources.SECRETS, namespace, secret["name"]))
-    return found
+            referenced.add(Reference(resources.SECRETS, namespace, secret["name"]))
+    return referenced
 
 
 def _referenced_names(pod: Object) -> Iterator[tuple[str, str]]:
@@ -86,13 +86,13 @@ class ApiObjects:
     async def read(self, reference: Reference) -> Object | None:
         """Read the object from the API, bypassing the cache. Raises ApiError."""
         try:
-            found: Object | None = await self._client.get(
+            obj: Object | None = await self._client.get(
                 reference.resource, reference.name, namespace=reference.namespace
             )
         except NotFound:
-            found = None
-        self._cache[reference] = (monotonic(), found)
-        return found
+            obj = None
+        self._cache[reference] = (monotonic(), obj)
+        return obj
 
     async def snapshot(self, pod: Object) -> dict[Reference, Object | None]:
         """Return all objects that the pod refers to. Raises ApiError."""
@@ -131,9 +131,9 @@ class ApiObjects:
         )
         status = response["status"]
         life = datetime.fromisoformat(status["expirationTimestamp"]).timestamp() - unix_time()
-        found: Object = {field: status[field] for field in ("token", "expirationTimestamp")}
-        self._tokens[key] = (unix_time() + min(0.8 * life, 24 * 3600.0), found)
-        return found
+        token: Object = {field: status[field] for field in ("token", "expirationTimestamp")}
+        self._tokens[key] = (unix_time() + min(0.8 * life, 24 * 3600.0), token)
+        return token
 
     def forget(self, uid: str) -> None:
         """Drop a pod's tokens and all cache entries that have not been read recently."""

@@ -124,9 +124,9 @@ class PodWorker:
         if not rejection:
             self.node.on_resources_freed()
 
-    def replace_sandbox(self, sandbox_id: str, why: str) -> None:
+    def replace_sandbox(self, sandbox_id: str, message: str) -> None:
         """Stop a sandbox at the next sync. The restart policy decides whether the pod gets a new one."""
-        self._unusable_sandboxes = {sandbox_id: why}
+        self._unusable_sandboxes = {sandbox_id: message}
         self.wake()
 
     def remove(self) -> None:
@@ -179,9 +179,9 @@ class PodWorker:
 
     def _record(self, container: str, kind: str, reason: str, message: str) -> None:
         path = ""
-        found = find_container(self.pod, container)
-        if found is not None:
-            field = {"app": "containers", "ephemeral": "ephemeralContainers"}.get(found.kind, "initContainers")
+        pod_container = find_container(self.pod, container)
+        if pod_container is not None:
+            field = {"app": "containers", "ephemeral": "ephemeralContainers"}.get(pod_container.kind, "initContainers")
             path = f"spec.{field}{{{container}}}"
         self.node.recorder.record(self.pod, kind, reason, message, field_path=path)
 
@@ -317,8 +317,8 @@ class PodWorker:
         sandbox = self.observed.sandbox
         if sandbox is None or not sandbox.ready or sandbox.id not in self._unusable_sandboxes:
             return False
-        why = self._unusable_sandboxes[sandbox.id]
-        self._event("Warning", "SandboxChanged", why)
+        message = self._unusable_sandboxes[sandbox.id]
+        self._event("Warning", "SandboxChanged", message)
         if restart_policy(self.pod) == "Always":  # other pods are killed, because a clean exit would count as success
             await stop_pod(self.node, self.pod, self._view, GracePeriod(), self._record)
         else:
@@ -497,15 +497,15 @@ class PodWorker:
 
     async def _kill(self, kill: Kill) -> None:
         grace = grace_period(self.pod)
-        found = find_container(self.pod, kill.container.name)
-        if found is not None and kill.for_resize:
-            self._backoff.forget(crash_key(found.spec))
+        pod_container = find_container(self.pod, kill.container.name)
+        if pod_container is not None and kill.for_resize:
+            self._backoff.forget(crash_key(pod_container.spec))
         failed = self.probes.results().failed.get(kill.container.id)
-        if found is not None and failed:
-            own = (found.spec.get(f"{failed}Probe") or {}).get("terminationGracePeriodSeconds")
+        if pod_container is not None and failed:
+            own = (pod_container.spec.get(f"{failed}Probe") or {}).get("terminationGracePeriodSeconds")
             grace = grace if own is None else int(own)
-        elif found is not None:
-            self._replacements.begin(found.spec, kill.container)
+        elif pod_container is not None:
+            self._replacements.begin(pod_container.spec, kill.container)
         await stop_container(
             self.node,
             self.pod,

@@ -244,11 +244,11 @@ class CriRuntime:
             raise ContainerRuntimeError("the runtime does not report the image's layers", "UNIMPLEMENTED")
         name, key = await self._snapshotter(), f"image-volume-{uuid.uuid4()}"
         view = cri.ViewSnapshotRequest(snapshotter=name, key=key, parent=layers)
-        found = await self._call(_SNAPSHOTS + "View", view, cri.ViewSnapshotResponse, metadata=_K8S_NAMESPACE)
+        reply = await self._call(_SNAPSHOTS + "View", view, cri.ViewSnapshotResponse, metadata=_K8S_NAMESPACE)
         # The mount refers to the image's own layers. The view was needed only to find them.
         gone = cri.RemoveSnapshotRequest(snapshotter=name, key=key)
         await self._call(_SNAPSHOTS + "Remove", gone, cri.RemoveSnapshotResponse, metadata=_K8S_NAMESPACE)
-        (mount,) = found.mounts
+        (mount,) = reply.mounts
         return HostMount(mount.type, mount.source, tuple(mount.options))
 
     async def _snapshotter(self) -> str:

@@ -25,18 +25,18 @@ def log_options(query: Query, pod: str) -> tuple[LogOptions, bool]:
     if tail := query.text("tail"):
         query = query.changed(tailLines=None if tail == "all" else tail)
     try:
-        given = PodLogOptions.decode(query, pod)
+        decoded = PodLogOptions.decode(query, pod)
     except BadRequest as error:
         raise web.HTTPBadRequest(text='{"message": "Unable to decode query."}') from error
     except Invalid as error:
         raise web.HTTPUnprocessableEntity(text='{"message": "Invalid request."}') from error
-    since = given.since_time
-    if given.since_seconds is not None:
+    since = decoded.since_time
+    if decoded.since_seconds is not None:
         now = utc_now()
-        since = now - timedelta(seconds=min(given.since_seconds, now.timestamp()))
-    stream = {"Stdout": "stdout", "Stderr": "stderr"}.get(given.stream or "", "")
-    options = LogOptions(given.follow, given.timestamps, given.tail_lines, given.limit_bytes, since, stream)
-    return options, given.previous
+        since = now - timedelta(seconds=min(decoded.since_seconds, now.timestamp()))
+    stream = {"Stdout": "stdout", "Stderr": "stderr"}.get(decoded.stream or "", "")
+    options = LogOptions(decoded.follow, decoded.timestamps, decoded.tail_lines, decoded.limit_bytes, since, stream)
+    return options, decoded.previous
 
 
 def stream_options(query: Query) -> StreamOptions:

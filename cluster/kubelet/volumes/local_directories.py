@@ -92,18 +92,18 @@ class LocalDirectories:
                     return None
                 del self._copies[name]
                 task.result()
-            found, path = self._root / source, self._root / name
+            source_path, path = self._root / source, self._root / name
             if await asyncio.to_thread(path.is_dir):
                 return path / LOCAL_IMAGE if as_image else path
-            if not await asyncio.to_thread(found.is_dir):
+            if not await asyncio.to_thread(source_path.is_dir):
                 raise FileNotFoundError(f"volume {source} does not exist on this node")
-            if (as_image or not live) and await asyncio.to_thread(self._is_used, found):
+            if (as_image or not live) and await asyncio.to_thread(self._is_used, source_path):
                 raise InUse(f"a pod of this node uses volume {source}")
             is_snapshot = name.startswith("snap-")
-            wanted = await asyncio.to_thread(bytes_below, found) if is_snapshot else size
+            wanted = await asyncio.to_thread(bytes_below, source_path) if is_snapshot else size
             await asyncio.to_thread(self._reserve, name, max(wanted, 1))
             sizes = (0, 0) if is_snapshot else (0, size) if as_image else (size, 0)
-            self._copies[name] = asyncio.create_task(self._copy(found, name, *sizes, live=live))
+            self._copies[name] = asyncio.create_task(self._copy(source_path, name, *sizes, live=live))
             return None
 
     async def _copy(self, source: Path, name: str, size: int, image_size: int, *, live: bool) -> None:
@@ -212,13 +212,13 @@ class LocalDirectories:
         return DiskCapacity(capacity, free - unused - capacity * RESERVED_SHARE // 100, reserved)
 
     def _used(self, name: str) -> int:
-        retry_at, found = self._measured.get(name, (0.0, 0))
+        retry_at, used_bytes = self._measured.get(name, (0.0, 0))
         began = monotonic()
         if began >= retry_at:
-            found = bytes_below(self._root / name)
+            used_bytes = bytes_below(self._root / name)
             ended = monotonic()
-            self._measured[name] = (ended + max(FRESH_SECONDS, (ended - began) * SHARE_OF_TIME), found)
-        return found
+            self._measured[name] = (ended + max(FRESH_SECONDS, (ended - began) * SHARE_OF_TIME), used_bytes)
+        return used_bytes
 
     def _remove_deleted(self) -> bool:
         """Remove the deleted volumes. Return False if any must be retried."""

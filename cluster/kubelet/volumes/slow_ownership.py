@@ -18,12 +18,12 @@ _ADVICE = (
 
 
 async def apply_fs_group_with_events(
-    root: Path, group: int, policy: str, warn: Callable[[str, str], None], where: str
+    root: Path, group: int, policy: str, warn: Callable[[str, str], None], shown_path: str
 ) -> None:
     """
     Run `apply_fs_group` in a thread, stopping it on cancellation. Raises OSError.
 
-    `warn` records a pod Event from a reason and a message. `where` names the volume in those Events.
+    `warn` records a pod Event from a reason and a message. `shown_path` names the volume in those Events.
     """
     files, is_unwanted = 0, False
 
@@ -36,9 +36,9 @@ async def apply_fs_group_with_events(
     work = asyncio.ensure_future(asyncio.to_thread(apply_fs_group, root, group, policy, count=count))
     try:
         if not (await asyncio.wait({work}, timeout=SLOW_SECONDS))[0]:
-            warn(IN_PROGRESS, f"Setting volume ownership for {where} {_ADVICE}")
+            warn(IN_PROGRESS, f"Setting volume ownership for {shown_path} {_ADVICE}")
         while not (await asyncio.wait({work}, timeout=2 * SLOW_SECONDS))[0]:
-            warn(IN_PROGRESS, f"Setting volume ownership for {where}, processed {files} files.")
+            warn(IN_PROGRESS, f"Setting volume ownership for {shown_path}, processed {files} files.")
     except asyncio.CancelledError:
         is_unwanted = True
         await asyncio.gather(work, return_exceptions=True)

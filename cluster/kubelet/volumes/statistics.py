@@ -74,14 +74,14 @@ class VolumeStatistics:
 
     async def of_pods(self, pods: Iterable[Object]) -> dict[str, list[Object]]:
         """stats.k8s.io's VolumeStats by uid."""
-        found: dict[str, list[Object]] = {}
+        by_pod: dict[str, list[Object]] = {}
         # A copy, because pods and volumes come and go during the measurement.
         wanted = [(pod, dict(self._volumes_of(uid_of(pod)))) for pod in pods]
         async with self._lock:
             await self._ask_drivers(volume for _, volumes in wanted for volume in volumes.values())
             seen: set[Path] = set()
             for pod, volumes in wanted:
-                entries = found[uid_of(pod)] = []
+                entries = by_pod[uid_of(pod)] = []
                 for name, volume in volumes.items():
                     if volume.is_measured:
                         seen.add(volume.path)
@@ -89,7 +89,7 @@ class VolumeStatistics:
                             entries.append(_entry(pod, name, volume, measured))
             self._measured = {path: m for path, m in self._measured.items() if path in seen}
             self._expires_at = {path: at for path, at in self._expires_at.items() if path in seen}
-        return found
+        return by_pod
 
     async def _ask_drivers(self, volumes: Iterable[Volume]) -> None:
         """Update the usage of CSI volumes. Only their drivers measure them: a remote file system can block forever."""

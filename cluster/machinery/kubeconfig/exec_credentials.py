@@ -96,15 +96,15 @@ def exec_login(config: ClientConfig) -> ExecLogin | None:
 def cluster_info(config: ClientConfig, wanted: ExecConfig) -> str:
     """Return the cluster information for the plugin, as JSON. Raises OSError."""
     authority = config.ca_data or (config.ca_file.read_bytes() if config.ca_file else b"")
-    found: dict[str, Any] = {
+    info: dict[str, Any] = {
         "server": config.servers[0],
         "tls-server-name": config.tls_server_name,
         "insecure-skip-tls-verify": config.insecure,
         "certificate-authority-data": base64.b64encode(authority).decode(),
         "proxy-url": config.proxy_url,
     }
-    found = {key: value for key, value in found.items() if value or key == "server"}
-    return json.dumps({**found, "config": json.loads(wanted.cluster_config)})
+    info = {key: value for key, value in info.items() if value or key == "server"}
+    return json.dumps({**info, "config": json.loads(wanted.cluster_config)})
 
 
 async def _run(config: ExecConfig, info: str) -> bytes:
@@ -161,17 +161,19 @@ def _is_interactive(config: ExecConfig) -> bool:
 def read_credential(printed: bytes, config: ExecConfig) -> ExecCredential:
     """Parse the plugin's output. Raises ExecPluginError."""
 
-    def invalid(what: str) -> ExecPluginError:
+    def invalid(detail: str) -> ExecPluginError:
         return ExecPluginError(
-            f"the kubeconfig's exec plugin {config.command} {what}. Update it, and regenerate the kubeconfig "
+            f"the kubeconfig's exec plugin {config.command} {detail}. Update it, and regenerate the kubeconfig "
             "with your cloud's CLI."
         )
 
     try:
-        found = _object(printed)
-        status = found.get("status")
-        if (found.get("kind"), found.get("apiVersion")) != ("ExecCredential", config.api_version):
-            raise invalid(f"returned {found.get('kind')} {found.get('apiVersion')}, expected {config.api_version}")
+        document = _object(printed)
+        status = document.get("status")
+        if (document.get("kind"), document.get("apiVersion")) != ("ExecCredential", config.api_version):
+            raise invalid(
+                f"returned {document.get('kind')} {document.get('apiVersion')}, expected {config.api_version}"
+            )
         if not isinstance(status, dict):
             raise invalid("returned no status")
         expires = status.get("expirationTimestamp")
@@ -193,9 +195,9 @@ def read_credential(printed: bytes, config: ExecConfig) -> ExecCredential:
 def _object(printed: bytes) -> Mapping[str, Any]:
     """Parse a JSON or YAML object. Raises ValueError."""
     try:
-        found = json.loads(printed)
+        parsed = json.loads(printed)
     except ValueError:
-        found, _ = decode_yaml(printed)
-    if not isinstance(found, dict):
+        parsed, _ = decode_yaml(printed)
+    if not isinstance(parsed, dict):
         raise ValueError("not an object")
-    return found
+    return parsed

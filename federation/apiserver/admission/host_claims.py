@@ -24,7 +24,7 @@ class HostClaimTimes(Plugin):
     name = "HostClaimTimes"
     operations = frozenset({CREATE, UPDATE})
     resources = frozenset(
-        {*(one.qualified for one in (*_POLICIES, _INGRESSES)), "httproutes.gateway.networking.k8s.io"}
+        {*(resource.qualified for resource in (*_POLICIES, _INGRESSES)), "httproutes.gateway.networking.k8s.io"}
     )
     federation = ""
 
@@ -53,9 +53,9 @@ class HostClaimTimes(Plugin):
     def _hosts_of_others(self, namespace: str) -> Iterator[tuple[str, bool]]:
         """Yield each host of other namespaces, and whether it may be relative to the zone."""
         for resource in (*_POLICIES, _INGRESSES):
-            for one in self.reader.list(resource):
-                if _namespace_of(one) != namespace:
-                    yield from ((host, resource in _POLICIES) for host in listed_hosts(one))
+            for obj in self.reader.list(resource):
+                if _namespace_of(obj) != namespace:
+                    yield from ((host, resource in _POLICIES) for host in listed_hosts(obj))
 
 
 def claim_times_plugin(name: str) -> type[Plugin]:
@@ -71,10 +71,10 @@ def _namespace_of(obj: Object) -> str:
     return obj["metadata"].get("namespace") or ""
 
 
-def _is_same(one: str, one_relative: bool, other: str, other_relative: bool) -> bool:
+def _is_same(host: str, one_relative: bool, other: str, other_relative: bool) -> bool:
     """Return whether two hosts may be the same name. This server does not know the zone."""
     return (
-        one == other
-        or (one_relative and other.startswith(f"{one}."))
-        or (other_relative and one.startswith(f"{other}."))
+        host == other
+        or (one_relative and other.startswith(f"{host}."))
+        or (other_relative and host.startswith(f"{other}."))
     )

@@ -45,20 +45,20 @@ class MemberPrometheus:
     def serves(self, path: str) -> bool:
         return path.startswith(_API)
 
-    async def serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
+    async def serve(self, request: web.BaseRequest, route: Route) -> web.StreamResponse:
         """Query all members and merge the results. Raises ApiError."""
-        page = found.path.removeprefix(_API).strip("/")
+        page = route.path.removeprefix(_API).strip("/")
         # Allow only known paths, because the request reaches the member with full privileges.
         if page not in _PAGES and not _OF_A_LABEL.fullmatch(page):
-            return responses.no_such_page(found.path)
-        if found.method not in ("GET", "HEAD", "POST"):
+            return responses.no_such_page(route.path)
+        if route.method not in ("GET", "HEAD", "POST"):
             raise method_not_allowed()
-        given = parse_qsl(request.rel_url.raw_query_string, keep_blank_values=True)
-        if found.method == "POST":
-            given += parse_qsl((await request.read()).decode(errors="replace"), keep_blank_values=True)
+        params = parse_qsl(request.rel_url.raw_query_string, keep_blank_values=True)
+        if route.method == "POST":
+            params += parse_qsl((await request.read()).decode(errors="replace"), keep_blank_values=True)
         warnings: list[str] = []
         members = await self._members(warnings)
-        reported = await asyncio.gather(*(self._query(member, page, given) for member in members))
+        reported = await asyncio.gather(*(self._query(member, page, params) for member in members))
         results, refusals = {}, []
         for member, response in zip(members, reported, strict=True):
             if isinstance(response, UnansweredError):
@@ -75,10 +75,10 @@ class MemberPrometheus:
         kind = "bad_data" if status < 500 else "unavailable"
         return _json({"status": "error", "errorType": kind, "error": error or "the federation has no members"}, status)
 
-    async def _query(self, member: Member, page: str, given: Iterable[tuple[str, str]]) -> Any:
+    async def _query(self, member: Member, page: str, params: Iterable[tuple[str, str]]) -> Any:
         """Query one member. Return the response's `data`, a Refusal or an UnansweredError."""
         requested = [
-            (key, queries.query_for_member(value, member.name) if key in _QUERIES else value) for key, value in given
+            (key, queries.query_for_member(value, member.name) if key in _QUERIES else value) for key, value in params
         ]
         foreign = "label/__name__/values" if page == f"label/{queries.LABEL}/values" else page
         try:

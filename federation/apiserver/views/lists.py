@@ -89,13 +89,13 @@ async def listed(
 
 
 def _pages(
-    members: Sequence[Member], limit: int, where: Mapping[str, str] | None
+    members: Sequence[Member], limit: int, positions: Mapping[str, str] | None
 ) -> tuple[list[tuple[Member, str]], dict[str, str]]:
     """Return the members on this page with their tokens, and those that do not fit on it."""
     left = (
-        [(one, where.get(one.name, "")) for one in members if one.name in where]
-        if where is not None
-        else [(one, "") for one in members]
+        [(member, positions.get(member.name, "")) for member in members if member.name in positions]
+        if positions is not None
+        else [(member, "") for member in members]
     )
     if not limit or len(left) <= limit:
         return left, {}
@@ -115,7 +115,7 @@ async def _gather(
             return error
         return _part(wanted, member.name, response)
 
-    found: list[_Part] = []
+    parts: list[_Part] = []
     refusals: list[BadRequest] = []
     responses = await asyncio.gather(*(one(member, token) for member, token in pages))
     for (member, token), response in zip(pages, responses, strict=True):
@@ -128,10 +128,10 @@ async def _gather(
         elif isinstance(response, UnansweredError):
             warnings.append(str(response))
         else:
-            found.append(response)
-    if refusals and not found:
+            parts.append(response)
+    if refusals and not parts:
         raise refusals[0]
-    return found
+    return parts
 
 
 def _part(wanted: ListRequest, name: str, response: Object) -> _Part:

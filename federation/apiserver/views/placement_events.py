@@ -28,14 +28,14 @@ def placement_events_for(
     resource: Resource, namespace: str, fields: str, view: View, placements: Placements
 ) -> Object | None:
     """Return the Events in the form of a member response, or None if the request is not for a single object."""
-    about = _about(fields, namespace)
-    if about is None:
+    involved = _involved_object(fields, namespace)
+    if involved is None:
         return None
-    kind, keys = about
+    kind, keys = involved
     selector = FieldSelector.parse(fields)
     kept = [
         event
-        for placement in (found for key in keys for found in placements(kind, key))
+        for placement in (placement for key in keys for placement in placements(kind, key))
         for event in events(placement)
         if namespace in ("", event["metadata"]["namespace"])
         and all(_matches_field(event, term.field, term.value) is term.equal for term in selector.terms)
@@ -43,7 +43,7 @@ def placement_events_for(
     return _format_for_view(kept, resource, view) if kept else None
 
 
-def _about(fields: str, namespace: str) -> tuple[str, list[Key]] | None:
+def _involved_object(fields: str, namespace: str) -> tuple[str, list[Key]] | None:
     """Return the kind and possible keys of the object that a selector names. The namespace may be omitted."""
     values = {term.field: term.value for term in FieldSelector.parse(fields).terms if term.equal} if fields else {}
     for prefix in ("involvedObject", "regarding"):
@@ -58,19 +58,19 @@ def _about(fields: str, namespace: str) -> tuple[str, list[Key]] | None:
 def _matches_field(event: Object, field: str, value: str) -> bool:
     path = field.split(".")
     path[0] = {"regarding": "involvedObject", "reportingController": "reportingComponent"}.get(path[0], path[0])
-    found: object = event
+    current: object = event
     for step in path:
-        found = found.get(step) if isinstance(found, Mapping) else None
-    return str(found or "") == value
+        current = current.get(step) if isinstance(current, Mapping) else None
+    return str(current or "") == value
 
 
-def _format_for_view(found: list[Object], resource: Resource, view: View) -> Object:
+def _format_for_view(entries: list[Object], resource: Resource, view: View) -> Object:
     if view.shape == OBJECT:
-        return {"items": [_convert_event(event, resource) for event in found]}
+        return {"items": [_convert_event(event, resource) for event in entries]}
     if view.shape == PARTIAL:
-        return {"items": [{"metadata": event["metadata"]} for event in found]}
+        return {"items": [{"metadata": event["metadata"]} for event in entries]}
     columns = [{"name": name, "type": "string", "format": "", "description": "", "priority": 0} for name in _COLUMNS]
-    rows = [{"cells": _cells(event), "object": _partial(event, view)} for event in found]
+    rows = [{"cells": _cells(event), "object": _partial(event, view)} for event in entries]
     return {"columnDefinitions": columns, "rows": rows}
 
 
@@ -89,9 +89,9 @@ def _partial(event: Object, view: View) -> Object:
 
 
 def _cells(event: Object) -> list[str]:
-    about = event["involvedObject"]
+    involved = event["involvedObject"]
     seen = _age(utc_now() - parse_time(event["lastTimestamp"]))
-    return [seen, event["type"], event["reason"], f"{about['kind'].lower()}/{about['name']}", event["message"]]
+    return [seen, event["type"], event["reason"], f"{involved['kind'].lower()}/{involved['name']}", event["message"]]
 
 
 def _age(passed: dt.timedelta) -> str:

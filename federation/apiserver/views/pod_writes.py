@@ -79,10 +79,10 @@ class PodWrites:
 
     async def _delete(self, call: Call, request: ViewRequest) -> tuple[Member, Object]:
         options = await self._verbs.delete_options(call)
-        found = await self._existing(call, request.clusters, request.name)
-        if found is None:
+        existing = await self._existing(call, request.clusters, request.name)
+        if existing is None:
             raise not_found("", "pods", request.name)
-        member, pod = found
+        member, pod = existing
         _require_direct(pod)
         options["preconditions"] = {"uid": pod["metadata"]["uid"], **(options.get("preconditions") or {})}
         deleting = member.client.delete(PODS, request.name, namespace=call.route.namespace, options=options)
@@ -91,11 +91,11 @@ class PodWrites:
     async def _create(self, call: Call, request: ViewRequest) -> tuple[Member, Object, int]:
         pod = await self._admitted(call)
         name = pod["metadata"]["name"]
-        if (found := await self._existing(call, request.clusters, name)) is not None:
+        if (existing := await self._existing(call, request.clusters, name)) is not None:
             if call.route.verb == "create":
                 raise already_exists("", "pods", name)
-            _require_direct(found[1])
-            return found[0], await self._apply(call, found[0], pod), 200
+            _require_direct(existing[1])
+            return existing[0], await self._apply(call, existing[0], pod), 200
         failure: ApiError = ServiceUnavailable("no eligible member cluster is reachable")
         for candidate in pod_placement.candidates(self._reader, pod):
             for member in await self._connect({candidate.name} & set(request.clusters), call.warnings):
@@ -134,7 +134,7 @@ class PodWrites:
             raise ServiceUnavailable(f"cluster {member.name} has left the federation")
         wanted = pod_placement.overridden(self._reader, pod, member_of(cluster))
         images = {
-            field: [{"name": one["name"], "image": one["image"]} for one in wanted["spec"][field]]
+            field: [{"name": container["name"], "image": container["image"]} for container in wanted["spec"][field]]
             for field in ("initContainers", "containers")
             if wanted["spec"].get(field)
         }
@@ -160,10 +160,10 @@ class PodWrites:
 
         members = await self._connect(clusters, call.warnings)
         pods = await asyncio.gather(*map(read, members))
-        found = [(member, pod) for member, pod in zip(members, pods, strict=True) if pod is not None]
-        if len(found) > 1:
-            raise Conflict(f'pods "{name}" is in several clusters: {", ".join(member.name for member, _ in found)}')
-        return found[0] if found else None
+        matching = [(member, pod) for member, pod in zip(members, pods, strict=True) if pod is not None]
+        if len(matching) > 1:
+            raise Conflict(f'pods "{name}" is in several clusters: {", ".join(member.name for member, _ in matching)}')
+        return matching[0] if matching else None
 
 
 async def _post(call: Call, member: Member, pod: Object) -> Object:

@@ -140,7 +140,7 @@ class MemberViews:
         everywhere = Attributes(call.user, verb, route.group, route.version, route.resource, route.subresource)
         if (await self._authorizer.authorize(everywhere)).allowed:
             return request
-        inside = {one.name for one in map(member_of, self._clusters()) if allowed.matches(one)}
+        inside = {member.name for member in map(member_of, self._clusters()) if allowed.matches(member)}
         return replace(request, clusters=tuple(name for name in request.clusters if name in inside))
 
     async def run(self) -> None:
@@ -194,13 +194,13 @@ class MemberViews:
         """Return the usable members, and add a warning for each of the others."""
         clusters = {cluster["metadata"]["name"]: cluster for cluster in self._clusters()}
         await self._clients.close_unused(clusters.keys())
-        found = []
+        members = []
         for name in sorted(set(names) & clusters.keys()):
             try:
-                found.append(self._member(clusters[name]))
+                members.append(self._member(clusters[name]))
             except MemberError as error:
                 warnings.append(str(UnansweredError(name, str(error))))
-        return found
+        return members
 
     def _member(self, cluster: Object) -> Member:
         """Return a member's client. Raises MemberError."""
@@ -258,17 +258,20 @@ class MemberViews:
 
         results = await asyncio.gather(*(one(member) for member in members))
         call.warnings += failures
-        found = [(member, response) for member, response in zip(members, results, strict=True) if response is not None]
-        what = f'{qualified(resource.group, resource.plural)} "{request.name}"'
-        if len(found) > 1:
-            listed_names = ", ".join(member.name for member, _ in found)
+        matching = [
+            (member, response) for member, response in zip(members, results, strict=True) if response is not None
+        ]
+        description = f'{qualified(resource.group, resource.plural)} "{request.name}"'
+        if len(matching) > 1:
+            listed_names = ", ".join(member.name for member, _ in matching)
             raise Conflict(
-                f"{what} is in several clusters: {listed_names}; specify one, as in {found[0][0].name}:{request.name}"
+                f"{description} is in several clusters: {listed_names}; "
+                f"specify one, as in {matching[0][0].name}:{request.name}"
             )
-        if found:
-            return found[0]
+        if matching:
+            return matching[0]
         if failures:
-            raise ServiceUnavailable(f"{what} was not found in any reachable cluster; {'; '.join(failures)}")
+            raise ServiceUnavailable(f"{description} was not found in any reachable cluster; {'; '.join(failures)}")
         raise not_found(resource.group, resource.plural, request.name)
 
     # Lists and watches.
@@ -295,8 +298,12 @@ class MemberViews:
         token = call.route.query.get("continue", "")
         pieces = await listed(wanted, members, options.limit, token, call.warnings, self._local_events(call, wanted))
         if _is_metrics(call) and (view := call.view()).shape == TABLE:
-            found = orjson.loads(b"".join(pieces))
-            pieces = [orjson.dumps(metrics.table(found["items"], found["metadata"], view.version, _CLUSTER_COLUMN))]
+            merged_list = orjson.loads(b"".join(pieces))
+            pieces = [
+                orjson.dumps(
+                    metrics.table(merged_list["items"], merged_list["metadata"], view.version, _CLUSTER_COLUMN)
+                )
+            ]
         response = responses.pieces(pieces, always_join=call.view().yaml)
         responses.add_warnings(response, call.warnings)
         return response
@@ -315,20 +322,20 @@ class MemberViews:
         placements = self._registry.find(GROUP, "v1beta1", "placements" if key.namespace else "clusterplacements")
         if placements is None:
             return ()
-        groups = {one.resource.group for one in self._registry.kinds if one.resource.kind == kind}
+        groups = {served.resource.group for served in self._registry.kinds if served.resource.kind == kind}
         names = sorted(placement_name(group, kind, key.name) for group in groups)
-        found = [self._registry.get(placements.resource, key.namespace, name) for name in names]
-        return [one for one in found if one is not None]
+        candidates = [self._registry.get(placements.resource, key.namespace, name) for name in names]
+        return [placement for placement in candidates if placement is not None]
 
     async def _watch(self, call: Call, request: ViewRequest) -> web.StreamResponse:
         wanted, query = self._list_request(call, request), call.route.query
         if wanted.view.yaml:
             raise not_acceptable(WATCHED)
         options = list_options.parse(replace(call.route, query=_numeric(query)))
-        given = query.get("resourceVersion", "")
+        resource_version = query.get("resourceVersion", "")
         mark_initial_end = query.flag("sendInitialEvents")
-        initial = mark_initial_end or given in ("", "0")
-        seen = {} if initial else versions.unpack(given)
+        initial = mark_initial_end or resource_version in ("", "0")
+        seen = {} if initial else versions.unpack(resource_version)
         members = await self._members(request.clusters, call.warnings)
         response = web.StreamResponse(
             headers={"Content-Type": "application/json", "Cache-Control": "no-cache, private"}
@@ -338,7 +345,7 @@ class MemberViews:
         merged = MergedWatch(wanted, options.allow_bookmarks, dict(seen or {}), response)
         if seen is None or not seen.keys() <= set(request.clusters):
             # The version is from another server, or from before a member left.
-            await merged.error(Gone(f"too old resource version: {given}"))
+            await merged.error(Gone(f"too old resource version: {resource_version}"))
         else:
             seconds = options.timeout_seconds or random.uniform(MIN_SECONDS, MAX_SECONDS)  # noqa: S311
             await self._run(merged, merged.run(members, seconds, initial=initial, mark_initial_end=mark_initial_end))
@@ -361,7 +368,7 @@ class MemberViews:
         stop = kind.cache.subscribe(check, check)
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(stop)
-            tasks = [asyncio.create_task(one) for one in (running, changed.wait(), self._stopped.wait())]
+            tasks = [asyncio.create_task(awaitable) for awaitable in (running, changed.wait(), self._stopped.wait())]
             stack.push_async_callback(_cancel_tasks, tasks)
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             if tasks[0].done():
@@ -383,8 +390,8 @@ def _numeric(query: Query) -> Query:
 
 def _forwarded_params(query: Mapping[str, str]) -> dict[str, str]:
     """Return the query parameters that are forwarded to members unchanged."""
-    found = {key: query[key] for key in ("includeObject",) if key in query}
-    return {**found, "resourceVersion": "0"} if query.get("resourceVersion") == "0" else found
+    params = {key: query[key] for key in ("includeObject",) if key in query}
+    return {**params, "resourceVersion": "0"} if query.get("resourceVersion") == "0" else params
 
 
 def _is_metrics(call: Call) -> bool:
@@ -393,8 +400,8 @@ def _is_metrics(call: Call) -> bool:
 
 
 def _read_only(call: Call) -> MethodNotAllowed:
-    what = call.kind.resource.qualified
+    resource_name = call.kind.resource.qualified
     return MethodNotAllowed(
-        f"{what} of the federation are a view of its member clusters and cannot be written here: "
+        f"{resource_name} of the federation are a view of its member clusters and cannot be written here: "
         "change the Deployment, Service or other object that they come from, or use the member cluster directly"
     )

@@ -75,7 +75,7 @@ class Hostnames:
 
     async def _resolve(self, name: str, slots: asyncio.Semaphore) -> bool:
         """Resolve a hostname and return whether its addresses changed."""
-        found: list[str] = []
+        addresses: list[str] = []
         ttl, failed = MAX_REFRESH, False
         resolver = self.resolver or dns.asyncresolver.get_default_resolver()
         async with slots:
@@ -88,14 +88,14 @@ class Hostnames:
                     log.warning("cannot resolve load balancer %s: %s", name, error)
                     failed = True
                 else:
-                    found += sorted(rdata.to_text() for rdata in answer)
+                    addresses += sorted(rdata.to_text() for rdata in answer)
                     ttl = min(ttl, answer.rrset.ttl if answer.rrset is not None else MIN_REFRESH)
         known = self._known.get(name)
         if known is None:
             return False
-        if failed and not found:
+        if failed and not addresses:
             known.due = self.clock() + RETRY_SECONDS
             return False
         known.due = self.clock() + max(ttl, MIN_REFRESH)
-        changed, known.addresses = known.addresses != tuple(found), tuple(found)
+        changed, known.addresses = known.addresses != tuple(addresses), tuple(addresses)
         return changed

@@ -39,7 +39,7 @@ class NameOwners:
 
     def routes_changed(self, routes: Iterable[Object]) -> None:
         """Replace the claims of all HTTPRoutes."""
-        current = {key_of(one): one for one in routes}
+        current = {key_of(route): route for route in routes}
         for key in self._routes | current.keys():
             self.route_changed(key, current.get(key))
 
@@ -53,12 +53,12 @@ class NameOwners:
     ) -> tuple[RecordSet, ...]:
         """Return the records that the object may publish. `policies` are the DNSPolicies of its namespace."""
         cluster_scoped = route_of(key) is None and policy_for(obj, policies, ()) is DEFAULT
-        names = dict.fromkeys(one.name for one in records)
+        names = dict.fromkeys(record.name for record in records)
         refused = self._claims.refused(names, key.namespace, by_administrator=cluster_scoped)
         self._refused.pop(key, None)
         if refused:
             self._refused[key] = "; ".join(refused.values())[:MAX_MESSAGE]
-        return tuple(one for one in records if one.name not in refused)
+        return tuple(record for record in records if record.name not in refused)
 
     async def report(self, key: Key, stored: Object | None) -> None:
         """Record the result of `permitted` in the DNSRecordSet. Raises Conflict if `stored` is outdated."""
@@ -66,9 +66,9 @@ class NameOwners:
         if stored is None:
             return
         conditions = (stored.get("status") or {}).get("conditions") or []
-        if next((one.get("message") for one in conditions if one["type"] == OWNED), "") == message:
+        if next((condition.get("message") for condition in conditions if condition["type"] == OWNED), "") == message:
             return
-        conditions = [one for one in conditions if one["type"] != OWNED]
+        conditions = [condition for condition in conditions if condition["type"] != OWNED]
         if message:
             failed = {"type": OWNED, "status": "False", "reason": "OwnedByAnother", "message": message}
             conditions.append({**failed, "lastTransitionTime": format_time(utc_now())})

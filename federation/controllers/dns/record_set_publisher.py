@@ -156,8 +156,8 @@ class RecordSetPublisher:
 
     def enqueue_all(self) -> None:
         """Enqueue every object that has DNS names."""
-        for one in (*self._sources.ingresses.list(), *self._sources.routes.list(HTTP_ROUTES)):
-            self._controller.queue.add(record_key(one["kind"], key_of(one)))
+        for route in (*self._sources.ingresses.list(), *self._sources.routes.list(HTTP_ROUTES)):
+            self._controller.queue.add(record_key(route["kind"], key_of(route)))
         for informer in (self._sources.services, self._sources.record_sets):
             for obj in informer.list():
                 self._controller.enqueue(obj)
@@ -194,7 +194,9 @@ class RecordSetPublisher:
         self._sources.record_sets.add_handler(enqueue, lambda _, new: enqueue(new), enqueue)
         self._sources.placements.add_handler(placed, lambda _, new: placed(new), placed)
         self._sources.placements.add_index("by-names", _placed_index)
-        self._sources.placements.add_index("limits", lambda one: [key_of(one).namespace] if traffic_of(one) else [])
+        self._sources.placements.add_index(
+            "limits", lambda placement: [key_of(placement).namespace] if traffic_of(placement) else []
+        )
         self._sources.placements.add_handler(None, self._traffic_changed, lambda old: self._traffic_changed(old, None))
         self._sources.clusters.add_handler(everything, cluster_changed, everything)
         for informer in (self._sources.policies, self._sources.cluster_policies):
@@ -241,7 +243,7 @@ class RecordSetPublisher:
         members = [self._member(name, key, policy, memory) for name in self._clusters_of(key)]
         limiting = s.placements.by_index("limits", key.namespace)
         limits = limits_for(service, lambda name: s.services.get(Key(key.namespace, name)), limiting)
-        members = [replace(one, drained=limits.get(one.cluster) == 0) for one in members]
+        members = [replace(member, drained=limits.get(member.cluster) == 0) for member in members]
         hosts = hosts_in(service, self._settings.domain) if route_of(key) else ()
         if route_of(key) and not hosts:
             self._memory.pop(key, None)
@@ -275,25 +277,29 @@ class RecordSetPublisher:
         return self._brake[1]
 
     def _is_deletion_guard_active(self) -> bool:
-        every = [key_of(one) for one in self._sources.record_sets.list()]
-        missing = [one for one in every if self._sources.template(one) is None and one not in self._seen_deleted]
-        on = len(missing) > BRAKE_ABOVE and 2 * len(missing) > len(every)
+        all_keys = [key_of(record_set) for record_set in self._sources.record_sets.list()]
+        missing = [
+            other_key
+            for other_key in all_keys
+            if self._sources.template(other_key) is None and other_key not in self._seen_deleted
+        ]
+        on = len(missing) > BRAKE_ABOVE and 2 * len(missing) > len(all_keys)
         if on:
             log.warning(
                 "keeping DNS records of %d of %d Services that vanished without an observed deletion; annotate "
                 "their DNSRecordSets with %s=true to delete the records",
                 len(missing),
-                len(every),
+                len(all_keys),
                 CONFIRM,
             )
         return on
 
     def _clusters_of(self, key: Key) -> list[str]:
-        found = dict[str, None]()
+        clusters = dict[str, None]()
         for placement in self._sources.placements.by_index("by-names", str(key)):
             for part in ("clusters", "evicting"):
-                found.update((one["name"], None) for one in placement["spec"].get(part) or ())
-        return list(found)
+                clusters.update((entry["name"], None) for entry in placement["spec"].get(part) or ())
+        return list(clusters)
 
     def _member(self, name: str, key: Key, policy: DnsPolicy, memory: DnsState) -> MemberFacts:
         cluster = self._sources.clusters.get(Key("", name))
@@ -318,13 +324,13 @@ class RecordSetPublisher:
             return None
         # Keep removed names in the DNSRecordSet until they are out of the zone, so that a crash cannot leak them.
         names = {record.name for record in new}
-        going = tuple(record for record in old if record.name not in names)
-        await self._record_sets.store(key, (*new, *going), stored)
+        leaving = tuple(record for record in old if record.name not in names)
+        await self._record_sets.store(key, (*new, *leaving), stored)
         touched = {record.name for record in (*old, *new)}
         if not await self._zone.publish(key, new, touched, synced=self._sources.synced):
             return Requeue(RETRY_PROVIDER)
-        if going:
-            self._requeue_claimants(record.name for record in going)
+        if leaving:
+            self._requeue_claimants(record.name for record in leaving)
             now = await self._client.get(DNS_RECORD_SETS, key.name, namespace=key.namespace)
             await self._record_sets.store(key, new, now)
         return Requeue(RESYNC_SECONDS) if new else None

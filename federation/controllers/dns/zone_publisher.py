@@ -45,9 +45,9 @@ class ZonePublisher:
         groups = by_name(records)
         desired = {name: Desired(express(group), str(key)) for name, group in groups.items()}
         try:
-            found = await self._provider.observe(names)
+            existing = await self._provider.observe(names)
             # A name that is no longer desired may belong to another owner. Ignore it in that case.
-            observed = {name: one for name, one in found.items() if name in desired or _is_owned_by(one, key)}
+            observed = {name: entry for name, entry in existing.items() if name in desired or _is_owned_by(entry, key)}
             plan = plan_changes(desired, observed, self._uid, synced=synced)
             failed = await self._provider.apply(plan.changes)
         except ProviderError as error:
@@ -91,7 +91,9 @@ def _is_owned_by(existing: Observed, key: Key) -> bool:
 
 def _status(stored: Object, reason: str, message: str, well: str) -> Object:
     before = stored.get("status") or {}
-    present: Object = next((one for one in before.get("conditions") or () if one["type"] == PUBLISHED), {})
+    present: Object = next(
+        (condition for condition in before.get("conditions") or () if condition["type"] == PUBLISHED), {}
+    )
     value = "False" if reason or message else "True"
     wanted = {
         "type": PUBLISHED,
@@ -101,5 +103,5 @@ def _status(stored: Object, reason: str, message: str, well: str) -> Object:
     }
     now = format_time(utc_now())
     since = present.get("lastTransitionTime", now) if present.get("status") == value else now
-    others = [one for one in before.get("conditions") or () if one["type"] != PUBLISHED]
+    others = [condition for condition in before.get("conditions") or () if condition["type"] != PUBLISHED]
     return {**before, "conditions": [{**wanted, "lastTransitionTime": since}, *others]}

@@ -117,9 +117,11 @@ class Applier:
         fields = await self._fields.unsupported(resource, rendered.obj, version)
         if not fields:
             return False
-        overrides = next((one["spec"].get("overridesHash") for one in context.sources.placements_of(ref)[-1:]), None)
-        about = {"generation": part.generation, "overridesHash": overrides, "kubernetesVersion": version}
-        dropped = {"fields": fields, **{name: value for name, value in about.items() if value}}
+        overrides = next(
+            (placement["spec"].get("overridesHash") for placement in context.sources.placements_of(ref)[-1:]), None
+        )
+        applied_with = {"generation": part.generation, "overridesHash": overrides, "kubernetesVersion": version}
+        dropped = {"fields": fields, **{name: value for name, value in applied_with.items() if value}}
         context.memory.pop(ref, None)  # otherwise the next status of the old copy would be reported as Applied
         context.report(ref, part, FAILED, describe_drop(fields, version), dropped)
         context.mark_attempted(ref)
@@ -131,10 +133,10 @@ class Applier:
         wanted = context.sources.resource(ref)
         if wanted is None or wanted.api_version != template["apiVersion"]:
             return None  # the preferred version just changed; another event follows
-        found = context.served.resource(wanted)
-        if found is not None:
-            if context.is_cached(ref, found):
-                return found
+        resource = context.served.resource(wanted)
+        if resource is not None:
+            if context.is_cached(ref, resource):
+                return resource
             if context.served.is_slow((ref.group, ref.kind)):
                 context.report(ref, part, PENDING, f"cannot list {ref.kind} objects in the cluster")
             return None
@@ -148,7 +150,10 @@ class Applier:
     def _not_served_message(self, template: Object) -> str:
         kind, version = template["kind"], template["apiVersion"]
         group = group_of(version)
-        others = [f"{group}/{one}" if group else one for one in self._context.served.versions((group, kind))]
+        others = [
+            f"{group}/{served_version}" if group else served_version
+            for served_version in self._context.served.versions((group, kind))
+        ]
         if others:
             return f"the cluster serves {kind} in {', '.join(others)} and not in {version}"
         return f"the cluster does not serve {kind} in {version}"
@@ -161,7 +166,10 @@ class Applier:
                 continue
             if context.sources.template(needed) is None:
                 continue
-            if any(cluster_assignment(one, context.name).assignment for one in context.sources.placements_of(needed)):
+            if any(
+                cluster_assignment(placement, context.name).assignment
+                for placement in context.sources.placements_of(needed)
+            ):
                 return needed
         return None
 
@@ -206,16 +214,16 @@ class Applier:
         """Record a drift correction and return True, unless repeated changes to the field call for a backoff."""
         context = self._context
         live = copy.full_object() if copy is not None else None
-        where = (first_difference(rendered.obj, live) if live is not None else "") or "a field"
+        field = (first_difference(rendered.obj, live) if live is not None else "") or "a field"
         now = monotonic()
         before = self._drifts.get(ref)
-        if before is not None and before.field == where and now < before.until:
+        if before is not None and before.field == field and now < before.until:
             context.report(
-                ref, part, CONFLICT, drift_backoff.message(before, owners_of(live, where) if live is not None else "")
+                ref, part, CONFLICT, drift_backoff.message(before, owners_of(live, field) if live is not None else "")
             )
             context.queue.add_after(ref, before.until - now)
             return False
-        self._drifts[ref] = drift_backoff.after_correction(before, where, now)
+        self._drifts[ref] = drift_backoff.after_correction(before, field, now)
         DRIFTS.inc(context.name)
         return True
 
@@ -238,5 +246,5 @@ class Applier:
 def _dependencies(ref: Ref, template: Object) -> Iterator[Ref]:
     if ref.namespace:
         yield Ref("", "Namespace", "", ref.namespace)
-    for one in dependencies_of(template):
-        yield Ref(group_of(one.api_version), one.kind, one.namespace, one.name)
+    for dependency in dependencies_of(template):
+        yield Ref(group_of(dependency.api_version), dependency.kind, dependency.namespace, dependency.name)

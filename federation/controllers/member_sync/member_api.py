@@ -126,9 +126,9 @@ class MemberApi:
             self.budget.refused(error.retry_after)
             raise
         try:
-            found = orjson.loads(response)
+            obj = orjson.loads(response)
         except orjson.JSONDecodeError:
             raise ApiError(f"the response to {verb} {path} is not JSON: {response[:100]!r}") from None
-        if not isinstance(found, dict) or not isinstance(found.get("metadata"), dict):
+        if not isinstance(obj, dict) or not isinstance(obj.get("metadata"), dict):
             raise ApiError(f"the response to {verb} {path} is not an API object: {response[:100]!r}")
-        return found
+        return obj

@@ -204,12 +204,12 @@ class MemberSync:
     # Syncing one object.
 
     def _expect(self, ref: Ref) -> None:
-        found = (tombstones_of(one, self.name) for one in self._sources.placements_of(ref))
-        self._pruner.expect(ref, [tombstone for some in found for tombstone in some])
+        tombstones = (tombstones_of(placement, self.name) for placement in self._sources.placements_of(ref))
+        self._pruner.expect(ref, [tombstone for of_placement in tombstones for tombstone in of_placement])
 
     def _assignments_for(self, ref: Ref) -> list[ClusterAssignment]:
-        found = (cluster_assignment(one, self.name) for one in self._sources.placements_of(ref))
-        return [part for part in found if not part.empty]
+        assignments = (cluster_assignment(placement, self.name) for placement in self._sources.placements_of(ref))
+        return [part for part in assignments if not part.empty]
 
     async def _work(self) -> None:
         while True:
@@ -248,7 +248,7 @@ class MemberSync:
             await self._pruner.clear_stray(ref)
             return
         if (
-            any(one.why == EVICTED for part in parts for one in part.tombstones)
+            any(tombstone.why == EVICTED for part in parts for tombstone in part.tombstones)
             and (left := self._eviction_delay()) > 0
         ):
             self._queue.add_after(ref, left)

@@ -109,11 +109,11 @@ class Sources:
 
     def placements_of(self, ref: Ref) -> list[Object]:
         """Return the object's Placements, starting with tombstones that outlived their namespace."""
-        found = []
+        placements = []
         if ref in self._outliving:
-            found.append(self.cluster_placements.get(outliving_key(ref)))
-        found.append((self.placements if ref.namespace else self.cluster_placements).get(placement_key(ref)))
-        return [one for one in found if one is not None]
+            placements.append(self.cluster_placements.get(outliving_key(ref)))
+        placements.append((self.placements if ref.namespace else self.cluster_placements).get(placement_key(ref)))
+        return [placement for placement in placements if placement is not None]
 
     def placement(self, home: Key) -> Object | None:
         return (self.placements if home.namespace else self.cluster_placements).get(home)
@@ -127,7 +127,7 @@ class Sources:
 
     def overrides_for(self, template: Object) -> tuple[OverridePolicy, ...]:
         if self._policies is None:
-            self._policies = [override_policy_of(one) for informer in self._overrides for one in informer.list()]
+            self._policies = [override_policy_of(obj) for informer in self._overrides for obj in informer.list()]
         return overrides_for(template, self._policies) if self._policies else ()
 
     def cluster(self, name: str) -> Object | None:
@@ -144,7 +144,9 @@ class Sources:
             self._notify(ref, clusters_of(placement), urgent=urgent)
 
     def _note_list(self, *, listed: bool = False) -> None:
-        if listed or any(one.catching_up for one in (self.placements, self.cluster_placements, *self._overrides)):
+        if listed or any(
+            informer.catching_up for informer in (self.placements, self.cluster_placements, *self._overrides)
+        ):
             for listener in self._listeners.values():
                 listener.store_listed()
 

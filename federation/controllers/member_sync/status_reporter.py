@@ -64,18 +64,22 @@ class StatusReporter:
             tasks.create_task(work, name="status of placements")
             tasks.create_task(self._clear_confirmations(), name="confirmations of deletions")
 
-    def report(self, home: Key, cluster: str, found: MemberStatus | None) -> None:
+    def report(self, home: Key, cluster: str, member_status: MemberStatus | None) -> None:
         """Queue a status entry without blocking. None removes the cluster's entry."""
         base = self._base(home)
         if base is None:
             return
         before = _entry(base, cluster)
         pending = self._found.setdefault(home, {})
-        pending[cluster] = found
+        pending[cluster] = member_status
         since = asyncio.get_running_loop().time() - self._written.get(home, 0.0)
-        if found is None or found.state not in (APPLIED, GONE) or _already_reported(before, found):
+        if (
+            member_status is None
+            or member_status.state not in (APPLIED, GONE)
+            or _already_reported(before, member_status)
+        ):
             self._queue.add_after(home, max(URGENT_DELAY, NORMAL_DELAY - since))
-        elif found.state == GONE or _are_all_applied(base, pending):
+        elif member_status.state == GONE or _are_all_applied(base, pending):
             self._queue.add_after(home, URGENT_DELAY)
         else:
             self._queue.add_after(home, max(APPLIED_DELAY, APPLIED_INTERVAL - since))
@@ -98,13 +102,13 @@ class StatusReporter:
                 log.warning("cluster %s: cannot remove annotation %s; remove it manually: %s", cluster, CONFIRM, error)
 
     async def _write(self, home: Key) -> None:
-        found = self._found.pop(home, {})
+        statuses = self._found.pop(home, {})
         base = self._base(home)
         try:
             for attempt in range(TRIES):
                 if base is None:
                     return
-                status = status_with(base, found, format_time(utc_now()))
+                status = status_with(base, statuses, format_time(utc_now()))
                 if json_equal(status, base.get("status") or {}):
                     return
                 try:
@@ -117,7 +121,7 @@ class StatusReporter:
                     return
         except ApiError:
             # Reports that arrived in the meantime are newer.
-            self._found[home] = {**found, **self._found.get(home, {})}
+            self._found[home] = {**statuses, **self._found.get(home, {})}
             raise
 
     async def _send(self, home: Key, base: Object, status: Object) -> None:
@@ -159,7 +163,7 @@ class StatusReporter:
     def _note_schedule(self, placement: Object) -> None:
         """Enqueue a Placement whose Scheduled condition is outdated. No sync reports on an unplaced object."""
         conditions = (placement.get("status") or {}).get("conditions") or ()
-        message = next((one["status"] for one in conditions if one["type"] == SCHEDULED), "True")
+        message = next((condition["status"] for condition in conditions if condition["type"] == SCHEDULED), "True")
         if (message == "True") != is_scheduled(placement["spec"]):
             self._queue.add_after(key_of(placement), URGENT_DELAY)
 
@@ -182,15 +186,15 @@ def _version(obj: Object) -> int:
 
 
 def _entry(placement: Object, cluster: str) -> Object | None:
-    for one in (placement.get("status") or {}).get("clusters") or ():
-        if one["name"] == cluster:
-            found: Object = one
-            return found
+    for candidate in (placement.get("status") or {}).get("clusters") or ():
+        if candidate["name"] == cluster:
+            entry: Object = candidate
+            return entry
     return None
 
 
-def _already_reported(entry: Object | None, found: MemberStatus) -> bool:
-    return entry is not None and entry["state"] == found.state and entry.get("uid", "") == found.uid
+def _already_reported(entry: Object | None, member_status: MemberStatus) -> bool:
+    return entry is not None and entry["state"] == member_status.state and entry.get("uid", "") == member_status.uid
 
 
 def _are_all_applied(placement: Object, pending: Mapping[str, MemberStatus | None]) -> bool:
@@ -200,25 +204,27 @@ def _are_all_applied(placement: Object, pending: Mapping[str, MemberStatus | Non
     if len(pending) + len(entries) < len(wanted):
         return False
     existing = {entry["name"] for entry in entries if _is_current(spec["template"], entry)}
-    existing.update(name for name, one in pending.items() if one is not None and one.state == APPLIED)
-    return all(one["name"] in existing for one in wanted)
+    existing.update(
+        name for name, member_status in pending.items() if member_status is not None and member_status.state == APPLIED
+    )
+    return all(entry["name"] in existing for entry in wanted)
 
 
-def status_with(placement: Object, found: Mapping[str, MemberStatus | None], now: str) -> Object:
+def status_with(placement: Object, statuses: Mapping[str, MemberStatus | None], now: str) -> Object:
     """Return the status merged with the reports, without clusters that the spec no longer references. Pure."""
     before = placement.get("status") or {}
     named = clusters_of(placement)
-    entries = {one["name"]: one for one in before.get("clusters") or ()}
-    for cluster, one in found.items():
-        if one is None:
+    entries = {entry["name"]: entry for entry in before.get("clusters") or ()}
+    for cluster, member_status in statuses.items():
+        if member_status is None:
             entries.pop(cluster, None)
         else:
-            entries[cluster] = one.entry(cluster, entries.get(cluster))
+            entries[cluster] = member_status.entry(cluster, entries.get(cluster))
     # The planner needs a report of dropped fields for as long as it keeps the workload out of that cluster.
     clusters = [
-        one for name, one in sorted(entries.items()) if name in named or is_drop_current(one, placement["spec"])
+        entry for name, entry in sorted(entries.items()) if name in named or is_drop_current(entry, placement["spec"])
     ]
-    conditions = {one["type"]: one for one in before.get("conditions") or ()}
+    conditions = {condition["type"]: condition for condition in before.get("conditions") or ()}
     applied = _applied_condition(placement["spec"], clusters, conditions.pop("Applied", None), now)
     scheduled = scheduled_condition(placement["spec"], conditions.pop(SCHEDULED, None), now)
     status: Object = {**before, "clusters": clusters, "conditions": [applied, scheduled, *conditions.values()]}
@@ -227,8 +233,8 @@ def status_with(placement: Object, found: Mapping[str, MemberStatus | None], now
 
 
 def _applied_condition(spec: Object, clusters: list[Object], old: Object | None, now: str) -> Object:
-    wanted = [one["name"] for one in spec.get("clusters") or ()]
-    known = {one["name"]: one for one in clusters}
+    wanted = [entry["name"] for entry in spec.get("clusters") or ()]
+    known = {entry["name"]: entry for entry in clusters}
     lacking = [name for name in wanted if not _is_current(spec["template"], known.get(name))]
     condition: Object = {"type": "Applied", "status": "False" if lacking else "True"}
     condition["reason"] = "NotEverywhere" if lacking else "Everywhere"

@@ -140,7 +140,9 @@ class PlacementController:
             enqueue_slow=self.queue.add_slow,
             observed_deletions=self.tombstones.observed_deletions.add,
             changed=self.policies.template_changed,
-            depends_on_status=lambda one: follows_reports(one) or self.unready_pods.depends_on_status(one),
+            depends_on_status=lambda placement: (
+                follows_reports(placement) or self.unready_pods.depends_on_status(placement)
+            ),
             colocation=self.colocation.of,
         )
         self._isolated = isolated
@@ -184,7 +186,9 @@ class PlacementController:
                 continue
             reports = reports_of(placement)
             lacking = [
-                one for one in record.clusters if not is_ready(ref, one, reports.get(one.cluster, NO_REPORT), rule)
+                assignment
+                for assignment in record.clusters
+                if not is_ready(ref, assignment, reports.get(assignment.cluster, NO_REPORT), rule)
             ]
             self.reservations.reserve(ref, (), lacking, demand_of(read_as(template, rule)))
 
@@ -197,9 +201,9 @@ class PlacementController:
         if not self.reservations.has_reservation(ref):
             return
         reports, rule = reports_of(placement), self._sources.rules.of(ref.group, ref.kind)
-        for one in record_of(placement).clusters:
-            if is_ready(ref, one, reports.get(one.cluster, NO_REPORT), rule):
-                self.reservations.kept(ref, one.cluster, self._clock())
+        for assignment in record_of(placement).clusters:
+            if is_ready(ref, assignment, reports.get(assignment.cluster, NO_REPORT), rule):
+                self.reservations.kept(ref, assignment.cluster, self._clock())
 
     async def _resync(self) -> None:
         """Resync periodically, in case an event was missed."""
@@ -231,10 +235,10 @@ class PlacementController:
 
     def template(self, ref: Ref) -> Object | None:
         """Return the template to place, or None if it or its namespace is not propagated."""
-        found = self._sources.templates.get(ref)
-        if found is None or ref.namespace in ("", "default"):
-            return found
-        return found if self.tombstones.namespace_of(ref) is not None else None
+        obj = self._sources.templates.get(ref)
+        if obj is None or ref.namespace in ("", "default"):
+            return obj
+        return obj if self.tombstones.namespace_of(ref) is not None else None
 
     async def reconcile(self, ref: Ref) -> float | None:
         """Reconcile one Placement. Return the seconds until it must be replanned even without an event."""
@@ -277,8 +281,8 @@ class PlacementController:
         if moved is not None:
             await self.store.delete(moved)
         self._update_dependencies(ref, template, policy, record)
-        for one in self.rollouts.affected(ref, before, record):
-            self.queue.add_slow(one)
+        for affected in self.rollouts.affected(ref, before, record):
+            self.queue.add_slow(affected)
         await self.rollouts.prune(ref, before, record)
         return decision.again
 
@@ -319,7 +323,7 @@ class PlacementController:
     ) -> frozenset[Ref]:
         """Return an object's dependencies, including those of the revisions that its clusters still run."""
         held = held_templates(template, record) if template is not None else ()
-        return frozenset().union(*(self.related.needed(ref, one, policy) for one in (template, *held)))
+        return frozenset().union(*(self.related.needed(ref, version, policy) for version in (template, *held)))
 
     def _update_dependencies(
         self, ref: Ref, template: Object | None, policy: PropagationPolicy | None, record: Record | None
@@ -328,11 +332,11 @@ class PlacementController:
         needed = self.dependencies.needed_by(ref) if template is None else None
         if not needed:
             needed = self._needed(ref, template, policy, record)
-        for one in self.dependencies.put(ref, needed, record.holders() if record is not None else ()):
-            self.queue.add(one)
+        for dependency in self.dependencies.put(ref, needed, record.holders() if record is not None else ()):
+            self.queue.add(dependency)
 
     def _count(self, before: Record | None, after: Record) -> None:
-        known = {one.cluster for one in before.evicting} if before is not None else set[str]()
-        for one in after.evicting:
-            if one.cluster not in known:
-                metrics.EVICTIONS.inc(one.reason)
+        known = {eviction.cluster for eviction in before.evicting} if before is not None else set[str]()
+        for started in after.evicting:
+            if started.cluster not in known:
+                metrics.EVICTIONS.inc(started.reason)

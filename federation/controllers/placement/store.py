@@ -65,17 +65,17 @@ class PlacementStore:
         if not self._newest and not self._deleted:
             return listed
         keys = dict.fromkeys([*map(key_of, listed), *self._newest])
-        return [one for key in keys if (one := self._get_newest(key)) is not None]
+        return [placement for key in keys if (placement := self._get_newest(key)) is not None]
 
     def reports(self, stored: Object) -> dict[str, Report]:
         """Return the member reports, omitting Gone reports about an earlier tombstone for the same copy."""
-        found, stale = reports_of(stored), self._stale_reports.get(key_of(stored))
+        reported, stale = reports_of(stored), self._stale_reports.get(key_of(stored))
         if not stale:
-            return found
+            return reported
         now = self._clock()
         return {
             cluster: report
-            for cluster, report in found.items()
+            for cluster, report in reported.items()
             if report.state != GONE or stale.get((cluster, report.uid), 0.0) < now
         }
 
@@ -159,12 +159,14 @@ class PlacementStore:
 
     def _record_stale_reports(self, key: Key, stored: Object, record: Record) -> None:
         """Detect a leftover Gone report for a copy that was deleted, recreated and is now deleted again."""
-        before = {(one.cluster, one.uid) for one in record_of(stored).tombstones}
+        before = {(earlier.cluster, earlier.uid) for earlier in record_of(stored).tombstones}
         reports = reports_of(stored)
-        for one in record.tombstones:
-            report = reports.get(one.cluster, NO_REPORT)
-            if (one.cluster, one.uid) not in before and (report.state, report.uid) == (GONE, one.uid):
-                self._stale_reports.setdefault(key, {})[one.cluster, one.uid] = self._clock() + STALE_REPORT_SECONDS
+        for tombstone in record.tombstones:
+            report = reports.get(tombstone.cluster, NO_REPORT)
+            if (tombstone.cluster, tombstone.uid) not in before and (report.state, report.uid) == (GONE, tombstone.uid):
+                self._stale_reports.setdefault(key, {})[tombstone.cluster, tombstone.uid] = (
+                    self._clock() + STALE_REPORT_SECONDS
+                )
 
     def _clear_stale_reports(self, key: Key, placement: Object) -> None:
         stale, reports = self._stale_reports[key], reports_of(placement)

@@ -41,10 +41,10 @@ class KindRuleStatuses:
         rule = self._rules.get(key)
         if rule is None:
             return
-        found = accepted_condition(rule, self._index.fault(key.name), utc_now())
-        if found is None:
+        condition = accepted_condition(rule, self._index.fault(key.name), utc_now())
+        if condition is None:
             return
-        body = {"metadata": {"uid": rule["metadata"]["uid"]}, "status": {"conditions": [found]}}
+        body = {"metadata": {"uid": rule["metadata"]["uid"]}, "status": {"conditions": [condition]}}
         try:
             await self._client.patch(KIND_RULES, key.name, body, subresource="status")
         except NotFound:
@@ -57,7 +57,7 @@ def accepted_condition(rule: Object, error: str, now: dt.datetime) -> Object | N
     generation = rule["metadata"].get("generation")
     wanted = {"type": ACCEPTED, "status": status, "reason": reason, "message": error[:_MESSAGE]}
     known = (rule.get("status") or {}).get("conditions") or ()
-    before: Object = next((one for one in known if one["type"] == ACCEPTED), {})
+    before: Object = next((condition for condition in known if condition["type"] == ACCEPTED), {})
     if all(before.get(name) == value for name, value in wanted.items()):
         return None if before.get("observedGeneration") == generation else before | {"observedGeneration": generation}
     since = before.get("lastTransitionTime") if before.get("status") == status else format_time(now)

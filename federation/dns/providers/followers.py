@@ -105,14 +105,14 @@ class Followers:
 
 
 async def _group(server: Server, name: str) -> tuple[str, Group]:
-    found: Group = {}
+    group: Group = {}
     for rtype in TYPES:
         why, records = await _query(server, name, rtype)
         if why:
             return why, {}
         if records:
-            found[rtype] = RecordSet(name, rtype, records[0][0], tuple(Target(value) for _, value in records))
-    return "", found
+            group[rtype] = RecordSet(name, rtype, records[0][0], tuple(Target(value) for _, value in records))
+    return "", group
 
 
 async def _query(server: Server, name: str, rtype: str) -> tuple[str, list[tuple[int, str]]]:

@@ -83,9 +83,9 @@ class Rfc2136Provider:
         query.use_tsig(self._key())
         answer = await self._exchange(query)
         if answer.rcode() != dns.rcode.NOERROR or not answer.flags & dns.flags.AA or not answer.answer:
-            what = dns.rcode.to_text(answer.rcode())
+            rcode = dns.rcode.to_text(answer.rcode())
             raise ProviderError(
-                f"{self._primary} answers {what} for the SOA of {self._zone}: is it the zone's primary?"
+                f"{self._primary} answers {rcode} for the SOA of {self._zone}: is it the zone's primary?"
             )
         warnings = list(await self._followers.check(self._zone))
         signed = answer.tsig[0].time_signed if answer.tsig else unix_time()
@@ -103,8 +103,12 @@ class Rfc2136Provider:
     async def observe(self, names: Iterable[str]) -> Mapping[str, Observed]:
         """Read the names from the primary with signed queries over a few connections."""
         wanted = list(dict.fromkeys(names))
-        found = await asyncio.gather(*(self._observe(name) for name in wanted))
-        return {name: one for name, one in zip(wanted, found, strict=True) if one.group or one.owner}
+        observed = await asyncio.gather(*(self._observe(name) for name in wanted))
+        return {
+            name: observation
+            for name, observation in zip(wanted, observed, strict=True)
+            if observation.group or observation.owner
+        }
 
     async def apply(self, changes: Iterable[Change]) -> Mapping[str, str]:
         """Apply the changes. A rejected name does not block the others."""
@@ -164,8 +168,8 @@ class Rfc2136Provider:
         query.use_tsig(self._key())
         answer = await self._exchange(query)
         if answer.rcode() not in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
-            what = dns.rcode.to_text(answer.rcode())
-            raise ProviderError(f"{self._primary} answers {what} for {name} {rtype}; is it the primary of this zone?")
+            rcode = dns.rcode.to_text(answer.rcode())
+            raise ProviderError(f"{self._primary} answers {rcode} for {name} {rtype}; is it the primary of this zone?")
         if not answer.flags & dns.flags.AA:
             raise ProviderError(f"{self._primary} is not authoritative for {name}")
         rrset = answer.get_rrset(

@@ -62,12 +62,19 @@ class _Work:
 
     @property
     def changes(self) -> list[dict[str, object]]:
-        steps = [*(("DELETE", one) for one in self.before), *(("CREATE", one) for one in self.after)]
-        return [{"Action": action, "ResourceRecordSet": one} for action, one in steps]
+        steps = [
+            *(("DELETE", record_set) for record_set in self.before),
+            *(("CREATE", record_set) for record_set in self.after),
+        ]
+        return [{"Action": action, "ResourceRecordSet": record_set} for action, record_set in steps]
 
     @property
     def size(self) -> tuple[int, int]:
-        values = [each["Value"] for one in (*self.before, *self.after) for each in one.get("ResourceRecords") or ()]
+        values = [
+            record["Value"]
+            for record_set in (*self.before, *self.after)
+            for record in record_set.get("ResourceRecords") or ()
+        ]
         return len(values), sum(map(len, values))
 
 
@@ -99,8 +106,12 @@ class Route53Provider:
 
     def omitted(self, group: Group) -> str:
         """See Provider."""
-        found = records.uncheckable_addresses(group)
-        return f"Route53 checks no private addresses, and treats these as healthy: {', '.join(found)}" if found else ""
+        addresses = records.uncheckable_addresses(group)
+        return (
+            f"Route53 checks no private addresses, and treats these as healthy: {', '.join(addresses)}"
+            if addresses
+            else ""
+        )
 
     async def check(self) -> Sequence[str]:
         """Check that the zone exists and is readable."""
@@ -113,11 +124,11 @@ class Route53Provider:
     async def _zone(self) -> str:
         if self._zone_id:
             return self._zone_id
-        found = await self._api.zones(self._settings.zone)
-        wanted = [one for one in found if bool(one["Config"].get("PrivateZone")) == self._settings.private]
+        zones = await self._api.zones(self._settings.zone)
+        wanted = [zone for zone in zones if bool(zone["Config"].get("PrivateZone")) == self._settings.private]
         kind = "private" if self._settings.private else "public"
         if len(wanted) != 1:
-            ids = ", ".join(one["Id"].removeprefix("/hostedzone/") for one in wanted) or "none"
+            ids = ", ".join(zone["Id"].removeprefix("/hostedzone/") for zone in wanted) or "none"
             raise ProviderError(f"Route53 has these {kind} zones {self._settings.zone}: {ids}; select one by its ID")
         self._zone_id = wanted[0]["Id"].removeprefix("/hostedzone/")
         return self._zone_id
@@ -126,21 +137,21 @@ class Route53Provider:
         """See Provider."""
         async with self._busy:
             await self._refresh_cache()
-            found = {name: await self._observed_records(name) for name in dict.fromkeys(names)}
-        return {name: one for name, one in found.items() if one.group or one.owner}
+            observed = {name: await self._observed_records(name) for name in dict.fromkeys(names)}
+        return {name: observation for name, observation in observed.items() if observation.group or observation.owner}
 
     async def _refresh_cache(self) -> None:
         if monotonic() < self._until:
             return
         started, sets = monotonic(), dict[str, list[Set]]()
-        async for one in self._api.record_sets(await self._zone()):
-            sets.setdefault(records.name_of(one), []).append(one)
+        async for record_set in self._api.record_sets(await self._zone()):
+            sets.setdefault(records.name_of(record_set), []).append(record_set)
         # Cache a zone for longer if it is slow to list.
         self._sets, self._until = sets, monotonic() + max(CACHE_SECONDS, 10 * (monotonic() - started))
 
     async def _observed_records(self, name: str) -> Observed:
-        for one in self._sets.get(name, ()):
-            identity = one.get("HealthCheckId")
+        for record_set in self._sets.get(name, ()):
+            identity = record_set.get("HealthCheckId")
             if identity and identity not in self._checks:
                 try:
                     config = (await self._api.call("get_health_check", HealthCheckId=identity))["HealthCheck"]
@@ -155,7 +166,10 @@ class Route53Provider:
 
     def _owner(self, name: str) -> Owner | None:
         texts = [
-            text for one in self._sets.get(owner_name(name), ()) if one["Type"] == "TXT" for text in records.texts(one)
+            text
+            for record_set in self._sets.get(owner_name(name), ())
+            if record_set["Type"] == "TXT"
+            for text in records.texts(record_set)
         ]
         return next((owner for text in texts if (owner := read_owner(text))), None)
 
@@ -166,11 +180,11 @@ class Route53Provider:
             await self._refresh_cache()
             work = []
             for change in changes:
-                found = await self._prepare(change)
-                if isinstance(found, str):
-                    refused[change.name] = found
+                prepared = await self._prepare(change)
+                if isinstance(prepared, str):
+                    refused[change.name] = prepared
                 else:
-                    work.append(found)
+                    work.append(prepared)
             for batch in _batches(work):
                 refused.update(await self._submit(batch))
         return refused
@@ -186,8 +200,8 @@ class Route53Provider:
             return f"{name} was changed by a later leader; this one must not write any more"
         if before is not None and before.federation != settings.federation:
             return f"{name} belongs to federation {before.federation}"
-        old = [one for one in self._sets.get(name, ()) if one["Type"] in records.MANAGED]
-        marks = [one for one in self._sets.get(owner_name(name), ()) if one["Type"] == "TXT"]
+        old = [record_set for record_set in self._sets.get(name, ()) if record_set["Type"] in records.MANAGED]
+        marks = [record_set for record_set in self._sets.get(owner_name(name), ()) if record_set["Type"] == "TXT"]
         if before is None and (old or marks):
             return f"{name} has another owner"
         if before is not None and self._owner(name) != before:
@@ -202,7 +216,7 @@ class Route53Provider:
         return _Work(change, (*old, *marks), tuple(after))
 
     async def _submit(self, batch: Sequence[_Work]) -> dict[str, str]:
-        changes = [one for work in batch for one in work.changes]
+        changes = [change for work in batch for change in work.changes]
         try:
             answer = await self._api.call(
                 "change_resource_record_sets", HostedZoneId=await self._zone(), ChangeBatch={"Changes": changes}
@@ -224,24 +238,27 @@ class Route53Provider:
         for work in batch:
             name = work.change.name
             for at in (name, owner_name(name)):
-                kept = [one for one in self._sets.get(at, ()) if one not in work.before]
-                self._sets[at] = [*kept, *(one for one in work.after if records.name_of(one) == at)]
+                kept = [record_set for record_set in self._sets.get(at, ()) if record_set not in work.before]
+                self._sets[at] = [
+                    *kept,
+                    *(record_set for record_set in work.after if records.name_of(record_set) == at),
+                ]
             await self._delete_checks(work.before, work.after)
         return {}
 
     async def _make_checks(self, name: str, group: Group, old: Sequence[Set], generation: int) -> dict[str, str]:
         """Return the health check ID for each cluster, reusing existing checks."""
-        present = [str(one.get("HealthCheckId")) for one in old]
+        present = [str(record_set.get("HealthCheckId")) for record_set in old]
         existing = {self._checks[identity]: identity for identity in present if identity in self._checks}
-        found = {}
-        for cluster, (address, how) in records.clusters_to_check(group).items():
-            check = Check(address, how, "" if how.protocol == "TCP" else name)
+        check_ids = {}
+        for cluster, (address, health_check) in records.clusters_to_check(group).items():
+            check = Check(address, health_check, "" if health_check.protocol == "TCP" else name)
             if check not in existing:
-                what = repr((self._settings.federation, name, cluster, check, generation))
-                existing[check] = await self._make_check(check, hashlib.sha256(what.encode()).hexdigest()[:60])
+                check_key = repr((self._settings.federation, name, cluster, check, generation))
+                existing[check] = await self._make_check(check, hashlib.sha256(check_key.encode()).hexdigest()[:60])
                 self._checks[existing[check]] = check
-            found[cluster] = existing[check]
-        return found
+            check_ids[cluster] = existing[check]
+        return check_ids
 
     async def _make_check(self, check: Check, reference: str) -> str:
         """
@@ -250,20 +267,20 @@ class Route53Provider:
         The caller reference makes this idempotent, so a crash leaks no check. The reference of a deleted check is
         unusable for days, in which case a random one is used.
         """
-        for one in (reference, uuid.uuid4().hex):
+        for caller_reference in (reference, uuid.uuid4().hex):
             try:
-                made = await self._api.call(
-                    "create_health_check", CallerReference=one, HealthCheckConfig=_check_config(check)
+                created = await self._api.call(
+                    "create_health_check", CallerReference=caller_reference, HealthCheckConfig=_check_config(check)
                 )
-                return str(made["HealthCheck"]["Id"])
+                return str(created["HealthCheck"]["Id"])
             except RefusedCall as error:
-                if error.code != _REFERENCE_USED or one != reference:
+                if error.code != _REFERENCE_USED or caller_reference != reference:
                     raise
         raise AssertionError("unreachable")
 
     async def _delete_checks(self, of: Iterable[Set], but: Iterable[Set]) -> None:
         """Delete the health checks that the first sets reference and the second do not."""
-        unused, used = ({one.get("HealthCheckId") for one in sets} for sets in (of, but))
+        unused, used = ({record_set.get("HealthCheckId") for record_set in sets} for sets in (of, but))
         for identity in unused - used - {None}:
             try:
                 await self._api.call("delete_health_check", HealthCheckId=identity)
@@ -293,27 +310,31 @@ class Route53Provider:
 
 
 def _batches(work: Sequence[_Work]) -> list[list[_Work]]:
-    found: list[list[_Work]] = []
+    batches: list[list[_Work]] = []
     count = characters = 0
-    for one in work:
-        more, longer = one.size
-        if not found or count + more > MAX_RECORDS or characters + longer > MAX_CHARACTERS:
-            found.append([])
+    for item in work:
+        more, longer = item.size
+        if not batches or count + more > MAX_RECORDS or characters + longer > MAX_CHARACTERS:
+            batches.append([])
             count = characters = 0
-        found[-1].append(one)
+        batches[-1].append(item)
         count, characters = count + more, characters + longer
-    return found
+    return batches
 
 
 def _check_config(check: Check) -> dict[str, object]:
-    how = check.how
-    site = {"ResourcePath": how.path, "FullyQualifiedDomainName": check.host} if how.protocol != "TCP" else {}
+    health_check = check.how
+    site = (
+        {"ResourcePath": health_check.path, "FullyQualifiedDomainName": check.host}
+        if health_check.protocol != "TCP"
+        else {}
+    )
     return {
         "IPAddress": check.address,
-        "Port": how.port,
-        "Type": how.protocol,
-        "RequestInterval": how.interval,
-        "FailureThreshold": how.failures,
+        "Port": health_check.port,
+        "Type": health_check.protocol,
+        "RequestInterval": health_check.interval,
+        "FailureThreshold": health_check.failures,
         **site,
     }
 
@@ -323,5 +344,5 @@ def _read_check(config: Mapping[str, object]) -> Check:
         int(str(config.get(key, default)))
         for key, default in (("Port", 80), ("RequestInterval", 30), ("FailureThreshold", 3))
     )
-    how = HealthCheck(str(config.get("Type")), port, str(config.get("ResourcePath") or ""), interval, failures)
-    return Check(str(config.get("IPAddress") or ""), how, str(config.get("FullyQualifiedDomainName") or ""))
+    health_check = HealthCheck(str(config.get("Type")), port, str(config.get("ResourcePath") or ""), interval, failures)
+    return Check(str(config.get("IPAddress") or ""), health_check, str(config.get("FullyQualifiedDomainName") or ""))

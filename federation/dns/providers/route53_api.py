@@ -106,25 +106,25 @@ class Route53Api:
         if self._credentials_file is None:
             return None
         try:
-            found = self._credentials_file.stat()
+            info = self._credentials_file.stat()
         except OSError as error:
             raise ProviderError(f"cannot read the credentials in {self._credentials_file}: {error.strerror}") from error
-        return found.st_mtime_ns, found.st_ino
+        return info.st_mtime_ns, info.st_ino
 
     def _credentials(self) -> dict[str, str]:
         """Return the file's credentials, which override the environment. Raises ProviderError without their content."""
         if self._credentials_file is None:
             return {}
         try:
-            found = botocore.credentials.SharedCredentialProvider(
+            credentials = botocore.credentials.SharedCredentialProvider(
                 str(self._credentials_file), "default", ini_parser=_profiles
             ).load()
         except (botocore.exceptions.BotoCoreError, configparser.Error, ValueError):
-            found = None
-        if found is None:
+            credentials = None
+        if credentials is None:
             raise ProviderError(f"{self._credentials_file} has no profile [default] with a key and its secret")
-        login = {"aws_access_key_id": found.access_key, "aws_secret_access_key": found.secret_key}
-        return {**login, "aws_session_token": found.token} if found.token else login
+        login = {"aws_access_key_id": credentials.access_key, "aws_secret_access_key": credentials.secret_key}
+        return {**login, "aws_session_token": credentials.token} if credentials.token else login
 
     async def _wait_for_turn(self) -> None:
         async with self._turn:
@@ -139,8 +139,8 @@ class Route53Api:
         start: dict[str, str] = {}
         while True:
             page = await self.call("list_resource_record_sets", HostedZoneId=zone_id, MaxItems=PAGE, **start)
-            for one in page["ResourceRecordSets"]:
-                yield one
+            for record_set in page["ResourceRecordSets"]:
+                yield record_set
             if not page["IsTruncated"]:
                 return
             start = {"StartRecordName": page["NextRecordName"], "StartRecordType": page["NextRecordType"]}
@@ -149,12 +149,12 @@ class Route53Api:
 
     async def zones(self, name: str) -> Sequence[dict[str, Any]]:
         """Return the public and private hosted zones with exactly this name. The API lists zones in name order."""
-        wanted, found = f"{name}.", []
+        wanted, matching = f"{name}.", []
         start: dict[str, str] = {"DNSName": wanted}
         while True:
             page = await self.call("list_hosted_zones_by_name", **start)
-            here = [one for one in page["HostedZones"] if one["Name"] == wanted]
-            found += here
-            if not page.get("IsTruncated") or len(here) < len(page["HostedZones"]):
-                return found
+            on_page = [zone for zone in page["HostedZones"] if zone["Name"] == wanted]
+            matching += on_page
+            if not page.get("IsTruncated") or len(on_page) < len(page["HostedZones"]):
+                return matching
             start = {"DNSName": page["NextDNSName"], "HostedZoneId": page["NextHostedZoneId"]}

@@ -61,7 +61,7 @@ def _default_file(home: Home) -> Path:
 
 async def _set_sequences(home: Home, change: Callable[[int], int]) -> None:
     async with asyncio.timeout(API_SECONDS), control_plane.client(home) as api:
-        pending = [one["metadata"]["name"] for one in (await api.list(CLUSTERS))["items"]]
+        pending = [item["metadata"]["name"] for item in (await api.list(CLUSTERS))["items"]]
         while pending:
             with contextlib.suppress(Conflict):
                 with contextlib.suppress(NotFound):

@@ -51,69 +51,77 @@ class Contradiction(Exception):
         self.refs = refs
 
 
-async def adopt(federation: ApiClient, found: Survey, *, prefer: Sequence[str] = ()) -> None:
+async def adopt(federation: ApiClient, surveyed: Survey, *, prefer: Sequence[str] = ()) -> None:
     """Change the store to match the members. Raises Contradiction or ApiError."""
-    running = [one for one in found.objects if one.copies]
-    wanted = {one.ref: one.adopted(prefer) for one in running}
+    running = [obj for obj in surveyed.objects if obj.copies]
+    wanted = {obj.ref: obj.adopted(prefer) for obj in running}
     if contradictory := [ref for ref, template in wanted.items() if template is None]:
         raise Contradiction(contradictory)
 
     stored: dict[Ref, Object] = {}
 
-    async def store(one: Comparison) -> None:
-        if one.template is None or differs(one.template, wanted[one.ref]):
-            stored[one.ref] = await _store(federation, one, wanted[one.ref] or {})
+    async def store(comparison: Comparison) -> None:
+        if comparison.template is None or differs(comparison.template, wanted[comparison.ref]):
+            stored[comparison.ref] = await _store(federation, comparison, wanted[comparison.ref] or {})
 
-    async def link(one: Comparison) -> None:
-        rollout = rollout_of((one.placement or {"spec": {}})["spec"].get("rollout"))
-        is_changed = one.ref in stored or (rollout is not None and rollout.phase != COMPLETE)
-        await _link(federation, found, one, stored.get(one.ref) or one.template or {}, is_changed=is_changed)
+    async def link(comparison: Comparison) -> None:
+        rollout = rollout_of((comparison.placement or {"spec": {}})["spec"].get("rollout"))
+        is_changed = comparison.ref in stored or (rollout is not None and rollout.phase != COMPLETE)
+        await _link(
+            federation,
+            surveyed,
+            comparison,
+            stored.get(comparison.ref) or comparison.template or {},
+            is_changed=is_changed,
+        )
 
     await _in_order(running, store)
     await asyncio.sleep(SETTLE_SECONDS if stored else 0)  # no Placement shows when a Secret's change has been seen
     await _in_order(running, link)
-    await _in_order(_deleted(found.objects), lambda one: _delete_template(federation, one, "Background"), reverse=True)
-    await _end_hold(federation, found)
+    await _in_order(
+        _deleted(surveyed.objects), lambda obj: _delete_template(federation, obj, "Background"), reverse=True
+    )
+    await _end_hold(federation, surveyed)
 
 
-async def overwrite(federation: ApiClient, found: Survey, *, prune: bool = False) -> None:
+async def overwrite(federation: ApiClient, surveyed: Survey, *, prune: bool = False) -> None:
     """Let the store win. Unknown copies stay as unmanaged objects, or are deleted with `prune`. Raises ApiError."""
 
-    async def drop(one: Comparison) -> None:
-        for name, live in one.copies.items():
-            member = found.held[name]
+    async def drop(comparison: Comparison) -> None:
+        for name, live in comparison.copies.items():
+            member = surveyed.held[name]
             if prune:
-                await remove_copy(member, one.resource, live["metadata"], "was pruned after a restore")
+                await remove_copy(member, comparison.resource, live["metadata"], "was pruned after a restore")
             else:
-                await _retried(partial(_release, member, one), Conflict)
+                await _retried(partial(_release, member, comparison), Conflict)
 
-    known = [one for one in found.objects if one.copies and one.template is not None]
-    await _in_order(known, lambda one: _link(federation, found, one, one.template or {}, is_changed=False))
-    await _in_order([one for one in found.objects if one.template is None], drop, reverse=True)
-    await _end_hold(federation, found)
+    known = [obj for obj in surveyed.objects if obj.copies and obj.template is not None]
+    await _in_order(known, lambda obj: _link(federation, surveyed, obj, obj.template or {}, is_changed=False))
+    await _in_order([obj for obj in surveyed.objects if obj.template is None], drop, reverse=True)
+    await _end_hold(federation, surveyed)
 
 
 def _deleted(objects: Sequence[Comparison]) -> list[Comparison]:
     """Return the templates to delete, without Namespaces and CRDs whose deletion would take other templates along."""
-    kept = [one for one in objects if not one.was_deleted()]
-    needed = {Ref(*NAMESPACE, "", one.ref.namespace) for one in kept}
-    needed |= {Ref(*DEFINITION, "", one.resource.qualified) for one in kept}
-    return [one for one in objects if one.was_deleted() and one.ref not in needed]
+    kept = [obj for obj in objects if not obj.was_deleted()]
+    needed = {Ref(*NAMESPACE, "", obj.ref.namespace) for obj in kept}
+    needed |= {Ref(*DEFINITION, "", obj.resource.qualified) for obj in kept}
+    return [obj for obj in objects if obj.was_deleted() and obj.ref not in needed]
 
 
 async def _in_order(
-    objects: Iterable[Comparison], do: Callable[[Comparison], Awaitable[None]], *, reverse: bool = False
+    objects: Iterable[Comparison], action: Callable[[Comparison], Awaitable[None]], *, reverse: bool = False
 ) -> None:
     """Process the objects in the order of creation. An autoscaler precedes the workload whose replicas it owns."""
 
-    def order(one: Comparison) -> int:
-        kind = ("", "ConfigMap") if one.ref[:2] == AUTOSCALER else one.ref[:2]
+    def order(comparison: Comparison) -> int:
+        kind = ("", "ConfigMap") if comparison.ref[:2] == AUTOSCALER else comparison.ref[:2]
         return rank({"apiVersion": f"{kind[0]}/v1".lstrip("/"), "kind": kind[1]})
 
     for _, group in groupby(sorted(objects, key=order, reverse=reverse), key=order):
-        some = list(group)
-        for start in range(0, len(some), CONCURRENCY):
-            await asyncio.gather(*map(do, some[start : start + CONCURRENCY]))
+        batch = list(group)
+        for start in range(0, len(batch), CONCURRENCY):
+            await asyncio.gather(*map(action, batch[start : start + CONCURRENCY]))
 
 
 async def _retried(attempt: Callable[[], Awaitable[T]], *errors: type[ApiError]) -> T:
@@ -130,21 +138,21 @@ async def _retried(attempt: Callable[[], Awaitable[T]], *errors: type[ApiError])
 # Templates.
 
 
-async def _store(federation: ApiClient, one: Comparison, template: Object) -> Object:
+async def _store(federation: ApiClient, comparison: Comparison, template: Object) -> Object:
     async def update() -> Object:
-        present = await federation.get(one.resource, one.ref.name, namespace=one.ref.namespace)
+        present = await federation.get(comparison.resource, comparison.ref.name, namespace=comparison.ref.namespace)
         version = {"resourceVersion": present["metadata"]["resourceVersion"]}
-        return await federation.update(one.resource, {**template, "metadata": template["metadata"] | version})
+        return await federation.update(comparison.resource, {**template, "metadata": template["metadata"] | version})
 
-    if one.template is not None:
+    if comparison.template is not None:
         try:
             return await _retried(update, Conflict)
         except Invalid:  # an immutable field differs, because the object was recreated after the backup
-            await _check_creatable(federation, one, template := _as_new(template))
-            await _delete_template(federation, one, "Orphan")
+            await _check_creatable(federation, comparison, template := _as_new(template))
+            await _delete_template(federation, comparison, "Orphan")
     # A new CRD is not served immediately, and the previous template may still be terminating.
-    transient = (NotFound,) if one.template is None else (AlreadyExists,)
-    return await _retried(partial(federation.create, one.resource, template), *transient)
+    transient = (NotFound,) if comparison.template is None else (AlreadyExists,)
+    return await _retried(partial(federation.create, comparison.resource, template), *transient)
 
 
 def _as_new(template: Object) -> Object:
@@ -152,63 +160,78 @@ def _as_new(template: Object) -> Object:
     return {**template, "metadata": {name: value for name, value in template["metadata"].items() if name in kept}}
 
 
-async def _check_creatable(federation: ApiClient, one: Comparison, template: Object) -> None:
+async def _check_creatable(federation: ApiClient, comparison: Comparison, template: Object) -> None:
     """Raise Invalid if the template is invalid in itself, before its predecessor is deleted."""
     with contextlib.suppress(AlreadyExists):
-        await federation.create(one.resource, template, params={"dryRun": "All"})
+        await federation.create(comparison.resource, template, params={"dryRun": "All"})
 
 
-async def _delete_template(federation: ApiClient, one: Comparison, propagation: str) -> None:
-    options = {"propagationPolicy": propagation, "preconditions": {"uid": (one.template or {})["metadata"]["uid"]}}
+async def _delete_template(federation: ApiClient, comparison: Comparison, propagation: str) -> None:
+    options = {
+        "propagationPolicy": propagation,
+        "preconditions": {"uid": (comparison.template or {})["metadata"]["uid"]},
+    }
     with contextlib.suppress(NotFound):
-        await federation.delete(one.resource, one.ref.name, namespace=one.ref.namespace, options=options)
+        await federation.delete(
+            comparison.resource, comparison.ref.name, namespace=comparison.ref.namespace, options=options
+        )
 
 
 # Copies and Placements.
 
 
-async def _release(member: ApiClient, one: Comparison) -> None:
+async def _release(member: ApiClient, comparison: Comparison) -> None:
     with contextlib.suppress(NotFound):
-        live = await member.get(one.resource, one.ref.name, namespace=one.ref.namespace)
-        await member.patch(one.resource, one.ref.name, release_patch(live), namespace=one.ref.namespace)
-
-
-async def _link(federation: ApiClient, found: Survey, one: Comparison, template: Object, *, is_changed: bool) -> None:
-    """Make the copies those of the template, and make the Placement assign what runs."""
-    metadata = template["metadata"]
-    for name, live in one.copies.items():
-        copy = copy_of(live)
-        if copy.template_uid != metadata["uid"] or copy.template_generation > (metadata.get("generation") or 0):
-            patch = relink_patch(copy.uid, metadata["uid"])
-            await found.held[name].patch(one.resource, one.ref.name, patch, namespace=one.ref.namespace)
-    if is_changed or one.running != one.recorded:
-        await _retried(
-            lambda: _start_from_running(federation, one, template, is_changed=is_changed), NotFound, Conflict
+        live = await member.get(comparison.resource, comparison.ref.name, namespace=comparison.ref.namespace)
+        await member.patch(
+            comparison.resource, comparison.ref.name, release_patch(live), namespace=comparison.ref.namespace
         )
 
 
-async def _start_from_running(federation: ApiClient, one: Comparison, template: Object, *, is_changed: bool) -> None:
+async def _link(
+    federation: ApiClient, surveyed: Survey, comparison: Comparison, template: Object, *, is_changed: bool
+) -> None:
+    """Make the copies those of the template, and make the Placement assign what runs."""
+    metadata = template["metadata"]
+    for name, live in comparison.copies.items():
+        copy = copy_of(live)
+        if copy.template_uid != metadata["uid"] or copy.template_generation > (metadata.get("generation") or 0):
+            patch = relink_patch(copy.uid, metadata["uid"])
+            await surveyed.held[name].patch(
+                comparison.resource, comparison.ref.name, patch, namespace=comparison.ref.namespace
+            )
+    if is_changed or comparison.running != comparison.recorded:
+        await _retried(
+            lambda: _start_from_running(federation, comparison, template, is_changed=is_changed), NotFound, Conflict
+        )
+
+
+async def _start_from_running(
+    federation: ApiClient, comparison: Comparison, template: Object, *, is_changed: bool
+) -> None:
     """Rewrite the Placement. The placement controller then plans from it, and moves only what the policy requires."""
-    resource, key = placement_resource(one.ref), placement_key(one.ref)
+    resource, key = placement_resource(comparison.ref), placement_key(comparison.ref)
     placement = await federation.get(resource, key.name, namespace=key.namespace)
     spec, metadata = placement["spec"], template["metadata"]
     planned = spec["template"]
     if planned.get("uid") != metadata["uid"] or (planned.get("generation") or 0) < (metadata.get("generation") or 0):
-        raise Conflict(f"{one.ref} has not been placed; check that the federation's controller manager is running")
-    held, now = one.surroundings.held, format_time(utc_now())
-    evicting = [entry for entry in spec.get("evicting") or () if entry["name"] not in {*held, *one.running}]
+        raise Conflict(
+            f"{comparison.ref} has not been placed; check that the federation's controller manager is running"
+        )
+    held, now = comparison.surroundings.held, format_time(utc_now())
+    evicting = [entry for entry in spec.get("evicting") or () if entry["name"] not in {*held, *comparison.running}]
     tombstones = [entry for entry in spec.get("tombstones") or () if entry["cluster"] not in held]
     # Since the survey, the controller may have assigned the object to a member that is not held.
     others = (
         clusters_of(placement)
-        - {*held, *one.running}
+        - {*held, *comparison.running}
         - clusters_of({"spec": {"evicting": evicting, "tombstones": tombstones}})
     )
     tombstones += [
         {"cluster": name, "uid": metadata["uid"], "why": NOT_SELECTED, "since": now} for name in sorted(others)
     ]
     lists = {
-        "clusters": [one.running[name] for name in sorted(one.running)],
+        "clusters": [comparison.running[name] for name in sorted(comparison.running)],
         "evicting": evicting,
         "tombstones": tombstones,
     }
@@ -216,15 +239,15 @@ async def _start_from_running(federation: ApiClient, one: Comparison, template: 
     dropped = {"where", "displaced", *lists, *(["rollout"] if is_changed else [])}
     wanted = {name: value for name, value in spec.items() if name not in dropped}
     await federation.update(
-        resource, {**placement, "spec": wanted | {name: some for name, some in lists.items() if some}}
+        resource, {**placement, "spec": wanted | {name: entries for name, entries in lists.items() if entries}}
     )
 
 
-async def _end_hold(federation: ApiClient, found: Survey) -> None:
+async def _end_hold(federation: ApiClient, surveyed: Survey) -> None:
     async def end(name: str) -> None:
-        mark, cluster = await read_mark(found.held[name]), await federation.get(CLUSTERS, name)
+        mark, cluster = await read_mark(surveyed.held[name]), await federation.get(CLUSTERS, name)
         await set_sequence(federation, cluster, max(mark.sequence if mark else 0, sequence_of(cluster)) + 1)
 
-    await asyncio.sleep(SETTLE_SECONDS if found.held else 0)
-    for name in found.held:
+    await asyncio.sleep(SETTLE_SECONDS if surveyed.held else 0)
+    for name in surveyed.held:
         await _retried(partial(end, name), Conflict)

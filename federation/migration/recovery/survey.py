@@ -37,28 +37,29 @@ class Survey:
 
     def differences(self) -> list[Difference]:
         return sorted(
-            (one for obj in self.objects for one in obj.differences()), key=lambda one: (one.ref, one.cluster)
+            (difference for obj in self.objects for difference in obj.differences()),
+            key=lambda difference: (difference.ref, difference.cluster),
         )
 
 
 async def survey(federation: ApiClient, members: Mapping[str, ApiClient]) -> Survey:
     """Compare the store with the held members. Raises ApiError if the federation cannot be read."""
-    found, own_id = Survey(), await federation_id(federation)
-    kinds = [one for one in (await preferred_resources(federation))[0] if is_propagated_kind(one)]
+    surveyed, own_id = Survey(), await federation_id(federation)
+    kinds = [resource for resource in (await preferred_resources(federation))[0] if is_propagated_kind(resource)]
     copies: dict[str, list[tuple[Resource, Object]]] = {}
 
     async def read(name: str, member: ApiClient) -> None:
         try:
             if await _is_held(federation, name, member, own_id):
                 copies[name] = await _copies(member, kinds)
-                found.held[name] = member
+                surveyed.held[name] = member
         except (ApiError, TimeoutError) as error:
-            found.skipped[name] = str(error) or "the request timed out"
+            surveyed.skipped[name] = str(error) or "the request timed out"
 
     await asyncio.gather(*(read(name, member) for name, member in members.items()))
-    if found.held:
-        found.objects = await _compare(federation, kinds, copies)
-    return found
+    if surveyed.held:
+        surveyed.objects = await _compare(federation, kinds, copies)
+    return surveyed
 
 
 async def _is_held(federation: ApiClient, name: str, member: ApiClient, own_id: str) -> bool:
@@ -81,13 +82,17 @@ async def _is_held(federation: ApiClient, name: str, member: ApiClient, own_id: 
 async def _copies(member: ApiClient, kinds: list[Resource]) -> list[tuple[Resource, Object]]:
     """Return the member's copies, each in the version that the federation reads if the member serves that."""
     served, _ = await served_resources(member)
-    versions = {(one.group, one.kind, one.version) for one in kinds}
+    versions = {(kind.group, kind.kind, kind.version) for kind in kinds}
     chosen: dict[tuple[str, str], Resource] = {}
-    for one in filter(is_propagated_kind, served):
-        if (one.group, one.kind) not in chosen or (one.group, one.kind, one.version) in versions:
-            chosen[one.group, one.kind] = one
-    found = await _list_kinds(member, list(chosen.values()), f"{MANAGED}=true")
-    return [(resource, obj) for resource, obj in found if (copy := copy_of(obj)).owned and not copy.deleting]
+    for served_kind in filter(is_propagated_kind, served):
+        if (served_kind.group, served_kind.kind) not in chosen or (
+            served_kind.group,
+            served_kind.kind,
+            served_kind.version,
+        ) in versions:
+            chosen[served_kind.group, served_kind.kind] = served_kind
+    listed = await _list_kinds(member, list(chosen.values()), f"{MANAGED}=true")
+    return [(resource, obj) for resource, obj in listed if (copy := copy_of(obj)).owned and not copy.deleting]
 
 
 async def _compare(
@@ -97,35 +102,44 @@ async def _compare(
         return [obj for _, obj in await _list_kinds(federation, list(resources))]
 
     surroundings = Surroundings(
-        {key_of(one).name: member_of(one) for one in await read(own.CLUSTERS) if key_of(one).name in copies},
-        [propagation_policy_of(one) for one in await read(own.PROPAGATION_POLICIES, own.CLUSTER_PROPAGATION_POLICIES)],
-        [override_policy_of(one) for one in await read(own.OVERRIDE_POLICIES, own.CLUSTER_OVERRIDE_POLICIES)],
+        {
+            key_of(cluster).name: member_of(cluster)
+            for cluster in await read(own.CLUSTERS)
+            if key_of(cluster).name in copies
+        },
+        [
+            propagation_policy_of(policy)
+            for policy in await read(own.PROPAGATION_POLICIES, own.CLUSTER_PROPAGATION_POLICIES)
+        ],
+        [override_policy_of(policy) for policy in await read(own.OVERRIDE_POLICIES, own.CLUSTER_OVERRIDE_POLICIES)],
     )
     rules = effective_rules(map(kind_rule_of, await read(own.KIND_RULES)))
-    placements = {ref_of_template(one): one for one in await read(own.CLUSTER_PLACEMENTS, own.PLACEMENTS)}
-    found: dict[Ref, Comparison] = {}
+    placements = {
+        ref_of_template(placement): placement for placement in await read(own.CLUSTER_PLACEMENTS, own.PLACEMENTS)
+    }
+    comparisons: dict[Ref, Comparison] = {}
 
     def comparison(resource: Resource, obj: Object) -> Comparison:
         ref = ref_of(obj)
-        if ref not in found:
+        if ref not in comparisons:
             paths = rules.get((ref.group, ref.kind), NO_RULE).paths
-            found[ref] = Comparison(ref, resource, surroundings, placement=placements.get(ref), paths=paths)
-        return found[ref]
+            comparisons[ref] = Comparison(ref, resource, surroundings, placement=placements.get(ref), paths=paths)
+        return comparisons[ref]
 
     for resource, template in await _list_kinds(federation, kinds):
         if is_propagated(template):
             comparison(resource, template).template = template
-    for name, some in copies.items():
-        for resource, live in some:
+    for name, member_copies in copies.items():
+        for resource, live in member_copies:
             comparison(resource, live).copies[name] = live
-    return [one for one in found.values() if not one.is_being_deleted()]
+    return [candidate for candidate in comparisons.values() if not candidate.is_being_deleted()]
 
 
 async def _list_kinds(client: ApiClient, kinds: list[Resource], selector: str = "") -> list[tuple[Resource, Object]]:
     slots = asyncio.Semaphore(CONCURRENCY)
 
     async def list_kind(resource: Resource) -> list[tuple[Resource, Object]]:
-        found: list[tuple[Resource, Object]] = []
+        objects: list[tuple[Resource, Object]] = []
         continue_, head = "", {"apiVersion": resource.api_version, "kind": resource.kind}
         while True:
             try:
@@ -133,10 +147,10 @@ async def _list_kinds(client: ApiClient, kinds: list[Resource], selector: str = 
                     page = await client.list(resource, label_selector=selector, limit=PAGE, continue_=continue_)
             except ApiError as error:
                 if selector and error.http_code in NO_OBJECT_CODES:
-                    return found  # the federation cannot have written this kind to the member
+                    return objects  # the federation cannot have written this kind to the member
                 raise
-            found += [(resource, {**head, **one}) for one in page.get("items") or ()]
+            objects += [(resource, {**head, **item}) for item in page.get("items") or ()]
             if not (continue_ := (page.get("metadata") or {}).get("continue") or ""):
-                return found
+                return objects
 
-    return [one for found in await asyncio.gather(*map(list_kind, kinds)) for one in found]
+    return [item for objects in await asyncio.gather(*map(list_kind, kinds)) for item in objects]

@@ -99,24 +99,26 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> 
     with run.progress.phase("Read the state from the hosts"):
         # `locked_hosts` checks the ownership of the hosts before any of them is changed.
         await connect_hosts(run, run.spec.hosts, booting=False, foreign_too=True)
-        found = await read_hosts(run)
-    if problems := differences(run.spec, found):
+        files_by_host = await read_hosts(run)
+    if problems := differences(run.spec, files_by_host):
         raise mismatch_error(run.spec, problems)
-    issuers = earlier_issuers(run.spec, found)
-    record = dataclasses.replace(record, defaults_version=defaults_version(run.spec, found), earlier_issuers=issuers)
+    issuers = earlier_issuers(run.spec, files_by_host)
+    record = dataclasses.replace(
+        record, defaults_version=defaults_version(run.spec, files_by_host), earlier_issuers=issuers
+    )
     spec = dataclasses.replace(with_earlier_issuers(run.spec, issuers), defaults_version=record.defaults_version)
     run = dataclasses.replace(run, spec=spec)
     if stage in (None, Stage.START):
-        await _prepare(run, found, overwrite=overwrite)
+        await _prepare(run, files_by_host, overwrite=overwrite)
         stage = Stage.TRUST
     async with locked_hosts(run):
         with Ledger(home.ledger, "adopt").running(f"adopt {run.spec.name}"):
             await gather_facts(run, run.spec.hosts)
-            for one in list(_STAGES)[list(_STAGES).index(stage) :]:
-                record_stage(home, one)
-                with run.progress.phase(_STAGES[one]):
-                    await _run_stage(run, one)
-                reach(f"after adopt/{one}")
+            for next_stage in list(_STAGES)[list(_STAGES).index(stage) :]:
+                record_stage(home, next_stage)
+                with run.progress.phase(_STAGES[next_stage]):
+                    await _run_stage(run, next_stage)
+                reach(f"after adopt/{next_stage}")
             _record_release(run)
             await write_kubeconfig(run)
             with run.progress.phase("Take a snapshot"):
@@ -130,13 +132,13 @@ def record_stage(home: ClusterHome, stage: Stage) -> None:
     write_stored(home.adoption, ADOPTION, {"stage": stage})
 
 
-async def _prepare(run: Run, found: Mapping[str, HostFiles], *, overwrite: bool) -> None:
+async def _prepare(run: Run, files_by_host: Mapping[str, HostFiles], *, overwrite: bool) -> None:
     """Build the local state and check it against the cluster. Changes no host, and keeps no keys on failure."""
     home = run.home
     record_stage(home, Stage.START)
     try:
         with run.progress.phase("Compare the inventory with the cluster"):
-            for path, content in local_files(run.spec, found, home.pki).items():
+            for path, content in local_files(run.spec, files_by_host, home.pki).items():
                 write_atomically(path, content, mode=0o600)
             _create_lost_keys(run, utc_now())
             keep_operator_files(run.operator_files, home.files)
@@ -187,7 +189,7 @@ async def _require_all_hosts(run: Run) -> None:
         ) from error
     problems = [f"Node {name} is not listed" for name in sorted(nodes - {host.name for host in run.spec.hosts})]
     problems += [f"there is no Node {host.name}" for host in run.spec.with_role(Role.NODE) if host.name not in nodes]
-    serving = {one["ip"] for subset in apiservers.get("subsets") or () for one in subset.get("addresses") or ()}
+    serving = {address["ip"] for subset in apiservers.get("subsets") or () for address in subset.get("addresses") or ()}
     missing = sorted(serving - {host.address for host in run.spec.masters})
     problems += [f"the master at {address} is not listed" for address in missing]
     if problems:

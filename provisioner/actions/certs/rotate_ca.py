@@ -69,13 +69,13 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
     Raises:
         ProvisionError: A gate failed. The cluster stays at that stage and can continue or roll back.
     """
-    found = read_progress(run.home.pki)
-    plan = plan_rotation(run.spec, found, stages, dead=dead)
+    progress = read_progress(run.home.pki)
+    plan = plan_rotation(run.spec, progress, stages, dead=dead)
     await connect_hosts(run, run.spec.hosts, booting=False)
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run):
         await gather_facts(run, run.spec.hosts)
-        new_rotation = not back and starts_new_rotation(found, stages)
+        new_rotation = not back and starts_new_rotation(progress, stages)
         await asyncio.to_thread(begin, run.spec, run.home.pki, utc_now(), new_rotation=new_rotation)
         work = _CaRotationSteps(run, back=back, dead=dead)
         with run.progress.phase("Rotate the CAs"), ledger.running(f"rotate to stage {stages[-1]}" if stages else ""):
@@ -97,9 +97,9 @@ class _CaRotationSteps:
         self._tokens_checked = False
 
     def steps(self, stages: tuple[Stage, ...]) -> dict[str, Step]:
-        found: dict[str, Step] = {}
+        steps: dict[str, Step] = {}
         for stage in stages:
-            found |= {
+            steps |= {
                 f"{stage}/tokens": Step(self._check_tokens, self._has_checked_tokens),
                 f"{stage}/authorities": _step(self._issue, self._is_issued, stage),
                 f"{stage}/files": Step(self._install_files, self._files_installed),
@@ -107,16 +107,16 @@ class _CaRotationSteps:
                 f"{stage}/gate": _step(self._gate, self._has_passed, stage),
             }
             for host in self._run.spec.with_role(Role.ETCD):
-                found[f"{stage}/etcd {host.name}"] = _host_step(self._restart, self._is_restarted, host)
-        return found
+                steps[f"{stage}/etcd {host.name}"] = _host_step(self._restart, self._is_restarted, host)
+        return steps
 
     async def _check_tokens(self) -> None:
         """Raise ProvisionError if running Pods have tokens signed with the old key."""
         old = key_ids(generation(self._pki, "old", PUBLIC_FILE))
         running = await running_pods(self._run)
         nodes = self._run.spec.with_role(Role.NODE)
-        found = await for_each(nodes, lambda host: read_pod_credentials(self._run.transport(host)))
-        late = [pod for credentials in found.values() for pod in signed_by(credentials, running, old)]
+        by_host = await for_each(nodes, lambda host: read_pod_credentials(self._run.transport(host)))
+        late = [pod for credentials in by_host.values() for pod in signed_by(credentials, running, old)]
         if late:
             raise ProvisionError(
                 "the old ServiceAccount signing key is still in use",
@@ -186,11 +186,11 @@ class _CaRotationSteps:
         return stage in self._passed
 
 
-def _step(do: Callable[[Stage], Awaitable[None]], done: Callable[[Stage], Awaitable[bool]], stage: Stage) -> Step:
-    return Step(lambda: do(stage), lambda: done(stage))
+def _step(action: Callable[[Stage], Awaitable[None]], done: Callable[[Stage], Awaitable[bool]], stage: Stage) -> Step:
+    return Step(lambda: action(stage), lambda: done(stage))
 
 
 def _host_step(
-    do: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
+    action: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
 ) -> Step:
-    return Step(lambda: do(host), lambda: done(host))
+    return Step(lambda: action(host), lambda: done(host))

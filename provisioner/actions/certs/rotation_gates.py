@@ -69,22 +69,22 @@ async def _apiserver(run: Run, host: HostSpec, stage: Stage) -> str:
     """Check that the apiserver serves a certificate from the signing CA and accepts only clients of trusted CAs."""
     pki = run.home.pki
     shown = generation(pki, "new" if signs_new(stage) else "old", "ca.crt")
-    for which in ("old", "new"):
-        context = _probe(run, which, shown)
+    for age in ("old", "new"):
+        context = _probe(run, age, shown)
         if context is None:
             continue
         response = await readiness(host.api_url, context)
-        if which in trusted(stage) and response:
-            return f"{host.name}: the apiserver does not accept certificates from the {which} CA: {response}"
-        if which not in trusted(stage) and not response:
-            return f"{host.name}: the apiserver still accepts certificates from the {which} CA"
+        if age in trusted(stage) and response:
+            return f"{host.name}: the apiserver does not accept certificates from the {age} CA: {response}"
+        if age not in trusted(stage) and not response:
+            return f"{host.name}: the apiserver still accepts certificates from the {age} CA"
     return ""
 
 
-def _probe(run: Run, which: str, shown: bytes) -> ssl.SSLContext | None:
+def _probe(run: Run, age: str, shown: bytes) -> ssl.SSLContext | None:
     """Return a TLS context for an unprivileged client of that CA generation, or None if the CA has expired."""
     pki = run.home.pki
-    authority = load_authority(generation(pki, which, "ca.crt"), generation(pki, which, "ca.key"))
+    authority = load_authority(generation(pki, age, "ca.crt"), generation(pki, age, "ca.key"))
     content = CertificateContent("hanse:rotation", usages=(Usage.CLIENT,))
     try:
         pair = issue_key_pair(authority, content, now=utc_now(), lifetime=dt.timedelta(minutes=10))
@@ -101,7 +101,11 @@ async def _api(run: Run) -> str:
     wanted = (run.home.pki / "ca.crt").read_text()
     async with _fresh_client(run) as client:
         maps = await client.list(resources.CONFIG_MAPS, field_selector=f"metadata.name={ROOT_CA}")
-        stale = [one["metadata"]["namespace"] for one in maps["items"] if one["data"].get("ca.crt") != wanted]
+        stale = [
+            config_map["metadata"]["namespace"]
+            for config_map in maps["items"]
+            if config_map["data"].get("ca.crt") != wanted
+        ]
         if stale:
             return f"{ROOT_CA} is out of date in {len(stale)} Namespaces, e.g. {stale[0]}"
         nodes = await client.list(resources.NODES)
@@ -120,8 +124,8 @@ async def _pods(run: Run) -> str:
     """Check that every running Pod with a token has the current CA bundle."""
     wanted = hashlib.sha256((run.home.pki / "ca.crt").read_bytes()).hexdigest()
     running = await running_pods(run)
-    found = await for_each(run.spec.with_role(Role.NODE), lambda host: read_pod_credentials(run.transport(host)))
-    for host, credentials in found.items():
+    by_host = await for_each(run.spec.with_role(Role.NODE), lambda host: read_pod_credentials(run.transport(host)))
+    for host, credentials in by_host.items():
         if late := with_outdated_bundle(credentials, running, wanted):
             return f"{host}: {len(late)} Pods have an outdated CA bundle, e.g. {running[late[0]]}"
     return ""

@@ -275,9 +275,9 @@ class _Applying:
             Phase.START_MONITORING: self._start_monitoring,
         }
 
-    async def _run_phase(self, phase: Phase, do: Callable[[Run], Awaitable[None]]) -> None:
+    async def _run_phase(self, phase: Phase, action: Callable[[Run], Awaitable[None]]) -> None:
         with self._run.progress.phase(phase):
-            await do(self._run)
+            await action(self._run)
 
     async def _create_machines(self) -> None:
         run, machines = self._run, self._observed.machines

@@ -29,14 +29,14 @@ class Claimed:
 
 def claimed(volumes: list[Object]) -> dict[str, Claimed]:
     """Return the claim of each disk, by cloud disk ID. Pure."""
-    found = {}
+    by_handle = {}
     for volume in volumes:
         handle = (volume["spec"].get("csi") or {}).get("volumeHandle")
         holder = volume["spec"].get("claimRef") or {}
         if handle:
             claim = "/".join(filter(None, (holder.get("namespace"), holder.get("name"))))
-            found[handle] = Claimed(claim, volume["spec"].get("persistentVolumeReclaimPolicy") != "Delete")
-    return found
+            by_handle[handle] = Claimed(claim, volume["spec"].get("persistentVolumeReclaimPolicy") != "Delete")
+    return by_handle
 
 
 def is_deletable(volume: Volume, known: Mapping[str, Claimed]) -> bool:
@@ -55,13 +55,13 @@ async def find_claimed(run: Run) -> Mapping[str, Claimed] | None:
         return {}
     try:
         async with asyncio.timeout(API_TIMEOUT), admin_client(run) as client:
-            found = claimed((await client.list(resources.named("persistentvolumes"))).get("items") or [])
+            volumes = claimed((await client.list(resources.named("persistentvolumes"))).get("items") or [])
     except (ApiError, TimeoutError, OSError):
         return read_stored(
             note, CLAIMED_VOLUMES, _parse_recorded_claims, next_step="Remove the file; all disks are then kept."
         )
-    record_claims(note, found)
-    return found
+    record_claims(note, volumes)
+    return volumes
 
 
 def record_claims(path: Path, claims: Mapping[str, Claimed]) -> None:
@@ -69,7 +69,7 @@ def record_claims(path: Path, claims: Mapping[str, Claimed]) -> None:
 
 
 def _parse_recorded_claims(reported: Content) -> dict[str, Claimed]:
-    return {name: Claimed(**one) for name, one in reported["volumes"].items()}
+    return {name: Claimed(**fields) for name, fields in reported["volumes"].items()}
 
 
 async def clean_up_volumes(

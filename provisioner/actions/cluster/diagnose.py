@@ -62,8 +62,8 @@ async def diagnose(run: Run, target: Path) -> list[str]:
     missing: list[str] = []
     with run.progress.phase("Query the hosts and the API"):
         hosts, api = await asyncio.gather(asyncio.gather(*(_host(run, host) for host in run.spec.hosts)), _api(run))
-    for host, (found, why) in zip(run.spec.hosts, hosts, strict=True):
-        texts |= {f"hosts/{host.name}/{name}": text for name, text in found.items()}
+    for host, (collected, why) in zip(run.spec.hosts, hosts, strict=True):
+        texts |= {f"hosts/{host.name}/{name}": text for name, text in collected.items()}
         missing += [f"{host.name}: {why}"] if why else []
     texts |= {f"api/{name}": text for name, text in api[0].items()}
     missing += [f"API: {why}" for why in api[1]]
@@ -93,25 +93,25 @@ async def _host(run: Run, host: HostSpec) -> tuple[dict[str, str], str]:
         return {}, f"no response within {HOST_TIMEOUT:g} s"
     if result.exit_code != 0:
         return {}, result.stderr.strip()[-300:]
-    found: dict[str, str] = json.loads(result.stdout)
-    return {**found, "facts.txt": repr(facts).replace(", ", ",\n ")}, ""
+    texts: dict[str, str] = json.loads(result.stdout)
+    return {**texts, "facts.txt": repr(facts).replace(", ", ",\n ")}, ""
 
 
 async def _api(run: Run) -> tuple[dict[str, str], list[str]]:
-    found: dict[str, str] = {}
+    texts: dict[str, str] = {}
     missing: list[str] = []
     if not (run.home.path / "admin.conf").exists():
-        return found, ["there is no kubeconfig yet"]
+        return texts, ["there is no kubeconfig yet"]
     async with admin_client(run) as client:
         for kind in _KINDS:
             try:
                 async with asyncio.timeout(API_TIMEOUT):
-                    found[f"{kind.plural}.json"] = await _list_as_json(client, kind)
+                    texts[f"{kind.plural}.json"] = await _list_as_json(client, kind)
             except ApiError as error:
                 missing.append(f"{kind.plural}: {error}")
             except TimeoutError:
                 missing.append(f"{kind.plural}: no response within {API_TIMEOUT:g} s")
-    return found, missing
+    return texts, missing
 
 
 async def _list_as_json(client: ApiClient, kind: Resource) -> str:

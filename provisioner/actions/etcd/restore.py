@@ -122,7 +122,7 @@ def highest_revision(home: ClusterHome) -> int:
     """Return the highest locally recorded revision, from snapshots and from earlier restores."""
     file = _highest(home)
     remembered = int(file.read_text()) if file.exists() else 0
-    return max([remembered, *(one.revision for one in snapshots_in(home.snapshots))])
+    return max([remembered, *(snapshot.revision for snapshot in snapshots_in(home.snapshots))])
 
 
 def _highest(home: ClusterHome) -> Path:
@@ -210,7 +210,7 @@ class _RestoreSteps:
         self._serving = FEDERATION_UNITS if run.spec.federation else CONTROL_PLANE_UNITS
 
     def steps(self) -> dict[str, Step]:
-        found = {
+        steps = {
             "control-plane/stop": Step(self._stop_masters, self._masters_stopped),
             "etcd/stop": Step(self._stop_members, self._members_stopped),
             "etcd/start": Step(self._start_members, self._members_healthy),
@@ -218,12 +218,14 @@ class _RestoreSteps:
             "control-plane/start": Step(self._start_masters, self._masters_serve),
         }
         for host in self._members:
-            found |= {
+            steps |= {
                 f"{host.name}/send": Step(_bind_host(self._send, host), _bind_host(self._has_snapshot, host)),
                 f"{host.name}/restore": Step(_bind_host(self._restore, host), _bind_host(self._is_restored, host)),
-                f"{host.name}/tidy": Step(_bind_host(self._tidy, host), _bind_host(self._is_tidy, host)),
+                f"{host.name}/tidy": Step(
+                    _bind_host(self._remove_snapshot_copy, host), _bind_host(self._is_snapshot_copy_removed, host)
+                ),
             }
-        return found
+        return steps
 
     async def _all_restored(self) -> bool:
         """
@@ -269,7 +271,7 @@ class _RestoreSteps:
         revision = (await etcd.snapshot_facts(transport, ON_HOST)).revision
         raised = bump(revision, self._floor)
         write_atomically(_highest(self._run.home), str(revision + raised).encode(), mode=0o600)
-        peers = ",".join(f"{one.name}=https://{url_host(one.address)}:2380" for one in self._members)
+        peers = ",".join(f"{member.name}=https://{url_host(member.address)}:2380" for member in self._members)
         argv = [
             await etcdutl_on(self._run, transport),
             "snapshot",
@@ -333,14 +335,14 @@ class _RestoreSteps:
         await gather_facts(self._run, hosts)
         return any(units_to_start(host, self._run.facts_of(host), units) for host in hosts)
 
-    async def _tidy(self, host: HostSpec) -> None:
+    async def _remove_snapshot_copy(self, host: HostSpec) -> None:
         await etcd.run_checked(
             self._run.transport(host), ["rm", "-f", ON_HOST, SENT_ETCDUTL], "remove the uploaded snapshot"
         )
 
-    async def _is_tidy(self, host: HostSpec) -> bool:
+    async def _is_snapshot_copy_removed(self, host: HostSpec) -> bool:
         return (await self._run.transport(host).run(["test", "-e", ON_HOST])).exit_code != 0
 
 
-def _bind_host(do: Callable[[HostSpec], Awaitable[ResultT]], host: HostSpec) -> Callable[[], Awaitable[ResultT]]:
-    return lambda: do(host)
+def _bind_host(action: Callable[[HostSpec], Awaitable[ResultT]], host: HostSpec) -> Callable[[], Awaitable[ResultT]]:
+    return lambda: action(host)

@@ -58,14 +58,14 @@ def planned_move(
     Raises:
         InventoryError: The options do not match the cluster.
     """
-    made = Provider(record.provider).makes_machines
-    if made != (inventory is None):
+    makes_machines = Provider(record.provider).makes_machines
+    if makes_machines != (inventory is None):
         raise InventoryError(
-            "--inventory cannot be used with machines that Hanse creates" if made else "no hosts specified",
+            "--inventory cannot be used with machines that Hanse creates" if makes_machines else "no hosts specified",
             why="their addresses are assigned automatically"
-            if made
+            if makes_machines
             else "the new hosts must be listed in an inventory file",
-            next_step="Remove --inventory." if made else "Specify it with --inventory FILE.",
+            next_step="Remove --inventory." if makes_machines else "Specify it with --inventory FILE.",
         )
     wanted = hashlib.sha256(read_inventory(inventory).text.encode()).hexdigest() if inventory else ""
     if (reported := _read_note(home)) is not None and (reported["snapshot"], reported["inventory"]) == (
@@ -105,18 +105,18 @@ async def require_old_hosts_down(old: Run) -> None:
     """
     tls = operator_tls(old.home.pki)
     ready = await asyncio.gather(*(readiness(url, tls) for url in old.spec.api_urls))
-    for url, wrong in zip(old.spec.api_urls, ready, strict=True):
-        if not wrong:
+    for url, problem in zip(old.spec.api_urls, ready, strict=True):
+        if not problem:
             raise InventoryError(
                 f"cluster {old.spec.name} is still running",
                 why=f"{url} reports that it is ready",
                 next_step="Restore it in place (`provision etcd restore`), or shut down the old hosts "
 "permanently first.",
             )  # fmt: skip
-    found: dict[str, str] = {}
+    responses: dict[str, str] = {}
     with contextlib.suppress(HostUnreachableError):  # the route to the hosts may be lost too
-        found = await login_responses(old, old.spec.hosts)
-    if alive := [f"{name}: {message}" for name, message in found.items() if message]:
+        responses = await login_responses(old, old.spec.hosts)
+    if alive := [f"{name}: {message}" for name, message in responses.items() if message]:
         raise InventoryError(
             f"not every host of {old.spec.name} is lost", why="; ".join(alive),
             next_step=f"`provision etcd collect {old.spec.name}` copies their snapshots to this machine, and "

@@ -79,8 +79,8 @@ async def _require_lost_quorum(run: Run, hosts: Sequence[HostSpec]) -> None:
         return await etcd.state(run.transport(host)) if await etcd.is_in_quorum(run.transport(host)) else None
 
     own = await etcd.state(run.transport(hosts[0]))
-    found = await asyncio.gather(*(in_quorum(host) for host in hosts))
-    for host, state in zip(hosts, found, strict=True):
+    states = await asyncio.gather(*(in_quorum(host) for host in hosts))
+    for host, state in zip(hosts, states, strict=True):
         if state is not None and (own is None or state.revision >= own.revision):
             raise InventoryError(
                 "etcd has not lost its quorum",

@@ -38,14 +38,14 @@ async def verify_snapshots(run: Run, snapshots: Sequence[Snapshot]) -> list[Veri
     """
     key = private_key(run.home.pki)
     transport = await healthy_member(run)
-    found = []
+    results = []
     with run.progress.phase("Verify snapshots"):
-        for one in snapshots:
-            verified = await _verify(run, transport, one, key)
+        for snapshot in snapshots:
+            verified = await _verify(run, transport, snapshot, key)
             reported = verified.wrong or f"valid: {verified.label.objects if verified.label else 0} objects"
-            run.progress.line(f"{one.name}: {reported}")
-            found.append(verified)
-    return found
+            run.progress.line(f"{snapshot.name}: {reported}")
+            results.append(verified)
+    return results
 
 
 async def _verify(run: Run, transport: Transport, snapshot: Snapshot, key: bytes) -> Verified:

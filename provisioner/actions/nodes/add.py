@@ -120,15 +120,18 @@ class Joining:
             "ready": (self._wait_ready, self._is_ready),
         }
         read_only = ("certificates", "fit", "ready")
-        steps = {name: Step(do if name in read_only else self._counted(do), done) for name, (do, done) in table.items()}
+        steps = {
+            name: Step(perform if name in read_only else self._counted(perform), done)
+            for name, (perform, done) in table.items()
+        }
         steps["fit"] = with_hooks(self._run, self._host, steps["fit"], before="before_provision")
         steps["ready"] = with_hooks(self._run, self._host, steps["ready"], after="after_provision")
         return {f"{self._host.name}/{name}": step for name, step in steps.items()}
 
-    def _counted(self, do: Callable[[], Awaitable[None]]) -> Callable[[], Awaitable[None]]:
+    def _counted(self, perform: Callable[[], Awaitable[None]]) -> Callable[[], Awaitable[None]]:
         async def counted() -> None:
             try:
-                await do()
+                await perform()
             finally:
                 self._done += 1
 

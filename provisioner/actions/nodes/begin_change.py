@@ -30,8 +30,8 @@ def first_change(
     before: ClusterSpec,
     verb: str,
     record: ClusterRecord,
-    coming: Sequence[HostSpec],
-    going: Sequence[HostSpec],
+    joining_hosts: Sequence[HostSpec],
+    leaving: Sequence[HostSpec],
     *,
     dead: bool,
     command: Sequence[str],
@@ -48,18 +48,18 @@ def first_change(
     Raises:
         InventoryError: The result would not be a valid cluster.
     """
-    names = tuple(host.name for host in going)
+    names = tuple(host.name for host in leaving)
     pending = PendingChange(
-        " ".join(command), tuple(host.name for host in coming), names, names if dead else (), record
+        " ".join(command), tuple(host.name for host in joining_hosts), names, names if dead else (), record
     )
     change = _change(home, before, verb, pending)
     check_change(change)
     return change, pending
 
 
-def without(record: ClusterRecord, spec: ClusterSpec, going: Sequence[HostSpec]) -> ClusterRecord:
+def without(record: ClusterRecord, spec: ClusterSpec, leaving: Sequence[HostSpec]) -> ClusterRecord:
     """Return the record after removing these hosts."""
-    names = [host.name for host in going]
+    names = [host.name for host in leaving]
     return dataclasses.replace(without_hosts(record, names, shrink=True), roles=roles_of(spec, without=names))
 
 
@@ -77,10 +77,10 @@ def change_with_fallback_placement(
     """
     Return the pending change with fallback placements for hosts that lacked capacity, or None if there is none to try.
     """
-    coming = DescribedCluster(describe_record(home, pending.after), pending.after)
-    if (found := next_placement_record(coming, failure)) is None:
+    described = DescribedCluster(describe_record(home, pending.after), pending.after)
+    if (fallback := next_placement_record(described, failure)) is None:
         return None
-    record, is_full = found
+    record, is_full = fallback
     pending = dataclasses.replace(pending, after=record)
     write_pending(home, pending)
     return None if is_full else pending
@@ -126,8 +126,8 @@ async def execute_change(
     run = dataclasses.replace(run, spec=with_reachable_bastion(run.spec, pending.going))
     await require_dead(run, [host for host in change.going if host.name in change.dead and host.name not in known])
     if not resumed or delete_volumes:  # an earlier run already had consent
-        going = [host.name for host in change.going]
-        data = await claims_to_delete(run.home.path / "admin.conf", going, wanted=delete_volumes)
+        leaving = [host.name for host in change.going]
+        data = await claims_to_delete(run.home.path / "admin.conf", leaving, wanted=delete_volumes)
         change = dataclasses.replace(change, data=data)
     plan = await plan_control_plane(run, change, resumed=resumed)
     if not wanted(plan):
@@ -135,11 +135,11 @@ async def execute_change(
     if run.spec.provider is Provider.STATIC:  # a foreign host must not enter the pending change
         raise_if_foreign(await try_connect_hosts(run, change.coming))
     write_pending(run.home, pending)
-    plan, pending, then = await _with_endpoints(run, plan, pending)
-    await change_control_plane(run, then, plan, drain_timeout=drain_timeout)
+    plan, pending, next_run = await _with_endpoints(run, plan, pending)
+    await change_control_plane(run, next_run, plan, drain_timeout=drain_timeout)
     run.home.write_record(pending.after)
     await forget_hosts(run, pending.going)
-    await update_kubeconfigs(then)
+    await update_kubeconfigs(next_run)
     forget_pending(run.home)
     return plan
 
@@ -156,8 +156,8 @@ async def _with_endpoints(run: Run, plan: Plan, pending: PendingChange) -> tuple
         # The remaining masters may now share a DNS name with the new ones.
         await asyncio.to_thread(issue_certificates, change.after, run.home.pki, utc_now())
     provider = machine_provider(run.home, after) if after.cloud else run.provider
-    then = dataclasses.replace(run, spec=change.after, provider=provider)
-    return dataclasses.replace(plan, change=change), pending, then
+    next_run = dataclasses.replace(run, spec=change.after, provider=provider)
+    return dataclasses.replace(plan, change=change), pending, next_run
 
 
 async def update_kubeconfigs(run: Run) -> None:

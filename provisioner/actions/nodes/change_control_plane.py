@@ -100,13 +100,13 @@ def _query_targets(run: Run, change: ControlPlaneChange) -> tuple[list[Transport
     return requested, [host for host in all_hosts.values() if host.has(Role.ETCD)]
 
 
-async def change_control_plane(run: Run, then: Run, plan: Plan, *, drain_timeout: float) -> None:
+async def change_control_plane(run: Run, next_run: Run, plan: Plan, *, drain_timeout: float) -> None:
     """
     Execute the plan. The caller holds the cluster lock and records the pending change.
 
     Args:
         run: A run on the current cluster.
-        then: A run on the resulting cluster, which shares facts and connections with `run`.
+        next_run: A run on the resulting cluster, which shares facts and connections with `run`.
         drain_timeout: Seconds to wait for Pods to be evicted.
 
     Raises ProvisionError; the same command resumes.
@@ -122,7 +122,7 @@ async def change_control_plane(run: Run, then: Run, plan: Plan, *, drain_timeout
         contextlib.AsyncExitStack() as locks,
     ):
         await held.take(reached)
-        steps = _ControlPlaneSteps(run, then, bundle, plan, client, locks, drain_timeout).steps() | taint_steps(
+        steps = _ControlPlaneSteps(run, next_run, bundle, plan, client, locks, drain_timeout).steps() | taint_steps(
             client, plan.actions
         )
         names = ", ".join(host.name for host in (*change.coming, *change.going))
@@ -157,7 +157,7 @@ class _ControlPlaneSteps:
     def __init__(
         self,
         run: Run,
-        then: Run,
+        next_run: Run,
         bundle: Bundle,
         plan: Plan,
         client: ApiClient,
@@ -165,7 +165,7 @@ class _ControlPlaneSteps:
         drain_timeout: float,
     ) -> None:
         self._run = run
-        self._then = then
+        self._then = next_run
         self._bundle = bundle
         self._plan = plan
         self._change = plan.change
@@ -177,32 +177,32 @@ class _ControlPlaneSteps:
         self._pki = run.home.pki
 
     def steps(self) -> dict[str, Step]:
-        found: dict[str, Step] = {
+        steps: dict[str, Step] = {
             "snapshot": Step(self._take_snapshot, self._has_snapshot),
             "clients": Step(self._reconfigure_hosts, self._hosts_reconfigured),
         }
         for host in self._change.coming:
             joining = Joining(self._then, self._bundle, host, self._client, self._locks, self._install_run(host))
-            found |= joining.steps()
-            found |= {
+            steps |= joining.steps()
+            steps |= {
                 f"{host.name}/etcd": _step(self._start_member, self._member_runs, host),
                 f"{host.name}/control-plane": _step(self._start_masters, self._is_serving, host),
             }
         names = {host.name for host in self._change.going}
         for host in self._change.going:
             leaving = Leaving(self._run, host, names, self._client, self._drain_timeout).steps()
-            found |= leaving
-            found |= {
+            steps |= leaving
+            steps |= {
                 f"{host.name}/clean": self._cleanup_step(host, leaving[f"{host.name}/clean"]),
                 f"{host.name}/stop": _step(self._stop, self._is_stopped, host),
                 f"{host.name}/revoke": _step(self._revoke, self._is_revoked, host),
             }
         for step in self._plan.membership:
-            found[f"etcd/{step.kind} {step.member}"] = _membership_step(
+            steps[f"etcd/{step.kind} {step.member}"] = _membership_step(
                 self._apply_membership_step, self._is_step_applied, step
             )
-            found[f"{step.member}/lead"] = _lead_step(self._transfer_leadership, self._is_not_leader, step.member)
-        return found
+            steps[f"{step.member}/lead"] = _lead_step(self._transfer_leadership, self._is_not_leader, step.member)
+        return steps
 
     # --- etcd ----------------------------------------------------------------------------------------------
 
@@ -219,11 +219,13 @@ class _ControlPlaneSteps:
             if step == MembershipStep(StepKind.ADD, host.name):
                 break
         names = {member.name for member in members}
-        all_hosts = {one.name: one for one in (*self._change.before.hosts, *self._change.after.hosts)}
+        all_hosts = {candidate.name: candidate for candidate in (*self._change.before.hosts, *self._change.after.hosts)}
         hosts = [
-            one if (one.name in names) == one.has(Role.ETCD) else _with_etcd(one, member=one.name in names)
-            for one in all_hosts.values()
-            if one in self._change.after.hosts or one.name in names
+            candidate
+            if (candidate.name in names) == candidate.has(Role.ETCD)
+            else _with_etcd(candidate, member=candidate.name in names)
+            for candidate in all_hosts.values()
+            if candidate in self._change.after.hosts or candidate.name in names
         ]
         return dataclasses.replace(self._then, spec=dataclasses.replace(self._change.after, hosts=tuple(hosts)))
 
@@ -249,14 +251,18 @@ class _ControlPlaneSteps:
     async def _transfer_leadership(self, name: str) -> None:
         quorum, transport = await self._quorum()
         leaving = {host.name for host in self._change.going}
-        candidates = [one.name for one in quorum.members if one.voter and one.healthy and one.name != name]
+        candidates = [
+            member.name for member in quorum.members if member.voter and member.healthy and member.name != name
+        ]
         if candidates:
             # Prefer a remaining member, so that leadership moves only once.
-            await etcd_members.move_leader(transport, quorum, min(candidates, key=lambda one: (one in leaving, one)))
+            await etcd_members.move_leader(
+                transport, quorum, min(candidates, key=lambda candidate: (candidate in leaving, candidate))
+            )
 
     async def _is_not_leader(self, name: str) -> bool:
         quorum, _ = await self._quorum(health=False)
-        return quorum.leader != name or not any(one.voter and one.name != name for one in quorum.members)
+        return quorum.leader != name or not any(member.voter and member.name != name for member in quorum.members)
 
     async def _start_member(self, host: HostSpec) -> None:
         await start_units(self._run.transport(host), (ETCD_UNIT,))
@@ -344,18 +350,18 @@ def _with_etcd(host: HostSpec, *, member: bool) -> HostSpec:
 
 
 def _step(
-    do: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
+    action: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
 ) -> Step:
-    return Step(lambda: do(host), lambda: done(host))
+    return Step(lambda: action(host), lambda: done(host))
 
 
 def _membership_step(
-    do: Callable[[MembershipStep], Awaitable[None]],
+    action: Callable[[MembershipStep], Awaitable[None]],
     done: Callable[[MembershipStep], Awaitable[bool]],
     step: MembershipStep,
 ) -> Step:
-    return Step(lambda: do(step), lambda: done(step))
+    return Step(lambda: action(step), lambda: done(step))
 
 
-def _lead_step(do: Callable[[str], Awaitable[None]], done: Callable[[str], Awaitable[bool]], name: str) -> Step:
-    return Step(lambda: do(name), lambda: done(name))
+def _lead_step(action: Callable[[str], Awaitable[None]], done: Callable[[str], Awaitable[bool]], name: str) -> Step:
+    return Step(lambda: action(name), lambda: done(name))

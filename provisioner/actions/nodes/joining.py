@@ -46,14 +46,14 @@ def joining(home: ClusterHome, spec: ClusterSpec, command: Sequence[str]) -> lis
     if begun is None:
         return []
     earlier, names = begun
-    coming = [host for host in spec.hosts if host.name in names]
-    if coming and earlier != " ".join(command):
+    joining_hosts = [host for host in spec.hosts if host.name in names]
+    if joining_hosts and earlier != " ".join(command):
         raise ProvisionError(
-            f"{', '.join(host.name for host in coming)} did not finish joining {home.name}",
+            f"{', '.join(host.name for host in joining_hosts)} did not finish joining {home.name}",
             why="an earlier run that added them was interrupted",
             next_step=f"Run `{earlier}` again, or `provision cluster {home.name}`; either one finishes it.",
         )
-    return coming
+    return joining_hosts
 
 
 def _path(home: ClusterHome) -> Path:

@@ -26,11 +26,11 @@ from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.health_gate import wait_serving
 from provisioner.phases.join_nodes import label_nodes, not_ready
 from provisioner.plan import Change
-from provisioner.pools.record import recorded_situation, with_pools, without_hosts
+from provisioner.pools.record import recorded_context, with_pools, without_hosts
 from provisioner.pools.steps import (
     Join,
     Leave,
-    Situation,
+    PoolContext,
     abandoned,
     next_step,
     remaining_steps,
@@ -109,7 +109,7 @@ class PoolUpdater:
 
     async def discard_abandoned(self) -> None:
         """Remove unwanted members that never joined or are half removed, before `provision cluster` repairs them."""
-        unwanted = abandoned(self._record.pools, recorded_situation(self._home.name, self._record))
+        unwanted = abandoned(self._record.pools, recorded_context(self._home.name, self._record))
         if not self._record.quorum_formed:
             for member in unwanted:
                 async with self._running() as run:
@@ -146,7 +146,7 @@ class PoolUpdater:
             others = tuple(other for other in self._record.pools.pools if other.name != pool.name)
             self._store_pools(dataclasses.replace(self._record.pools, pools=others))
 
-    async def _observe(self, pool: NodePool) -> Situation:
+    async def _observe(self, pool: NodePool) -> PoolContext:
         """A member is lost only if the provider and the API agree, because credentials may be for another account."""
         members = self._record.pools.members_of(pool.name)
         joined = [member.name for member in members if member.state is not MemberState.JOINING]
@@ -156,7 +156,7 @@ class PoolUpdater:
             down = not_ready(run.narrowed(hosts).spec, (await client.list(resources.NODES))["items"])
             data = await find_data(client, [member.name for member in members])
         lost = {name for name in down if states[name] is MachineState.ABSENT}
-        return dataclasses.replace(recorded_situation(self._home.name, self._record), lost=lost, with_data=data.keys())
+        return dataclasses.replace(recorded_context(self._home.name, self._record), lost=lost, with_data=data.keys())
 
     async def _join(self, members: Sequence[PoolMember]) -> None:
         names = [member.name for member in members]

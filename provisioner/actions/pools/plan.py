@@ -7,8 +7,8 @@ from inventory.pools.model import MachineSettings, MemberState, NodePool, NodePo
 from provisioner.actions.nodes.plan import lost_claims
 from provisioner.execution.actions import Action, ActionPlan, Difference, chain
 from provisioner.plan import Change
-from provisioner.pools.record import recorded_situation
-from provisioner.pools.steps import Join, PoolStep, Situation, after_steps, is_outdated, is_settled, remaining_steps
+from provisioner.pools.record import recorded_context
+from provisioner.pools.steps import Join, PoolContext, PoolStep, after_steps, is_outdated, is_settled, remaining_steps
 from provisioner.state import ClusterRecord
 
 PHASE = "Update node pools"
@@ -32,7 +32,7 @@ def pending_pool_changes(cluster: str, record: ClusterRecord) -> tuple[Change, .
     if not record.quorum_formed:
         return ()
     pools, changes = record.pools, []
-    context = recorded_situation(cluster, record)
+    context = recorded_context(cluster, record)
     for pool in pools.pools:
         steps = list(remaining_steps(pools, pool, context))
         changes += [Change(PHASE, action.what, action.host) for action in _actions(steps, {})]
@@ -72,7 +72,7 @@ def _shown(pool: NodePool) -> dict[str, str]:
     }
 
 
-def pool_summary(pools: NodePools, pool: NodePool, context: Situation) -> dict[str, Any]:
+def pool_summary(pools: NodePools, pool: NodePool, context: PoolContext) -> dict[str, Any]:
     """Return a pool as `provision pools list --json` prints it."""
     members = [
         {

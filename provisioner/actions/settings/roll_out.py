@@ -160,7 +160,7 @@ class _RollOut:
         await gather_facts(run, [host])
         states = {unit: run.facts_of(host).unit(unit) for unit in units_of(host)}
         if broken := [
-            f"{unit}: {one.error or 'stopped'}" for unit, one in states.items() if one.error or not one.active
+            f"{unit}: {state.error or 'stopped'}" for unit, state in states.items() if state.error or not state.active
         ]:
             raise ProvisionError("a service is not working", why="; ".join(broken), next_step="", host=host.name)
 

@@ -195,8 +195,8 @@ async def _monitoring(run: Run, hosts: Sequence[HostStatus]) -> Monitoring | Non
 async def _etcd_members(run: Run) -> list[str]:
     for host in run.spec.with_role(Role.ETCD):
         transport = run.transports.get(host.name)
-        if transport is not None and (found := await etcd.members(transport)):
-            return [f"{m.name or m.id}{' (learner)' if m.is_learner else ''}" for m in found]
+        if transport is not None and (members := await etcd.members(transport)):
+            return [f"{m.name or m.id}{' (learner)' if m.is_learner else ''}" for m in members]
     return []
 
 
@@ -207,7 +207,7 @@ async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | 
         return None, {}
     try:
         async with (
-            asyncio.timeout(CHECKS_TIMEOUT if any(one.apiserver == "ready" for one in hosts) else HOST_TIMEOUT),
+            asyncio.timeout(CHECKS_TIMEOUT if any(host.apiserver == "ready" for host in hosts) else HOST_TIMEOUT),
             ApiClient.from_kubeconfig(str(path), user_agent="provision") as client,
         ):
             return list((await client.list(resources.NODES))["items"]), await read_sandbox_failures(client)

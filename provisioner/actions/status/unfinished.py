@@ -54,35 +54,37 @@ def unfinished_work(
         run = runs.get("etcd restore") or runs.get("converge")
         command = run.command if run and run.command else f"{home.command('etcd restore-on-new-hosts')} {snapshot}"
         return [_unfinished("The move to new hosts is unfinished", command, run)]
-    found = []
+    unfinished = []
     if restore := unfinished_restore(home):
         run = runs.get("etcd restore")
         command = run.command if run and run.command else _restore_command(home, restore)
-        found.append(_unfinished("An etcd restore is unfinished", command, run))
+        unfinished.append(_unfinished("An etcd restore is unfinished", command, run))
     pending = read_pending(home)
     if pending:
         changes = [run for verb, run in runs.items() if verb.startswith("nodes ")]
-        what = "A change of masters is unfinished"
-        found.append(_unfinished(what, pending.command, changes[-1] if changes else None))
+        summary = "A change of masters is unfinished"
+        unfinished.append(_unfinished(summary, pending.command, changes[-1] if changes else None))
     if begun := unfinished_joining(home):
         command, names = begun
-        found.append(_unfinished(f"{', '.join(sorted(names))} did not finish joining", command, runs.get("nodes add")))
+        unfinished.append(
+            _unfinished(f"{', '.join(sorted(names))} did not finish joining", command, runs.get("nodes add"))
+        )
     if (rotation := read_progress(home.pki)) != Progress():
-        found.append(
+        unfinished.append(
             _unfinished_with_message(
                 rotation_message(rotation, home), home.command("certs rotate-ca"), runs.get("rotate-ca")
             )
         )
     if upgrade is not None and not restore:  # a restore may install its own release
         command = f"{home.command('upgrade')}{' --back' if upgrade.back else ''}"
-        found.append(_unfinished_with_message(upgrade_message(upgrade), command, runs.get("upgrade")))
+        unfinished.append(_unfinished_with_message(upgrade_message(upgrade), command, runs.get("upgrade")))
     if "rotate-key" not in runs and len(active_keys(home.pki)) > 1:
         command = home.command("secrets rotate-key")
-        found.append(
+        unfinished.append(
             Unfinished(f"Several Secret encryption keys are in use: `{command}` removes all but one.", command)
         )
     if record is not None and record.quorum_formed:
-        found += [
+        unfinished += [
             _unfinished(f"A change of pool {pool} is unfinished", f"{home.command('pools update')} {pool}", None)
             for pool in unfinished_pools(home.name, record)
         ]
@@ -90,15 +92,15 @@ def unfinished_work(
         run = runs.get(verb)
         if run is None or (verb == "nodes remove" and (pending or set(run.hosts) <= set(present))):
             continue
-        if verb == "converge" and found:
+        if verb == "converge" and unfinished:
             continue  # resuming the other operation also converges
-        found.append(_unfinished(f"A run to {run.what} did not finish", run.command or _command(home, verb), run))
-    return found
+        unfinished.append(_unfinished(f"A run to {run.what} did not finish", run.command or _command(home, verb), run))
+    return unfinished
 
 
-def _unfinished(what: str, command: str, run: RecordedRun | None) -> Unfinished:
+def _unfinished(summary: str, command: str, run: RecordedRun | None) -> Unfinished:
     since = f", started {_minute(run)}" if run else ""
-    return Unfinished(f"{what}{since}: `{command}` resumes it.", command, run.began.isoformat() if run else "")
+    return Unfinished(f"{summary}{since}: `{command}` resumes it.", command, run.began.isoformat() if run else "")
 
 
 def _unfinished_with_message(message: str, command: str, run: RecordedRun | None) -> Unfinished:
@@ -119,5 +121,5 @@ def _command(home: ClusterHome, verb: str) -> str:
 
 
 def _restore_command(home: ClusterHome, restore: Restore) -> str:
-    given = f"--from-data-dir {restore.salvaged}" if restore.salvaged else restore.snapshot
-    return " ".join([home.command("etcd restore"), given, *(f"--without {host}" for host in restore.without)])
+    source = f"--from-data-dir {restore.salvaged}" if restore.salvaged else restore.snapshot
+    return " ".join([home.command("etcd restore"), source, *(f"--without {host}" for host in restore.without)])

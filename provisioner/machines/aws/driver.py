@@ -59,10 +59,10 @@ class AwsDriver:
         self._inside = inside_networks(settings)
         self._name = ApiName(session, settings) if settings.dns_name else None
         self._given: dict[str, ExistingResource] = {}
-        if given := settings.given:
-            self._given["vpc"] = ExistingResource(given.vpc, is_given=True)
+        if existing_network := settings.given:
+            self._given["vpc"] = ExistingResource(existing_network.vpc, is_given=True)
             self._given |= {
-                f"subnet/{zone}": ExistingResource(id_, is_given=True) for zone, id_ in given.subnets.items()
+                f"subnet/{zone}": ExistingResource(id_, is_given=True) for zone, id_ in existing_network.subnets.items()
             }
 
     def observe(self) -> dict[str, ExistingResource]:
@@ -83,7 +83,7 @@ class AwsDriver:
             "vpc": self._vpc,
             "gateway": self._gateway,
             "gateway-attached": self._attach_gateway,
-            "way-out": self._open_way_out,
+            "way-out": self._add_default_route,
             "subnet": self._subnet,
             "group": self._group,
             "rules": self._rules,
@@ -131,20 +131,20 @@ class AwsDriver:
     # --- creation ---
 
     def _vpc(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._once.create_vpc(
+        created = self._once.create_vpc(
             CidrBlock=resource.settings["network"], TagSpecifications=self._tag_specifications(resource)
         )
-        return ExistingResource(made["Vpc"]["VpcId"])
+        return ExistingResource(created["Vpc"]["VpcId"])
 
     def _gateway(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._once.create_internet_gateway(TagSpecifications=self._tag_specifications(resource))
-        return ExistingResource(made["InternetGateway"]["InternetGatewayId"])
+        created = self._once.create_internet_gateway(TagSpecifications=self._tag_specifications(resource))
+        return ExistingResource(created["InternetGateway"]["InternetGatewayId"])
 
     def _attach_gateway(self, _thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         self._ec2.attach_internet_gateway(InternetGatewayId=existing["gateway"].id, VpcId=existing["vpc"].id)
         return ExistingResource(existing["vpc"].id)
 
-    def _open_way_out(self, _thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
+    def _add_default_route(self, _thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         table = main_table(self._session, existing["vpc"].id).get("RouteTableId")
         if table is None:
             raise NotYetError("the VPC has no route table", why="AWS does not list it yet", next_step="Run again.")
@@ -156,28 +156,28 @@ class AwsDriver:
         return ExistingResource(table)
 
     def _subnet(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        made = self._ec2.create_subnet(
+        created = self._ec2.create_subnet(
             VpcId=existing["vpc"].id,
             AvailabilityZone=resource.settings["zone"],
             CidrBlock=resource.settings["network"],
             TagSpecifications=self._tag_specifications(resource),
         )
-        return ExistingResource(made["Subnet"]["SubnetId"])
+        return ExistingResource(created["Subnet"]["SubnetId"])
 
     def _group(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        which = resource.name.partition("/")[2]
-        made = self._ec2.create_security_group(
-            GroupName=f"hanse-{self._cluster}-{which}",
-            Description=f"Hanse cluster {self._cluster}: {which}",
+        group_name = resource.name.partition("/")[2]
+        created = self._ec2.create_security_group(
+            GroupName=f"hanse-{self._cluster}-{group_name}",
+            Description=f"Hanse cluster {self._cluster}: {group_name}",
             VpcId=existing["vpc"].id,
             TagSpecifications=self._tag_specifications(resource),
         )
-        return ExistingResource(made["GroupId"])
+        return ExistingResource(created["GroupId"])
 
     def _rules(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         group = existing[f"group/{resource.name.partition('/')[2]}"].id
         rules = lacking(resource, existing) or wanted_rules(resource.settings["rules"])
-        ids = {name: found.id for name, found in existing.items()}
+        ids = {name: existing_resource.id for name, existing_resource in existing.items()}
         permissions = [permission_of(rule, ids) for rule in sorted(rules)]
         self._ec2.authorize_security_group_ingress(GroupId=group, IpPermissions=permissions)
         return ExistingResource(group)
@@ -191,11 +191,11 @@ class AwsDriver:
         return ExistingResource(name)
 
     def _address(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        made = self._once.allocate_address(Domain="vpc", TagSpecifications=self._tag_specifications(resource))
-        return ExistingResource(made["AllocationId"], address=made["PublicIp"])
+        created = self._once.allocate_address(Domain="vpc", TagSpecifications=self._tag_specifications(resource))
+        return ExistingResource(created["AllocationId"], address=created["PublicIp"])
 
     def _load_balancer(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        made = self._elb.create_load_balancer(
+        created = self._elb.create_load_balancer(
             Name=own_name(self._cluster_id),
             Type="network",
             Scheme="internet-facing" if resource.settings["public"] else "internal",
@@ -203,11 +203,11 @@ class AwsDriver:
             SecurityGroups=[existing["group/entry"].id],
             Tags=self._tags(resource),
         )["LoadBalancers"][0]
-        return ExistingResource(made["LoadBalancerArn"], address=made["DNSName"])
+        return ExistingResource(created["LoadBalancerArn"], address=created["DNSName"])
 
     def _targets(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         """Create a target group of IP addresses, which are known before the instances exist."""
-        made = self._elb.create_target_group(
+        created = self._elb.create_target_group(
             Name=own_name(self._cluster_id),
             Protocol="TCP",
             Port=resource.settings["port"],
@@ -218,7 +218,7 @@ class AwsDriver:
             HealthCheckIntervalSeconds=10,
             Tags=self._tags(resource),
         )
-        return ExistingResource(made["TargetGroups"][0]["TargetGroupArn"])
+        return ExistingResource(created["TargetGroups"][0]["TargetGroupArn"])
 
     def _register(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         target = {"Id": resource.name.partition("/")[2], "Port": resource.settings["port"]}
@@ -226,14 +226,14 @@ class AwsDriver:
         return existing["targets"]
 
     def _listener(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        made = self._elb.create_listener(
+        created = self._elb.create_listener(
             LoadBalancerArn=existing["load-balancer"].id,
             Protocol="TCP",
             Port=resource.settings["port"],
             DefaultActions=[{"Type": "forward", "TargetGroupArn": existing["targets"].id}],
             Tags=self._tags(resource),
         )
-        return ExistingResource(made["Listeners"][0]["ListenerArn"])
+        return ExistingResource(created["Listeners"][0]["ListenerArn"])
 
     def _machine(self, resource: CloudResource, existing: Existing, token: str) -> ExistingResource:
         return launch(self._session, resource, existing, token, self._tag_specifications(resource, "volume"))
@@ -241,8 +241,8 @@ class AwsDriver:
     def _associate(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         host = resource.name.partition("/")[2]
         address = existing[f"address/{host}"]
-        made = self._ec2.associate_address(AllocationId=address.id, InstanceId=existing[f"machine/{host}"].id)
-        return ExistingResource(made["AssociationId"], address=address.address)
+        created = self._ec2.associate_address(AllocationId=address.id, InstanceId=existing[f"machine/{host}"].id)
+        return ExistingResource(created["AssociationId"], address=address.address)
 
     def start(self, machine: str) -> None:
         with translate_errors(f"start {machine}"):
@@ -263,13 +263,13 @@ class AwsDriver:
 
     # --- deletion ---
 
-    def remove(self, name: str, there: Existing) -> None:
-        ec2, elb, kind, resource = self._ec2, self._elb, name.partition("/")[0], there[name]
+    def remove(self, name: str, existing: Existing) -> None:
+        ec2, elb, kind, resource = self._ec2, self._elb, name.partition("/")[0], existing[name]
         calls: dict[str, Callable[[], object]] = {
             "vpc": lambda: ec2.delete_vpc(VpcId=resource.id),
             "gateway": lambda: ec2.delete_internet_gateway(InternetGatewayId=resource.id),
             "gateway-attached": lambda: ec2.detach_internet_gateway(
-                InternetGatewayId=there["gateway"].id, VpcId=resource.id
+                InternetGatewayId=existing["gateway"].id, VpcId=resource.id
             ),
             "way-out": lambda: ec2.delete_route(RouteTableId=resource.id, DestinationCidrBlock="0.0.0.0/0"),
             "subnet": lambda: ec2.delete_subnet(SubnetId=resource.id),
@@ -285,7 +285,7 @@ class AwsDriver:
             "address-of": lambda: ec2.disassociate_address(AssociationId=resource.id),
             **{nat_kind: lambda: nat.remove_nat(self._session, kind, resource.id) for nat_kind in nat.KINDS},
             "role-of": lambda: None,  # deleted with the instance
-            "name": lambda: self._name.remove(there) if self._name else None,
+            "name": lambda: self._name.remove(existing) if self._name else None,
         }
         with translate_errors(f"remove {name}"):
             try:
@@ -311,7 +311,7 @@ class AwsDriver:
 
     def check(self, cloud_resources: Sequence[CloudResource], existing: Existing) -> None:
         kinds = {resource.kind for resource in cloud_resources}
-        is_new = all(found.is_given for found in existing.values())
+        is_new = all(resource.is_given for resource in existing.values())
         if is_new and (denied := missing_permissions(self._session, self._cluster_id, kinds)):
             for_role = all(action.startswith("iam:") or "IamInstanceProfile" in action for action in denied)
             raise DeniedError(
@@ -349,8 +349,8 @@ class AwsDriver:
     def former_disks(self) -> Sequence[Volume]:
         return leftover_resources.own_disks(self._session, self._cluster_id, ("available",))
 
-    def remove_leftover(self, one: Leftover) -> None:
-        leftover_resources.remove_leftover(self._session, one)
+    def remove_leftover(self, leftover: Leftover) -> None:
+        leftover_resources.remove_leftover(self._session, leftover)
 
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:
         return leftover_resources.volumes(self._session, self._cluster, self._cluster_id, known)

@@ -131,14 +131,14 @@ class Session:
         return self._session.client(service, region_name=region, config=config)
 
 
-def every(client: Any, call: str, where: str, **parameters: Any) -> list[Any]:
-    """Return the items under the key `where` of all result pages."""
+def every(client: Any, call: str, result_key: str, **parameters: Any) -> list[Any]:
+    """Return the items under the key `result_key` of all result pages."""
     pages = (
         client.get_paginator(call).paginate(**parameters)
         if client.can_paginate(call)
         else [getattr(client, call)(**parameters)]
     )
-    return [item for page in pages for item in page.get(where, ())]
+    return [item for page in pages for item in page.get(result_key, ())]
 
 
 def code_of(error: Exception) -> str:
@@ -188,8 +188,8 @@ def _error_class(error: Exception) -> type[CloudError]:
         ((*_LATE, *_THROTTLED), NotYetError),
         (_REPEATED, UncertainError),
     )
-    if found := next((kind for codes, kind in classes if code in codes), None):
-        return found
+    if error_class := next((kind for codes, kind in classes if code in codes), None):
+        return error_class
     metadata = (getattr(error, "response", None) or {}).get("ResponseMetadata", {})
     status = metadata.get("HTTPStatusCode", 0)
     if (

@@ -57,13 +57,13 @@ def admin_access_message(networks: Collection[str]) -> str:
 
 def _raise_failures(results: Mapping[str, ExistingResource | BaseException]) -> None:
     """Raise the first failure other than a spent token. A capacity error lists all affected hosts."""
-    for one in results.values():
-        if isinstance(one, BaseException) and not isinstance(one, CapacityError | SpentTokenError):
-            raise one
-    crowded = {name.partition("/")[2]: one for name, one in results.items() if isinstance(one, CapacityError)}
+    for result in results.values():
+        if isinstance(result, BaseException) and not isinstance(result, CapacityError | SpentTokenError):
+            raise result
+    crowded = {name.partition("/")[2]: error for name, error in results.items() if isinstance(error, CapacityError)}
     for first in crowded.values():
         first.machines = tuple(crowded)
-        first.taken = {host: one.in_use for host, one in crowded.items() if isinstance(one, AddressTakenError)}
+        first.taken = {host: error.in_use for host, error in crowded.items() if isinstance(error, AddressTakenError)}
         raise first
 
 
@@ -114,12 +114,12 @@ class CloudMachines:
         return existing
 
     def _remember(self, existing: Mapping[str, ExistingResource]) -> None:
-        for name, found in existing.items():
-            if name.startswith(f"{MACHINE}/") and found.provider_id:
-                self._ids[name.partition("/")[2]] = found.provider_id
+        for name, resource in existing.items():
+            if name.startswith(f"{MACHINE}/") and resource.provider_id:
+                self._ids[name.partition("/")[2]] = resource.provider_id
 
-    def _state(self, found: ExistingResource | None) -> MachineState:
-        return _STATES.get(found.state, MachineState.ABSENT) if found else MachineState.ABSENT
+    def _state(self, resource: ExistingResource | None) -> MachineState:
+        return _STATES.get(resource.state, MachineState.ABSENT) if resource else MachineState.ABSENT
 
     @property
     def shared_releases(self) -> Path | None:
@@ -143,7 +143,7 @@ class CloudMachines:
             existing = self._driver.observe()
         except ProvisionError:
             return billed_resources(self._entries())
-        ended = {name for name, found in existing.items() if found.state in TERMINATING_STATES}
+        ended = {name for name, resource in existing.items() if resource.state in TERMINATING_STATES}
         # A resource that was requested a moment ago may not be listed yet.
         return billed_resources({*existing, *self._entries()} - ended)
 
@@ -195,8 +195,8 @@ class CloudMachines:
         }
         identities = first_identities(self._home, hosts, new=new)
         machines = [resource for host in hosts for resource in self._machine(host, identities.get(host.name, ""))]
-        made = await self._make([*self._network, *machines], existing, report)
-        await self._wait_running([host.name for host in hosts], made)
+        created = await self._make([*self._network, *machines], existing, report)
+        await self._wait_running([host.name for host in hosts], created)
 
     async def _make(
         self, wanted: Sequence[CloudResource], observed: Mapping[str, ExistingResource], report: Report
@@ -212,15 +212,15 @@ class CloudMachines:
             of_kind = [resource for resource in wanted if resource.kind == kind]
             todo = missing(of_kind, existing)
             if todo and kind == MACHINE:  # a terminating machine still holds its address
-                shown = await self._wait_machines([one.name for one in todo], lambda state: state != "leaving")
-                existing |= {one.name: shown[one.name] for one in todo if one.name in shown}
+                shown = await self._wait_machines([pending.name for pending in todo], lambda state: state != "leaving")
+                existing |= {pending.name: shown[pending.name] for pending in todo if pending.name in shown}
                 todo = missing(todo, existing)  # a machine from a killed run may be visible by now
-            if starting := [one.name.partition("/")[2] for one in todo if one.needs_running]:
+            if starting := [pending.name.partition("/")[2] for pending in todo if pending.needs_running]:
                 existing |= await self._wait_running(starting, existing)
             while todo:  # again for those whose token was spent
-                made = await self._make_together(todo, existing, report)
-                existing |= made
-                todo = [one for one in todo if one.name not in made]
+                created = await self._make_together(todo, existing, report)
+                existing |= created
+                todo = [pending for pending in todo if pending.name not in created]
             for resource in of_kind:
                 if lacking(resource, existing):
                     existing[resource.name] = await asyncio.to_thread(self._update_one, resource, existing, report)
@@ -231,8 +231,10 @@ class CloudMachines:
     ) -> dict[str, ExistingResource]:
         """Create resources concurrently. Those whose token belongs to a deleted resource are left out of the result."""
         known = self._entries().keys()
-        tokens = self._journal_tokens([one.name for one in todo], existing)
-        calls = (asyncio.to_thread(self._make_one, one, existing, tokens[one.name], report) for one in todo)
+        tokens = self._journal_tokens([resource.name for resource in todo], existing)
+        calls = (
+            asyncio.to_thread(self._make_one, resource, existing, tokens[resource.name], report) for resource in todo
+        )
         results = dict(zip(tokens, await asyncio.gather(*calls, return_exceptions=True), strict=True))
         not_created = [
             name
@@ -306,25 +308,25 @@ class CloudMachines:
                 return self._driver.make(resource, existing, token)
             except UncertainError:
                 may_exist = True
-                if resource.kind != MACHINE and (found := self._wait_listed(resource.name)):
-                    return found
+                if resource.kind != MACHINE and (listed := self._wait_listed(resource.name)):
+                    return listed
                 raise
 
         try:
-            made = self._backoff.retrying(attempt)
+            created = self._backoff.retrying(attempt)
         except RejectedError as error:
             if may_exist:  # keep the journal entry
                 raise CloudError(error.what, why=error.why, next_step=error.next_step) from error
             raise
         self._reach(f"made {resource.name}")
-        return made
+        return created
 
     def _wait_listed(self, name: str) -> ExistingResource | None:
         """Return the resource as soon as the cloud lists it, or None if it does not."""
         for pause in self._backoff.pauses():
             time.sleep(pause)
-            if (found := self._observe().get(name)) and found.state not in TERMINATING_STATES:
-                return found
+            if (listed := self._observe().get(name)) and listed.state not in TERMINATING_STATES:
+                return listed
         return None
 
     async def _observe_until_visible(self, names: Set[str]) -> dict[str, ExistingResource]:
@@ -339,18 +341,18 @@ class CloudMachines:
             await asyncio.sleep(self._poll_interval)
 
     async def _wait_running(
-        self, hosts: Sequence[str], made: Mapping[str, ExistingResource]
+        self, hosts: Sequence[str], created: Mapping[str, ExistingResource]
     ) -> dict[str, ExistingResource]:
-        """Start stopped machines, wait until all are running, and return them. `made` has their IDs."""
-        ids = {f"{MACHINE}/{host}": made[f"{MACHINE}/{host}"].id for host in hosts}
+        """Start stopped machines, wait until all are running, and return them. `created` has their IDs."""
+        ids = {f"{MACHINE}/{host}": created[f"{MACHINE}/{host}"].id for host in hosts}
         started: set[str] = set()
         for pause in Backoff(START_TIMEOUT, self._poll_interval).pauses():
             existing = await asyncio.to_thread(self._observe)
             # The cloud may still list a machine's predecessor instead.
-            machines = {name: one for name, one in existing.items() if ids.get(name) == one.id}
-            if ended := [name for name, one in machines.items() if one.state in TERMINATING_STATES]:
+            machines = {name: resource for name, resource in existing.items() if ids.get(name) == resource.id}
+            if ended := [name for name, resource in machines.items() if resource.state in TERMINATING_STATES]:
                 raise self._not_started(ended, "the cloud terminated them")
-            for machine in {one.id for one in machines.values() if one.state == "stopped"} - started:
+            for machine in {resource.id for resource in machines.values() if resource.state == "stopped"} - started:
                 await asyncio.to_thread(self._backoff.retrying, partial(self._driver.start, machine))
                 started.add(machine)
             slow = [name for name in ids if name not in machines or machines[name].state != "running"]
@@ -368,7 +370,7 @@ class CloudMachines:
         )
 
     async def remove(self, hosts: Sequence[HostSpec], report: Report) -> None:
-        owned = {one for host in hosts for one in (host.name, host.address)}
+        owned = {identifier for host in hosts for identifier in (host.name, host.address)}
         await self._delete_resources([name for name in self._entries() if name.partition("/")[2] in owned], report)
         for disk in await asyncio.to_thread(self._driver.former_disks):
             report(f"keeping disk {disk.id} of a former etcd member until the cluster is destroyed ({disk.cost})")
@@ -380,9 +382,12 @@ class CloudMachines:
         entries, kinds = list(self._entries()), list(self._driver.kinds)
         standing = [name for name in entries if kinds.index(name.partition("/")[0]) >= kinds.index(MACHINE)]
         await self._delete_resources(standing, report)
-        for one in await asyncio.to_thread(self._driver.leftovers, existing):
+        for leftover in await asyncio.to_thread(self._driver.leftovers, existing):
             await asyncio.to_thread(
-                self._remove_when_unused, f"{one.kind} {one.id}", partial(self._driver.remove_leftover, one), report
+                self._remove_when_unused,
+                f"{leftover.kind} {leftover.id}",
+                partial(self._driver.remove_leftover, leftover),
+                report,
             )
         await self._delete_resources([name for name in entries if name not in standing], report)
 
@@ -402,8 +407,8 @@ class CloudMachines:
             }  # an attachment has its parent's ID and no tag
             living = {
                 name
-                for name, found in existing.items()
-                if found.state not in TERMINATING_STATES and found.id not in owned and not found.is_given
+                for name, resource in existing.items()
+                if resource.state not in TERMINATING_STATES and resource.id not in owned and not resource.is_given
             }
             unknown = sorted(living - known)
             if not unknown:
@@ -490,4 +495,4 @@ class CloudMachines:
             await asyncio.sleep(self._poll_interval)
 
     def _entries(self) -> dict[str, JournalEntry]:
-        return {made.name: made for made in self._journal.entries() if made.kind == "cloud"}
+        return {entry.name: entry for entry in self._journal.entries() if entry.kind == "cloud"}

@@ -23,9 +23,9 @@ def check_own_ca(run: Run) -> Authority | None:
         return None
     path = local_path(run.spec, own.certificate)
     if current.exists():
-        given = (run.operator_files or {}).get(stored_name(own.certificate))
+        supplied = (run.operator_files or {}).get(stored_name(own.certificate))
         trusted = x509.load_pem_x509_certificates(current.read_bytes())
-        if given and not set(x509.load_pem_x509_certificates(given)).intersection(trusted):
+        if supplied and not set(x509.load_pem_x509_certificates(supplied)).intersection(trusted):
             raise InventoryError(
                 f"cluster {run.spec.name} cannot change its CA",
                 why=f"control_plane.ca applies only to a new cluster, and {path} is not this cluster's CA",

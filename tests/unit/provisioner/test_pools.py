@@ -29,7 +29,7 @@ from provisioner.pools.record import with_pools
 from provisioner.pools.steps import (
     Join,
     Leave,
-    Situation,
+    PoolContext,
     abandoned,
     after_steps,
     next_step,
@@ -39,7 +39,7 @@ from provisioner.pools.steps import (
 )
 from provisioner.state import ClusterHome, ClusterRecord
 
-HERE = Situation(cluster="c", slots=100)
+HERE = PoolContext(cluster="c", slots=100)
 LOCAL = ClusterRecord(provider="local", nodes=1, subnet="10.89.0.0/24", quorum_formed=True)
 EMPTY = NodePools()
 

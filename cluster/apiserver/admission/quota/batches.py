@@ -100,7 +100,9 @@ class QuotaBatches:
             refunded = stored
             for waiter in batch:
                 if waiter.has_ended and (charge := waiter.charges.get(name)):
-                    refunded = with_charge(refunded, {what: quota.ZERO - amount for what, amount in charge.items()})
+                    refunded = with_charge(
+                        refunded, {resource_name: quota.ZERO - amount for resource_name, amount in charge.items()}
+                    )
             if refunded is not stored:
                 # After another write, the controller may have recounted, so the charges may already be gone.
                 with contextlib.suppress(Conflict, NotFound):

@@ -71,15 +71,15 @@ class JwtAuthenticator:
         if parsed is None:
             return None
         header, claims = parsed
-        found = self._issuers.get(claims["iss"])
-        if found is None:
+        issuer = self._issuers.get(claims["iss"])
+        if issuer is None:
             return None
-        settings, keys = found
+        settings, keys = issuer
         digest = hashlib.sha256(token.encode()).digest()
         known = self._cache.get(digest)
         if known is None or known.generation != keys.generation:
             known = await self._verify(token, header, settings, keys)
-            if self._issuers.get(claims["iss"]) is found:  # the configuration may have changed during verification
+            if self._issuers.get(claims["iss"]) is issuer:  # the configuration may have changed during verification
                 self._cache.put(digest, known, 300 + size_of(known.user, known.authenticated))
         now = self._clock()
         if now >= known.expires:
@@ -119,11 +119,11 @@ def _decode_unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]] | No
     if token.count(".") != 2 or not token.isascii():
         return None
     try:
-        found = jwt.api_jwt.decode_complete(token, options={"verify_signature": False})
+        decoded = jwt.api_jwt.decode_complete(token, options={"verify_signature": False})
     except (jwt.PyJWTError, ValueError, RecursionError):
         return None
-    claims = found["payload"]
-    return (found["header"], claims) if isinstance(claims.get("iss"), str) else None
+    claims = decoded["payload"]
+    return (decoded["header"], claims) if isinstance(claims.get("iss"), str) else None
 
 
 def _verify_signature(token: str, algorithm: str, candidates: Sequence[IssuerKey]) -> dict[str, Any]:

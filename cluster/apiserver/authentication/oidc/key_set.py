@@ -111,9 +111,11 @@ class KeySet:
 
     async def _download(self) -> dict[str, IssuerKey]:
         tls = verifying_context(cadata=self._settings.authority_pem)
-        where = self._settings.discovery_url or self._settings.url.rstrip("/") + "/.well-known/openid-configuration"
+        discovery_url = (
+            self._settings.discovery_url or self._settings.url.rstrip("/") + "/.well-known/openid-configuration"
+        )
         async with asyncio.timeout(FETCH_TIMEOUT):
-            document = await _fetch_json(where, tls)
+            document = await _fetch_json(discovery_url, tls)
             if document.get("issuer") != self._settings.url:
                 raise ValueError(f"expected issuer {self._settings.url!r}, got {document.get('issuer')!r}")
             keys_url = document.get("jwks_uri")
@@ -136,10 +138,10 @@ async def _fetch_json(url: str, tls: ssl.SSLContext) -> Mapping[str, Any]:
             data += chunk
             if len(data) > _RESPONSE_LIMIT:
                 raise ValueError(f"{url} returned more than {_RESPONSE_LIMIT} bytes")
-    found = orjson.loads(data)
-    if not isinstance(found, dict):
+    document = orjson.loads(data)
+    if not isinstance(document, dict):
         raise ValueError(f"{url} did not return a JSON object")
-    return found
+    return document
 
 
 def _usable(document: Mapping[str, Any], wanted: tuple[str, ...]) -> dict[str, IssuerKey]:
@@ -148,17 +150,17 @@ def _usable(document: Mapping[str, Any], wanted: tuple[str, ...]) -> dict[str, I
     if not isinstance(listed, list):
         raise ValueError("the key set has no keys")
     keys = {}
-    for number, given in enumerate(listed[:_MAX_KEYS]):
-        if not isinstance(given, dict) or given.get("use", "sig") != "sig" or given.get("kty") not in ("RSA", "EC"):
+    for number, entry in enumerate(listed[:_MAX_KEYS]):
+        if not isinstance(entry, dict) or entry.get("use", "sig") != "sig" or entry.get("kty") not in ("RSA", "EC"):
             continue
         try:
-            key = jwt.PyJWK(given).key
+            key = jwt.PyJWK(entry).key
         except (jwt.PyJWTError, ValueError, TypeError) as error:
             log.warning("ignoring an invalid OIDC signing key: %s", type(error).__name__)
             continue
-        algorithms = [name for name in _algorithms_of(key) if name in wanted and given.get("alg", name) == name]
+        algorithms = [name for name in _algorithms_of(key) if name in wanted and entry.get("alg", name) == name]
         if algorithms:
-            keys[str(given.get("kid") or f"#{number}")] = IssuerKey(key, tuple(algorithms))
+            keys[str(entry.get("kid") or f"#{number}")] = IssuerKey(key, tuple(algorithms))
     return keys
 
 

@@ -215,7 +215,7 @@ class WriteGuard:
         resource = context.served.any_version((ref.group, ref.kind))
         if resource is None:
             return
-        parts = (cluster_assignment(one, context.name) for one in context.sources.placements_of(ref))
+        parts = (cluster_assignment(placement, context.name) for placement in context.sources.placements_of(ref))
         uid = next((part.uid for part in parts if part.assignment is not None), "")
         if uid:
             await self._member.patch(resource, ref.name, relink_patch(copy.uid, uid), namespace=ref.namespace)
