@@ -17,7 +17,7 @@ async def test_a_copy_follows_changes_and_outlives_worker_0() -> None:
     answering, asking = Channel(), Channel()
     for channel, end in zip((answering, asking), socket.socketpair(), strict=True):
         await channel.open(end)
-    first: Any = SimpleNamespace(index=0, answer=answering.on_call.__setitem__)
+    first: Any = SimpleNamespace(index=0, register=answering.on_call.__setitem__)
     second: Any = SimpleNamespace(index=1, ask_first=asking.call)
     scraped: Any = SimpleNamespace(source=SimpleNamespace(points=points, fresh=fresh))
     copied: Any = SimpleNamespace()
