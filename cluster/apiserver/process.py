@@ -1,5 +1,6 @@
 """The apiserver's process entry point: parses the arguments, runs the server and returns the exit code."""
 
+import argparse
 import gc
 import logging
 import sys
@@ -19,16 +20,20 @@ _LOG_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 
 
 def run(
-    arguments: Sequence[str], program: str = "kube-apiserver", profile: "Callable[[], Profile] | None" = None
+    arguments: Sequence[str],
+    program: str = "kube-apiserver",
+    profile: "Callable[[options.Options], Profile] | None" = None,
+    profile_flags: argparse.ArgumentParser | None = None,
 ) -> int:
     """
     Run until SIGTERM or SIGINT and return the exit code.
 
     Args:
         profile: Creates a profile other than the cluster's. It is called after the arguments have been validated.
+        profile_flags: The flags that the profile adds.
     """
     gc.disable()  # imports leave little garbage, and collecting it would take a tenth of the startup time
-    parsed = options.parse(list(arguments), program)
+    parsed = options.parse(list(arguments), program, profile_flags)
     logging.basicConfig(level=logging.DEBUG if parsed.verbosity >= 4 else logging.INFO, format=_LOG_FORMAT)
     from cluster.apiserver import app
     from cluster.apiserver.background import memory_release
@@ -37,7 +42,7 @@ def run(
 
     memory_release.use_one_heap()
     open_files.raise_limit()
-    selected = profile() if profile is not None else CLUSTER
+    selected = profile(parsed) if profile is not None else CLUSTER
     # Objects here are long-lived and not cyclic, so frequent full collections would only cost time.
     gc.freeze()
     gc.set_threshold(50_000, 20, 100)

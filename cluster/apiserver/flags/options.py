@@ -8,7 +8,9 @@ import argparse
 import os
 import re
 import sys
+from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from cluster import settings
 from cluster.apiserver.audit import options as audit_flags
@@ -99,6 +101,8 @@ class Options:
     verbosity: int
     flags: tuple[tuple[str, str], ...]
     """The name and value of every flag, for /flagz."""
+    profile_flags: Mapping[str, Any]
+    """The values of the flags that a profile adds, such as the federation's."""
 
 
 def _comma_list(text: str) -> tuple[str, ...]:
@@ -141,9 +145,12 @@ def _as_text(name: str, value: object) -> str:
             return _URL_CREDENTIALS.sub("", str(value))
 
 
-def _parser(program: str) -> argparse.ArgumentParser:
+def _parser(program: str, parents: list[argparse.ArgumentParser]) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
-        program, description="Serves the Kubernetes API from etcd or an embedded store.", allow_abbrev=False
+        program,
+        description="Serves the Kubernetes API from etcd or an embedded store.",
+        allow_abbrev=False,
+        parents=parents,
     )
     add = parser.add_argument
     for name, default in {
@@ -204,9 +211,11 @@ def _parser(program: str) -> argparse.ArgumentParser:
     return parser
 
 
-def parse(argv: list[str], program: str = "kube-apiserver") -> Options:
+def parse(
+    argv: list[str], program: str = "kube-apiserver", profile_flags: argparse.ArgumentParser | None = None
+) -> Options:
     """Parse the flags. Exit with a message if a flag is invalid or missing."""
-    parser = _parser(program)
+    parser = _parser(program, [] if profile_flags is None else [profile_flags])
     flags, unknown = parser.parse_known_args(argv)
     for word in unknown:
         if not word.startswith("--"):
@@ -231,6 +240,8 @@ def parse(argv: list[str], program: str = "kube-apiserver") -> Options:
     if not values["api_audiences"]:
         values["api_audiences"] = values["service_account_issuer"]
     values["flags"] = tuple((name.replace("_", "-"), _as_text(name, values[name])) for name in sorted(values))
+    profile_names = () if profile_flags is None else vars(profile_flags.parse_args([]))
+    values["profile_flags"] = {name: values.pop(name) for name in profile_names}
     try:
         values["feature_gates"] = feature_gates.parse(values["feature_gates"])
         values["audit"] = audit_flags.pop_options(values)

@@ -3,9 +3,10 @@
 import pytest
 
 from cluster.api.resources import PODS
+from cluster.apiserver.flags import options
 from cluster.client.rest import ApiClient
 from federation.api.resources import CLUSTERS
-from federation.apiserver.__main__ import parse_own_flags
+from federation.apiserver.__main__ import federation_flags
 from federation.host.fleet import Fleet
 from federation.host.objects import Query, get
 from federation.membership.member_clients import Member
@@ -69,9 +70,16 @@ async def test_federate_get_waits_according_to_readiness(stack, ready, latency, 
 
 
 def test_timeout_flag_is_a_positive_duration(capsys):
-    flags, others = parse_own_flags(["-v=2", "--member-response-timeout=1m", "--federation-name", "prod", "--x", "y"])
-    assert (flags.member_response_timeout, flags.federation_name, others) == (60, "prod", ["-v=2", "--x", "y"])
+    arguments = [
+        "-v=2",
+        "--member-response-timeout=1m",
+        "--federation-name",
+        "prod",
+        "--etcd-servers=embedded://:memory:",
+    ]
+    parsed = options.parse(arguments, profile_flags=federation_flags())
+    assert (parsed.profile_flags, parsed.verbosity) == ({"federation_name": "prod", "member_response_timeout": 60}, 2)
     for value in ("0", "soon"):
         with pytest.raises(SystemExit):
-            parse_own_flags([f"--member-response-timeout={value}"])
+            options.parse([f"--member-response-timeout={value}"], profile_flags=federation_flags())
         assert "--member-response-timeout" in capsys.readouterr().err.splitlines()[-1]
