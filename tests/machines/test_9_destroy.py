@@ -4,6 +4,8 @@ from tests.machines.conftest import NAME, Operator, Traces, documented
 
 
 def test_destroy_leaves_nothing_behind(cluster: Operator) -> None:
+    snapshot = cluster.provision("etcd", "snapshot", NAME)
+    assert snapshot.code == 0, snapshot.err
     traces = Traces.of(cluster.home, NAME)
     assert all(traces.found().values()), "every kind of trace is detectable"
 
