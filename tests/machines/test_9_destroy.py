@@ -4,8 +4,11 @@ from tests.machines.conftest import NAME, Operator, Traces, documented
 
 
 def test_destroy_leaves_nothing_behind(cluster: Operator) -> None:
-    snapshot = cluster.provision("etcd", "snapshot", NAME)
-    assert snapshot.code == 0, snapshot.err
+    left = cluster.home / "clusters" / NAME
+    if not any(left.glob("snapshots/*")):  # the tests that take snapshots did not run
+        for _ in range(2):
+            snapshot = cluster.provision("etcd", "snapshot", NAME)
+            assert snapshot.code == 0, snapshot.err
     traces = Traces.of(cluster.home, NAME)
     assert all(traces.found().values()), "every kind of trace is detectable"
 
@@ -13,7 +16,6 @@ def test_destroy_leaves_nothing_behind(cluster: Operator) -> None:
 
     assert done.code == 0, done.err
     assert traces.found() == {"links": [], "nft": [], "mounts": [], "processes": []}
-    left = cluster.home / "clusters" / NAME
     assert f"snapshots and their keys remain in {left}" in done.out
     assert {path.name for path in left.iterdir()} <= {"snapshots", "pki", "highest-revision"}
 
