@@ -20,7 +20,7 @@ from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags.options import Options
 from tests.integration.conftest import TOKEN, etcd_program
 from tests.ports import free_ports
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until
 
 
 @dataclass
@@ -175,6 +175,11 @@ class Traffic:
             while not self.seen_at or self.seen_at[-1] <= since:  # noqa: ASYNC110
                 await asyncio.sleep(0.02)
         return next(at for at in self.seen_at if at > since) - since
+
+    async def wait_for_new_write(self) -> None:
+        """Wait until the watch has seen a write that starts after this call."""
+        earlier = self.attempted
+        await until(lambda: self.seen and int(self.seen[-1].removeprefix("n")) > earlier, "the event of a new write")
 
     async def end_and_check(self) -> None:
         self._enough = True

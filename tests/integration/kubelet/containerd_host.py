@@ -1,13 +1,15 @@
 """Run a private containerd for tests, with its own root, state, socket and CNI configuration. Needs root."""
 
+import asyncio
+import concurrent.futures
 import contextlib
 import glob
 import json
+import logging
 import os
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -15,9 +17,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.kubelet.resources.cgroups import remove_tree
+from cluster.kubelet.runtime.cri import CriRuntime
+from cluster.kubelet.runtime.interface import ContainerRuntimeError
 from cluster.kubelet.volumes.mounts import mounts_below
 from tests.fakes.oci_images import busybox_image, pause_image
 from tests.waiting import TIMEOUT
+
+log = logging.getLogger(__name__)
 
 NEEDED = ("containerd", "runc", "ctr", "busybox", "catatonit")
 SHELL_IMAGE = "hanse.local/busybox:1"
@@ -103,13 +109,23 @@ def running_containerd(shared_mounts: bool = False) -> Iterator[ContainerdHost]:
         host.import_image(busybox_image(SHELL_IMAGE))
         yield host
     finally:
-        # Shims outlive containerd, so remove the pods while it still runs.
-        command = [sys.executable, "-m", "tests.integration.kubelet.remove_pods", f"unix://{directory}/c.sock"]
-        subprocess.run(command, cwd=Path(__file__).parents[3], check=False, capture_output=True, timeout=120)
+        with concurrent.futures.ThreadPoolExecutor(1) as thread:  # this thread may already run an event loop
+            thread.submit(asyncio.run, _remove_pods(host.endpoint)).result()
         host.process.send_signal(signal.SIGTERM)
         host.process.wait(60)
         subprocess.run(["ip", "link", "delete", _bridge()], check=False, capture_output=True)
         _remove_files(directory)
+
+
+async def _remove_pods(endpoint: str) -> None:
+    """Shims outlive containerd, so Pods must be removed while it runs. A failure must not stop the other cleanup."""
+    async with CriRuntime(endpoint) as runtime:
+        try:
+            for sandbox in await runtime.list_sandboxes():
+                await runtime.stop_sandbox(sandbox.id)
+                await runtime.remove_sandbox(sandbox.id)
+        except ContainerRuntimeError:
+            log.exception("cannot remove the Pods of %s", endpoint)
 
 
 def _remove_files(directory: Path) -> None:
@@ -130,8 +146,8 @@ def _remove_remains() -> None:
 
 
 def _start(directory: Path) -> "subprocess.Popen[bytes]":
-    with (directory / "containerd.log").open("ab") as log:
-        return subprocess.Popen(["containerd", "--config", str(directory / "config.toml")], stdout=log, stderr=log)
+    with (directory / "containerd.log").open("ab") as output:
+        return subprocess.Popen(["containerd", "--config", directory / "config.toml"], stdout=output, stderr=output)
 
 
 def _remove_cgroups(pods: Path) -> None:

@@ -39,6 +39,9 @@ clusters: [{{name: test, cluster: {{server: "{url}", certificate-authority: {ca}
 users: [{{name: test, user: {{token: {token}}}}}]
 """
 
+ENDLESS_GRACE = 100_000
+"""A grace period in seconds that outlasts every test, so that a wait for its end fails on any machine."""
+
 Predicate = Callable[[Object], Any]
 
 
@@ -123,11 +126,11 @@ class NodeUnderTest:
         """exec without a terminal: exit code and output."""
         run = self.worker(name).observed.latest(container)
         assert run is not None
-        result = await self.kubelet.runtime.exec_sync(run.id, command, 10)
+        result = await self.kubelet.runtime.exec_sync(run.id, command, int(TIMEOUT))
         return result.exit_code, (result.stdout + result.stderr).decode()
 
     def worker(self, name: str) -> Any:
-        return next(w for w in self.kubelet.workers.values() if w.pod["metadata"]["name"] == name)
+        return {worker.pod["metadata"]["name"]: worker for worker in self.kubelet.workers.values()}[name]
 
 
 def is_running(pod: Object) -> bool:
@@ -152,8 +155,8 @@ def state(pod: Object, container: str = "main") -> Object:
     return next((s["state"] for s in statuses(pod) if s["name"] == container), {})
 
 
-def waits_for(reason: str) -> Predicate:
-    return lambda pod: (state(pod).get("waiting") or {}).get("reason") == reason
+def waits_for(reason: str, container: str = "main") -> Predicate:
+    return lambda pod: (state(pod, container).get("waiting") or {}).get("reason") == reason
 
 
 @contextlib.asynccontextmanager

@@ -3,10 +3,8 @@
 import asyncio
 import time
 
-import pytest
-
 from cluster.api import resources
-from tests.integration.kubelet.node import NodeUnderTest, is_ready, is_running, state, statuses
+from tests.integration.kubelet.node import ENDLESS_GRACE, NodeUnderTest, is_ready, is_running, state, statuses
 
 
 async def test_hooks_run_after_the_start_and_before_the_stop(node: NodeUnderTest) -> None:
@@ -14,7 +12,7 @@ async def test_hooks_run_after_the_start_and_before_the_stop(node: NodeUnderTest
     await node.create(
         "hooked",
         f"""
-        terminationGracePeriodSeconds: 30
+        terminationGracePeriodSeconds: {ENDLESS_GRACE}
         volumes: [{{name: v, hostPath: {{path: {shared}, type: DirectoryOrCreate}}}}]
         containers:
         - name: main
@@ -30,6 +28,7 @@ async def test_hooks_run_after_the_start_and_before_the_stop(node: NodeUnderTest
           - trap 'exit 0' TERM; mkdir /tmp/w; echo hi > /tmp/w/x; httpd -f -v -p 8080 -h /tmp/w 2> /v/web & wait
           volumeMounts: [{{name: v, mountPath: /v}}]
           ports: [{{name: http, containerPort: 8080}}]
+          startupProbe: {{tcpSocket: {{port: http}}, periodSeconds: 1, failureThreshold: 1000}}
           lifecycle:
             preStop: {{httpGet: {{path: /x, port: http}}}}
         - name: pause
@@ -75,7 +74,7 @@ async def test_startup_probe_delays_other_probes(node: NodeUnderTest) -> None:
           - sh
           - -c
           - |
-            sleep 3; until test -e /tmp/go; do sleep 0.1; done
+            until test -e /tmp/go; do sleep 0.1; done
             mkdir /tmp/w; echo ok > /tmp/w/ok
             httpd -p 8080 -h /tmp/w  # returns once it listens
             touch /tmp/up; sleep 1000
@@ -95,12 +94,11 @@ async def test_startup_probe_delays_other_probes(node: NodeUnderTest) -> None:
     assert not [m for m in messages if m.startswith("Liveness")]
 
 
-@pytest.mark.timing_sensitive(reason="the restart must take less than the Pod's grace period")
 async def test_failing_probes_kill_containers_or_mark_them_unready(node: NodeUnderTest) -> None:
     await node.create(
         "sick",
-        """
-        terminationGracePeriodSeconds: 30
+        f"""
+        terminationGracePeriodSeconds: {ENDLESS_GRACE}  # the restart uses that of the probe
         containers:
         - name: main
           command:
@@ -111,24 +109,29 @@ async def test_failing_probes_kill_containers_or_mark_them_unready(node: NodeUnd
             mkdir /tmp/w; echo ok > /tmp/w/ok
             httpd -f -p 8080 -h /tmp/w & echo $! > /tmp/pid
             while :; do sleep 0.2; done
+          startupProbe: {{tcpSocket: {{port: 8080}}, periodSeconds: 1, failureThreshold: 1000}}
           livenessProbe:
-            tcpSocket: {port: 8080}
+            tcpSocket: {{port: 8080}}
             periodSeconds: 1
+            timeoutSeconds: 60
             failureThreshold: 2
             terminationGracePeriodSeconds: 1
-          readinessProbe: {httpGet: {path: /ok, port: 8080}, periodSeconds: 1, failureThreshold: 1}
+          readinessProbe:
+            httpGet: {{path: /ok, port: 8080}}
+            periodSeconds: 1
+            timeoutSeconds: 60
+            failureThreshold: 1
         """,
     )
     await node.until("sick", is_ready)
     await node.run("sick", ["rm", "/tmp/w/ok"])
     await node.until("sick", lambda p: not is_ready(p))
     await node.until_event("sick", "Unhealthy", "Readiness probe failed: HTTP probe failed with statuscode: 404")
-    began = time.monotonic()
     assert (await node.run("sick", ["sh", "-c", "kill -9 $(cat /tmp/pid)"]))[0] == 0
     pod = await node.until("sick", lambda p: statuses(p)[0]["restartCount"] == 1)
-    assert time.monotonic() - began < 15  # the probe's own grace period of 1 s, not the pod's 30 s
     assert statuses(pod)[0]["lastState"]["terminated"]["exitCode"] == 137
-    await node.until_event("sick", "Unhealthy", ":8080: connect: connection refused")
+    refused = await node.until_event("sick", "Unhealthy", "Liveness probe failed")
+    assert ":8080: connect: connection refused" in refused["message"]
     killing = await node.until_event("sick", "Killing")
     assert killing["message"] == "Container main failed liveness probe, will be restarted"
 
@@ -139,7 +142,7 @@ async def test_grace_period_ends_in_kill_and_can_be_shortened(node: NodeUnderTes
         containers: [{{name: main, command: [sh, -c, "trap '' TERM; while :; do sleep 0.2; done"]}}]
         """
     await node.create("short", stubborn.format(seconds=2))
-    await node.create("long", stubborn.format(seconds=60))
+    await node.create("long", stubborn.format(seconds=ENDLESS_GRACE))
     await node.until("short", is_running)
     await node.until("long", is_running)
     began = time.monotonic()

@@ -13,6 +13,7 @@ from cluster.kubelet.pods import replacements
 from cluster.machinery.status_errors import NotFound
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE, ContainerdHost
 from tests.integration.kubelet.node import (
+    ENDLESS_GRACE,
     NodeUnderTest,
     condition,
     is_ready,
@@ -22,7 +23,7 @@ from tests.integration.kubelet.node import (
     statuses,
     waits_for,
 )
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -58,7 +59,7 @@ async def test_deletion_resumes_after_kubelet_restart(api: "Api", host: Containe
         uid = (await node.until("slow", is_running))["metadata"]["uid"]
         before = statuses(await node.until("stays", is_ready))
         await node.delete("slow")
-        await asyncio.sleep(0.5)
+        await node.until_event("slow", "Killing")
     async with running_node(api, host, "end-restart") as node:
         await node.until_gone("slow")
         await nothing_left(node, uid)
@@ -77,7 +78,6 @@ async def test_pod_deleted_while_kubelet_was_down_is_cleaned_up(api: "Api", host
         await nothing_left(node, uid)
 
 
-@pytest.mark.timing_sensitive(reason="deletion must take less than the grace period")
 async def test_pod_can_be_deleted_while_pulling_or_crashing(api: "Api", host: ContainerdHost) -> None:
     await api.namespace("end-pull")
     connected = asyncio.Event()
@@ -92,16 +92,15 @@ async def test_pod_can_be_deleted_while_pulling_or_crashing(api: "Api", host: Co
     port = registry.sockets[0].getsockname()[1]
     async with running_node(api, host, "end-pull") as node:
         container = {"name": "main", "image": f"127.0.0.1:{port}/never:1"}
-        pulling = await node.create("pulls", {"containers": [container], "terminationGracePeriodSeconds": 30})
-        crashing = await node.create("crashes", {"containers": [{"name": "main", "command": ["false"]}]})
+        grace = {"terminationGracePeriodSeconds": ENDLESS_GRACE}
+        pulling = await node.create("pulls", {"containers": [container], **grace})
+        crashing = await node.create("crashes", {"containers": [{"name": "main", "command": ["false"]}], **grace})
         await asyncio.wait_for(connected.wait(), TIMEOUT)
         await node.until("crashes", waits_for("CrashLoopBackOff"))
-        began = time.monotonic()
         await node.delete("pulls")
         await node.delete("crashes")
         await node.until_gone("pulls")
         await node.until_gone("crashes")
-        assert time.monotonic() - began < 20  # not the grace period of 30 s
         for pod in (pulling, crashing):
             await nothing_left(node, pod["metadata"]["uid"])
     registry.close()
@@ -142,9 +141,7 @@ async def test_mirror_pod_follows_static_pod_manifest(
         assert statuses(changed)[0]["containerID"] != first
         await asyncio.to_thread(manifest.unlink)
         await node.until_gone(name)
-        async with asyncio.timeout(TIMEOUT):
-            while node.kubelet.workers:  # noqa: ASYNC110  # workers have no event for this
-                await asyncio.sleep(0.1)
+        await until(lambda: not node.kubelet.workers, "the Pod's worker to end")
         assert not await node.kubelet.runtime.list_sandboxes()
         with pytest.raises(NotFound):
             await node.get(name)
@@ -156,7 +153,7 @@ async def test_restarted_kubelet_sees_crashed_pod(api: "Api", host: ContainerdHo
         await node.create("once", "restartPolicy: Never\ncontainers: [{name: main, command: [sh, -c, 'exit 4']}]")
         pod = await node.until("once", lambda p: p["status"].get("phase") == "Failed")
     async with running_node(api, host, "end-state") as node:
-        await asyncio.sleep(2)
+        await until(lambda: node.worker("once").has_ended, "the kubelet to handle the Pod", ignore=(KeyError,))
         after: Any = await node.get("once")
         assert state(after)["terminated"] == state(pod)["terminated"]
         assert len(await node.kubelet.runtime.list_containers(pod["metadata"]["uid"])) == 1
@@ -169,8 +166,8 @@ async def test_containers_survive_containerd_kill(api: "Api", host: ContainerdHo
     await api.namespace("end-runtime")
     async with running_node(api, host, "end-runtime") as node:
 
-        async def until_ready(status: str, seconds: float) -> None:
-            async with asyncio.timeout(seconds):
+        async def until_ready(status: str) -> None:
+            async with asyncio.timeout(TIMEOUT):
                 while True:
                     obj = await node.client.get(resources.NODES, node.kubelet.settings.node_name)
                     if condition(obj, "Ready") == status:
@@ -179,16 +176,16 @@ async def test_containers_survive_containerd_kill(api: "Api", host: ContainerdHo
 
         await node.create("through", "containers: [{name: main, command: [sleep, '1000']}]")
         before = await node.until("through", is_running)
-        await until_ready("True", 20)
+        await until_ready("True")
 
         host.kill()
         try:
-            await until_ready("False", 30)
+            await until_ready("False")
         finally:
             host.start()
 
         began = time.monotonic()
-        await until_ready("True", 30)
+        await until_ready("True")
         print(f"Ready {time.monotonic() - began:.1f} s after the runtime was back")
         assert await node.run("through", ["true"]) == (0, "")
         [now] = statuses(await node.get("through"))
