@@ -90,7 +90,6 @@ class KubeletSettings:
     pod_starts_socket: str = ""
     """The kube-proxy socket to notify of new Pod IPs. Empty disables notification."""
     cgroup_root: str = ""
-    cgroups_per_qos: bool = True
     cgroup_driver: str = "cgroupfs"
     """cgroupfs or systemd; must be what the runtime uses."""
     system_reserved: Mapping[str, str] = field(default_factory=dict)
@@ -175,7 +174,6 @@ FILE_FIELDS: Mapping[str, str] = {
     "podCIDR": "pod_cidr",
     "resolvConf": "resolv_conf",
     "cgroupRoot": "cgroup_root",
-    "cgroupsPerQOS": "cgroups_per_qos",
     "cgroupDriver": "cgroup_driver",
     "providerID": "provider_id",
     "registerNode": "register_node",
@@ -206,6 +204,11 @@ def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
         raise SettingsError(
             f"the kubelet's configuration has kind {document.get('kind')!r}, not KubeletConfiguration:"
             " give --config a file of that kind"
+        )
+    if document.get("cgroupsPerQOS") not in (None, True):
+        raise SettingsError(
+            "cgroupsPerQOS must be true, because this kubelet limits and measures each Pod through the Pod's cgroup:"
+            " remove the field"
         )
     settings: dict[str, Any] = {}
     for file_field, setting in FILE_FIELDS.items():

@@ -15,6 +15,7 @@ def configz(settings: KubeletSettings) -> Object:
             **{file_field: getattr(settings, setting) for file_field, setting in names.items()},
             **{name: f"{getattr(settings, setting):g}s" for name, setting in FILE_DURATIONS.items()},
             "containerLogMaxSize": _binary(settings.log_max_size),
+            "cgroupsPerQOS": True,
             "readOnlyPort": 0,
             "authentication": {
                 "anonymous": {"enabled": settings.anonymous_auth},

@@ -3,7 +3,7 @@
 import orjson
 import pytest
 
-from cluster.kubelet.configuration import KubeletSettings, from_configuration, load_configuration
+from cluster.kubelet.configuration import KubeletSettings, SettingsError, from_configuration, load_configuration
 from cluster.kubelet.server.configz import configz
 
 UNUSUAL = {
@@ -33,6 +33,12 @@ def test_configz_round_trips(document) -> None:
     reported = orjson.loads(orjson.dumps(configz(settings)))["kubeletconfig"]
     assert KubeletSettings(node_name="one", **from_configuration(reported)) == settings
     assert reported["containerLogMaxSize"] == document.get("containerLogMaxSize", "10Mi")
+
+
+def test_pod_cgroups_cannot_be_turned_off() -> None:
+    assert from_configuration({"cgroupsPerQOS": True}) == from_configuration({})
+    with pytest.raises(SettingsError, match="cgroupsPerQOS must be true, because"):
+        from_configuration({"cgroupsPerQOS": False})
 
 
 def test_fields_without_effect_are_named_in_a_warning(tmp_path, caplog) -> None:
