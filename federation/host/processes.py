@@ -42,7 +42,8 @@ class Processes:
             record = json.loads((self.folder / f"{name}.pid").read_text())
             process = psutil.Process(int(record["pid"]))
             same = abs(process.create_time() - float(record["started"])) < _CLOCK_SECONDS
-            alive = process.is_running() and process.status() != psutil.STATUS_ZOMBIE
+            # A process keeps its ports and locks until its last thread has exited.
+            alive = process.is_running() and (process.status() != psutil.STATUS_ZOMBIE or process.num_threads() > 1)
             return process if same and alive else None
         except (FileNotFoundError, ValueError, KeyError, TypeError, psutil.Error):
             return None

@@ -71,7 +71,9 @@ def identity(process: int) -> str:
             fields = file.read().rpartition(")")[2].split()
     except OSError:
         return ""
-    return "" if fields[0] in "ZX" else fields[19]  # field 22, starttime
+    state, threads, start_time = fields[0], int(fields[17]), fields[19]
+    # The main thread can be a zombie while other threads are still exiting. The last one releases the locks.
+    return "" if state in "ZX" and threads <= 1 else start_time
 
 
 def replace(request: "dict[str, Any]") -> None:
@@ -80,7 +82,8 @@ def replace(request: "dict[str, Any]") -> None:
     for number, timeout in ((signal.SIGTERM, 5.0), (signal.SIGKILL, 5.0)):
         deadline = time.monotonic() + timeout
         if identity(other) == started:
-            os.kill(other, number)
+            with contextlib.suppress(ProcessLookupError):  # it has just exited
+                os.kill(other, number)
         while identity(other) == started and time.monotonic() < deadline:
             time.sleep(0.02)
     respond({"id": request["id"], "exit": 0, "out": "", "err": ""})

@@ -3,18 +3,21 @@
 import asyncio
 import pathlib
 import signal
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Iterator
 
+import psutil
 import pytest
 import pytest_asyncio
 
 from provisioner.errors import ConnectionLostError, HostUnreachableError
 from provisioner.state import LockedError
-from provisioner.transports import ssh
+from provisioner.transports import host_agent, ssh
 from provisioner.transports.reconnecting import ReconnectingTransport
 from provisioner.transports.ssh import SshTransport, connect
 from tests.integration.loopback_sshd import SSHD, Sshd, running_sshd
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until, until_equal
 
 pytestmark = pytest.mark.skipif(not SSHD, reason="sshd is not installed (apt-get install openssh-server)")
 
@@ -100,6 +103,13 @@ async def test_stalled_connection_kills_old_commands_and_keeps_locks(
     sshd: Sshd, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Simulates a firewall that drops all packets: neither side sees the connection close."""
+
+    async def running_scripts() -> int:
+        listed = (await quiet.run(["ps", "-eo", "pid,ppid,args"])).stdout.splitlines()
+        parents = dict(line.split()[:2] for line in listed if f"{tmp_path}/runs" in line)
+        # Between fork and exec, the script's `sleep` has the same arguments as the script.
+        return len([parent for parent in parents.values() if parent not in parents])
+
     monkeypatch.setattr(ssh, "HEARTBEAT_INTERVAL", 1.0)
     quiet = await reach(sshd)
     lock = str(tmp_path / "lock")
@@ -110,26 +120,38 @@ async def test_stalled_connection_kills_old_commands_and_keeps_locks(
         for session in silenced:
             session.send_signal(signal.SIGSTOP)
         try:
-            async with asyncio.timeout(TIMEOUT):
-                while (tmp_path / "runs").read_text().count("x") < 2:  # noqa: ASYNC110 - a busy host seems silent too
-                    await asyncio.sleep(0.05)
+            await until(
+                lambda: running.done() or (tmp_path / "runs").read_text().count("x") > 1, "the command is rerun"
+            )
+            assert not running.done(), running.result()
         finally:
             for session in silenced:
                 session.send_signal(signal.SIGCONT)
+        monkeypatch.undo()  # a busy machine must not look like another stall
         other = await reach(sshd)
         with pytest.raises(LockedError):
             async with other.hold_lock(lock):
                 pass
-        listed = (await quiet.run(["ps", "-eo", "pid,ppid,args"])).stdout.splitlines()
-        parents = dict(line.split()[:2] for line in listed if f"{tmp_path}/runs" in line)
-        # Between fork and exec, the script's `sleep` has the same arguments as the script.
-        assert len([parent for parent in parents.values() if parent not in parents]) == 1
+        await until_equal(running_scripts, 1)
         (tmp_path / "go").touch()
         assert (await running).exit_code == 0
     async with other.hold_lock(lock):
         pass
     await quiet.close()
     await other.close()
+
+
+async def test_helper_counts_as_running_until_its_last_thread_has_exited() -> None:
+    """Until then it holds the host's lock, and its successor would report another operator."""
+    script = "import ctypes, sys, threading; threading.Thread(target=sys.stdin.read).start(); "
+    script += "ctypes.CDLL(None).pthread_exit(0)"
+    with subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE) as helper:  # noqa: ASYNC220
+        await until(lambda: psutil.Process(helper.pid).status() == psutil.STATUS_ZOMBIE, "the main thread has exited")
+        assert host_agent.identity(helper.pid)
+
+        helper.stdin.close()
+
+        await until(lambda: not host_agent.identity(helper.pid), "the helper has exited")
 
 
 async def test_streams_work_with_max_sessions_1(host: ReconnectingTransport) -> None:
