@@ -7,6 +7,7 @@ Deterministic cases make every failure reproducible. `make soak` searches with r
 import contextlib
 import os
 import signal
+import sys
 import time
 
 import psutil
@@ -23,6 +24,13 @@ settings.register_profile(
 )
 settings.register_profile("searching", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile(os.environ.get("HANSE_HYPOTHESIS", "steady"))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _new_aws_session() -> None:
+    """boto3's default session keeps the first credentials that it finds, which would be those of another test file."""
+    if boto3 := sys.modules.get("boto3"):
+        boto3.DEFAULT_SESSION = None
 
 
 def pytest_asyncio_loop_factories() -> dict[str, type[LeakCheckingLoop]]:
