@@ -4,6 +4,8 @@ Normalize the process environment, whichever shell started it: UTF-8, a fixed um
 The entry points of `provision` and `federate` call this first.
 """
 
+import atexit
+import gc
 import locale
 import os
 import sys
@@ -20,6 +22,9 @@ def set_up_process() -> None:
         again = [sys.executable, "-X", "utf8", *sys.orig_argv[1:]]
         os.execve(sys.executable, again, {**os.environ, "PYTHONUTF8": "1"})  # noqa: S606 - the variable is for children
     os.umask(UMASK)
+    # Imports leave little garbage. Collecting it during the start and at the exit takes a quarter of a short command.
+    gc.set_threshold(50_000, 20, 100)
+    atexit.register(gc.freeze)
 
 
 def _open_standard_streams() -> None:
