@@ -32,6 +32,9 @@ _FLAGS = (
     "--disable-component-update",
     "--disable-extensions",
     "--disable-sync",
+    # Each window would also render Chromium's toolbar and address bar as web pages.
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,InitialWebUI,WebUIReloadButton,"
+    "PreloadTopChromeWebUI,SpareRendererForSitePerProcess",
     "--ignore-certificate-errors",
     "--remote-debugging-port=0",
 )
