@@ -247,9 +247,14 @@ async def test_closed_port_behind_a_bastion_is_unreachable(sshd: Sshd) -> None:
         await connect(HostSpec(name="gone", address="127.0.0.1", ssh=through), sshd.access(sshd.host_key))
 
 
-@pytest.mark.timing_sensitive(reason="the connection must time out before the kernel's own timeout")
 async def test_connect_timeout_applies_behind_a_bastion(sshd: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(login, "CONNECT_TIMEOUT", 1)
+    open_connection = login._open
+
+    def open_and_shorten_timeout(*arguments: object) -> None:
+        open_connection(*arguments)  # the login on the bastion keeps its full time
+        monkeypatch.setattr(login, "CONNECT_TIMEOUT", 0.2)
+
+    monkeypatch.setattr(login, "_open", open_and_shorten_timeout)
     with socket.socket() as silent, contextlib.ExitStack() as callers:
         silent.bind(("127.0.0.1", 0))
         silent.listen(0)
@@ -259,7 +264,7 @@ async def test_connect_timeout_applies_behind_a_bastion(sshd: Sshd, monkeypatch:
             caller.setblocking(False)
             caller.connect_ex(address)
         through = SshSettings(port=address[1], key=str(sshd.folder / "client"), bastion=f"root@127.0.0.1:{sshd.port}")
-        began = time.monotonic()
-        with pytest.raises(HostUnreachableError, match=r"gone: no response: .*, through its bastion root@.*Timeout"):
+        # Without the timeout, the bastion would report its kernel's error after two minutes.
+        expected = r"gone: no response: .*, through its bastion root@.*Timeout opening channel"
+        with pytest.raises(HostUnreachableError, match=expected):
             await connect(HostSpec(name="gone", address="127.0.0.1", ssh=through), sshd.access(sshd.host_key))
-        assert time.monotonic() - began < 20  # the bastion's kernel would try for two minutes

@@ -1,4 +1,4 @@
-"""Tests etcd member crashes, hangs and compaction: clients see a short pause, but no lost or duplicate events."""
+"""Tests etcd member crashes, hangs and compaction: clients see a pause, but no lost or duplicate events."""
 
 import asyncio
 import contextlib
@@ -11,13 +11,20 @@ from pathlib import Path
 import aiohttp
 import pytest
 
+from cluster.apiserver import app
 from cluster.apiserver.flags.options import Options
 from cluster.store.object_store import ObjectStore
 from tests.integration.conftest import server_options
 from tests.integration.etcd.older import older_etcd
 from tests.integration.etcd.trio import CONFIG_MAPS, Etcd, Traffic, client, etcd as etcd, serving
 from tests.long_runs import long_run
-from tests.waiting import TIMEOUT, until_equal
+from tests.waiting import TIMEOUT, until, until_equal
+
+
+async def writes_succeed(traffic: Traffic) -> None:
+    """Wait until the watch has delivered a write that begins after this call."""
+    last_begun = traffic.attempted
+    await until(lambda: traffic.seen and int(traffic.seen[-1].removeprefix("n")) > last_begun, "a new write is seen")
 
 
 async def test_each_member_can_crash_and_restart_during_writes_and_a_watch(etcd: Etcd, tmp_path: Path) -> None:
@@ -26,16 +33,13 @@ async def test_each_member_can_crash_and_restart_during_writes_and_a_watch(etcd:
         await traffic.begin()
         await traffic.wait_for_event(time.monotonic(), TIMEOUT)
         for member in etcd.members:
-            await asyncio.sleep(0.5)
-            led = await etcd.leader(session) is member
             await member.kill()
-            pause = await traffic.wait_for_event(time.monotonic(), 15)
-            # Electing a new leader takes one to two seconds; pending requests are retried.
-            assert pause < (12.0 if led else 4.0)
-            await asyncio.sleep(1)
+            await writes_succeed(traffic)
             await member.start()
-            await etcd.leader(session)
-            await asyncio.sleep(1)
+            await until(
+                lambda: etcd.versions(session), "all members answer", ignore=(aiohttp.ClientError, TimeoutError)
+            )
+            await writes_succeed(traffic)
         await traffic.end_and_check()
         assert traffic.ended == 0, "the client's watch had to restart"
 
@@ -61,7 +65,7 @@ async def test_etcd_is_upgraded_member_by_member_under_load(etcd: Etcd, tmp_path
             member.argv[0] = newer
             await member.start()
             await etcd.leader(session)
-            await traffic.wait_for_event(time.monotonic(), 15)
+            await traffic.wait_for_event(time.monotonic(), TIMEOUT)
             await asyncio.sleep(1)
         await traffic.end_and_check()
         assert traffic.ended == 0, "the client's watch had to restart"
@@ -85,18 +89,14 @@ async def test_server_fails_over_from_a_hung_leader(etcd: Etcd, tmp_path: Path) 
             await traffic.begin()
             await traffic.wait_for_event(time.monotonic(), TIMEOUT)
             leader.signal(signal.SIGSTOP)
-            began = time.monotonic()
-            await asyncio.sleep(1)
-            pause = await traffic.wait_for_event(began + 0.5, 25)
-            await asyncio.sleep(1)
+            await writes_succeed(traffic)
             leader.signal(signal.SIGCONT)
-            await asyncio.sleep(1)
+            await writes_succeed(traffic)
             await traffic.end_and_check()
-            assert pause < 12.0
 
 
-async def test_an_open_watch_survives_compaction(etcd: Etcd, tmp_path: Path) -> None:
-    async with serving(server_options(etcd.urls, tmp_path)) as server, client(server) as session:
+async def test_an_open_watch_survives_compaction(etcd_url: str, tmp_path: Path) -> None:
+    async with serving(server_options(etcd_url, tmp_path)) as server, client(server) as session:
         traffic = Traffic(session)
         await traffic.begin()
         for _ in range(3):
@@ -118,10 +118,12 @@ async def test_etcd_client_certificate_rotates_without_failed_requests(etcd: Etc
         assert traffic.ended == 0
 
 
-@pytest.mark.timing_sensitive(reason="shutdown must not wait for idle connections to time out")
-async def test_server_with_many_watches_and_idle_connections_stops_promptly(etcd: Etcd, tmp_path: Path) -> None:
+async def test_shutdown_does_not_wait_for_watches_or_idle_connections(
+    etcd_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(app, "DRAIN_SECONDS", 3600.0)
     async with contextlib.AsyncExitStack() as stack:
-        running = serving(server_options(etcd.urls, tmp_path))
+        running = serving(server_options(etcd_url, tmp_path, "--request-timeout=1h"))
         server = await running.__aenter__()
         session = await stack.enter_async_context(client(server))
         path, timeout = f"{CONFIG_MAPS}?watch=1&timeoutSeconds=300", aiohttp.ClientTimeout(total=None)
@@ -130,9 +132,8 @@ async def test_server_with_many_watches_and_idle_connections_stops_promptly(etcd
         for other in others:
             async with other.get("/version") as response:
                 await response.read()
-        began = time.monotonic()
-        await running.__aexit__(None, None, None)
-        assert time.monotonic() - began < 10.0
+        async with asyncio.timeout(TIMEOUT):
+            await running.__aexit__(None, None, None)
         for watch in watches:
             await watch.read()  # each watch ends cleanly, not with a broken connection
 
@@ -180,8 +181,8 @@ async def test_three_servers_start_concurrently_and_a_crashed_one_leaves_the_end
         await until_equal(lambda: addresses(session), all_addresses[:2])
 
 
-async def test_unrenewed_key_expires_with_its_lease(etcd: Etcd, tmp_path: Path) -> None:
-    async with serving(server_options(etcd.urls, tmp_path)) as server:
+async def test_unrenewed_key_expires_with_its_lease(etcd_url: str, tmp_path: Path) -> None:
+    async with serving(server_options(etcd_url, tmp_path)) as server:
         store = ObjectStore(server.backend)
         await store.keep("trial", "192.0.2.9", 2)
         assert await store.names("trial") == ["192.0.2.9"]

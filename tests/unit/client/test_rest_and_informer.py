@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import pathlib
 from collections.abc import AsyncIterator, Callable
+from types import SimpleNamespace
 from typing import Any
 
 import orjson
@@ -17,7 +18,7 @@ from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import Conflict, NotFound, ServiceUnavailable
-from tests.waiting import until
+from tests.waiting import cancel_and_wait, until
 
 Handler = Callable[[web.BaseRequest], Any]
 
@@ -262,22 +263,21 @@ async def test_is_watching_reflects_watch_state() -> None:
         await until(lambda: informer.is_watching)
 
 
-@pytest.mark.timing_sensitive(reason="the informer must sync before its backoff ends")
 async def test_backoff_ends_when_another_request_reaches_server(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(informers, "FIRST_BACKOFF", 0.01)
+    monkeypatch.setattr(informers, "random", SimpleNamespace(random=lambda: 1e6))  # the first backoff lasts for hours
     api = Flaky(60)
+    api.away = True
     async with serving(api) as url, ApiClient(ClientConfig(servers=(url,))) as client:
         informer = Informer(client, resources.PODS)
-        api.away = True
         task = asyncio.create_task(informer.run())
-        await asyncio.sleep(1.5)  # the next try is more than a second away
+        await until(lambda: "list or watch failed" in caplog.text)
         api.away = False
         await client.list(resources.PODS)
-        async with asyncio.timeout(0.5):
-            await informer.wait_synced()
-        task.cancel()
+        await until(lambda: informer.is_watching)
+        await cancel_and_wait(task)
 
 
 async def test_an_index_follows_adds_changes_and_deletes() -> None:
