@@ -245,7 +245,7 @@ def _merge_role(present: Object, wanted: Object) -> Object | None:
             changed["aggregationRule"] = {"clusterRoleSelectors": [*existing, *missing]}
     else:
         held = rules_of(present)
-        lacking = [rule for rule in rules_of(wanted) if missing_rules(held, [rule])]
+        lacking = [rule for rule in rules_of(wanted) if rule not in held and missing_rules(held, [rule])]
         if lacking:
             changed["rules"] = [*(present.get("rules") or []), *(rule.to_object() for rule in lacking)]
     return changed if changed != present else None
