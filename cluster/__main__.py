@@ -12,6 +12,7 @@ from pathlib import Path
 
 from cluster import settings
 from cluster.generated_files import REINSTALL_HINT, missing_generated
+from cluster.process.error_messages import messages_of
 from cluster.process.flag_values import address, port
 from cluster.process.open_files import raise_limit
 from cluster.shell_quoting import export_command
@@ -110,16 +111,19 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 1
     import uvloop
 
+    from cluster.machinery.status_errors import ServiceUnavailable, Timeout
+
     raise_limit()  # each watch needs a descriptor for the client and one for the server
     # As in the API server: most objects are long-lived and have no reference cycles.
     gc.set_threshold(50_000, 20, 100)
     failed = False
     try:
         uvloop.run(serve(flags))
-    except* (OSError, ValueError) as errors:
+    except* (OSError, ValueError, ServiceUnavailable, Timeout) as errors:
         failed = True
-        for error in errors.exceptions:
-            sys.stderr.write(f"the control plane cannot run: {error}\n")
+        for message in messages_of(errors):
+            sys.stderr.write(f"the control plane cannot run: {message}\n")
+    gc.freeze()  # the interpreter's final collections would scan every object
     return 1 if failed else 0
 
 

@@ -29,6 +29,7 @@ from cluster.kube_proxy.pod_network.plan import Mode
 from cluster.kube_proxy.rules import ProxySettings
 from cluster.kube_proxy.service import KubeProxySettings, serve_proxy
 from cluster.net.families import FAMILIES, IPV4, Family, networks_by_family
+from cluster.process.error_messages import messages_of
 from cluster.process.flag_values import address_and_port
 from cluster.process.service import run_service, run_until_signal, start_logging
 
@@ -147,14 +148,6 @@ def _clean_up(nftables: Nftables, family: Family) -> None:
             remove_table(nftables, table, family)
 
 
-def _messages(errors: BaseExceptionGroup[BaseException]) -> list[str]:
-    """Return the messages of all errors in a group, including nested groups."""
-    messages: list[str] = []
-    for error in errors.exceptions:
-        messages += _messages(error) if isinstance(error, BaseExceptionGroup) else [str(error) or repr(error)]
-    return messages
-
-
 def main() -> int:
     flags = parse_flags(sys.argv[1:])
     start_logging(flags.v)
@@ -178,7 +171,7 @@ def main() -> int:
         log.error("%s", error)
         return 1
     except ExceptionGroup as errors:
-        log.error("%s", "; ".join(_messages(errors)), exc_info=flags.v >= 4)
+        log.error("%s", "; ".join(messages_of(errors)), exc_info=flags.v >= 4)
         return 1
     return 0
 

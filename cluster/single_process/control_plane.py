@@ -26,7 +26,9 @@ from cluster.apiserver.flags import options
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
+from cluster.machinery.status_errors import ServiceUnavailable, Timeout
 from cluster.process.atomic_file import write_atomically
+from cluster.process.error_messages import messages_of
 from cluster.single_process.definitions import install_definitions, read_definitions
 from cluster.single_process.identity import (
     ADMIN,
@@ -251,6 +253,15 @@ async def keep_running(name: str, part: Callable[[], Awaitable[None]]) -> None:
         finally:
             task.cancel()
             await asyncio.wait([task])
-            if not task.cancelled() and task.exception() is not None:
-                log.error("%s failed", name, exc_info=task.exception())
+            if not task.cancelled() and (error := task.exception()) is not None:
+                _log_failure(name, error)
         await asyncio.sleep(RESTART_SECONDS)
+
+
+def _log_failure(name: str, error: BaseException) -> None:
+    """Log a traceback unless the API server only answered too slowly, as it does on a very busy machine."""
+    _, unexpected = BaseExceptionGroup(name, [error]).split((ServiceUnavailable, Timeout))
+    if unexpected is None:
+        log.warning("restarting the %s: %s", name, messages_of(error)[0])
+    else:
+        log.error("%s failed", name, exc_info=error)

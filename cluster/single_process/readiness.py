@@ -5,7 +5,7 @@ import asyncio
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.volumes import local_class
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.status_errors import NotFound, ServiceUnavailable, Timeout
 
 _CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")
 _FIRST_OBJECTS = {
@@ -41,8 +41,8 @@ async def until_ready(client: ApiClient, controllers: frozenset[str]) -> None:
             try:
                 if (await client.get(resource, name, namespace=namespace)).get(field):
                     break
-            except NotFound:
-                pass  # not created yet
+            except (NotFound, ServiceUnavailable, Timeout):
+                pass  # not created yet, or the machine is too busy to answer in time
             if asyncio.get_running_loop().time() > deadline:
                 raise TimeoutError(f"{controller} did not write {resource.kind} {name} within {READY_SECONDS:.0f} s")
             await asyncio.sleep(0.02)
