@@ -18,12 +18,13 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.clouds.aws_models import shared_models
 from tests.ports import free_port
 
 PACKAGES = ("moto[server]==5.2.5", "boto3==1.44.8")
 START_SECONDS = 120.0
 END_SECONDS = 60.0
-STRICT = pathlib.Path(__file__).with_name("moto_strict.py")
+MAIN = pathlib.Path(__file__).with_name("moto_main.py")
 IMAGES = pathlib.Path(__file__).parent / "clouds" / "aws_images.json"
 
 
@@ -56,11 +57,12 @@ def moto_server(log: pathlib.Path) -> Iterator[str]:
     python, port = _environment(), free_port()
     url = f"http://127.0.0.1:{port}"
     with log.open("wb") as out:
-        argv = [str(python), str(STRICT), "-H", "127.0.0.1", "-p", str(port)]
+        argv = [str(python), str(MAIN), "-H", "127.0.0.1", "-p", str(port)]
         running = subprocess.Popen(argv, stdout=out, stderr=out, env=os.environ | {"MOTO_AMIS_PATH": str(IMAGES)})
     try:
         _wait_ready(f"{url}/moto-api/data.json", running, log)
-        yield url
+        with shared_models():
+            yield url
     finally:
         running.terminate()
         try:

@@ -1,5 +1,5 @@
 """
-Moto's server with Route53 rules that moto does not enforce. It runs in moto's environment (see moto_server.py).
+Route53 rules that moto does not enforce. Runs in moto's environment, and patches it on import.
 
 Change batches are atomic. CREATE fails if the record set exists or would mix simple and routed record sets. DELETE must
 match the stored record set exactly. A PRIMARY record needs a health check. The caller reference of a deleted health
@@ -9,14 +9,12 @@ Source: the Route53 API, ChangeResourceRecordSets, CreateHealthCheck and HealthC
 
 import copy
 import ipaddress
-import sys
 from typing import Any
 
 import clouds.aws_account  # noqa: F401 - patches moto
 import moto_strict_ec2  # noqa: F401 - patches moto
 from moto.route53.exceptions import Route53ClientError
 from moto.route53.models import RecordSet, Route53Backend
-from moto.server import main
 
 
 def change(self: Any, zoneid: str, change_list: list[dict[str, Any]]) -> None:
@@ -100,6 +98,3 @@ def delete_check(self: Any, health_check_id: str) -> None:
 Route53Backend.change_resource_record_sets = change
 Route53Backend.create_health_check = make_check
 Route53Backend.delete_health_check = delete_check
-
-if __name__ == "__main__":
-    main(sys.argv[1:])

@@ -1,10 +1,8 @@
 """States, fields and calls that moto lacks. Runs in moto's environment, and patches it on import."""
 
-import functools
 import json
 from typing import Any
 
-import moto.core.responses
 from clouds.aws_authorization import policies_of
 from clouds.aws_preconditions import FREE_TYPES
 from clouds.aws_request import Request, settings
@@ -117,5 +115,3 @@ ServiceQuotasResponse.get_service_quota = lambda self: _quota(self, "applied_quo
 ServiceQuotasResponse.get_aws_default_service_quota = lambda self: _quota(self, "default_quotas")
 for name, kind in INSTANCE_TYPES.items():
     kind["FreeTierEligible"] = name in FREE_TYPES
-# Moto lists a thousand methods for each request, which takes most of its time.
-moto.core.responses.method_names_from_class = functools.cache(moto.core.responses.method_names_from_class)

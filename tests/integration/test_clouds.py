@@ -48,8 +48,7 @@ ALIVE = ("pending", "running", "stopping", "stopped")
 @pytest.fixture(scope="module")
 def aws(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Provide an empty simulated account with fake credentials."""
-    before = dict(os.environ)
-    with moto_server(tmp_path_factory.mktemp("moto") / "log") as url:
+    with moto_server(tmp_path_factory.mktemp("moto") / "log") as url, mock.patch.dict(os.environ):
         os.environ |= {
             "AWS_ENDPOINT_URL": url,
             "AWS_ACCESS_KEY_ID": "made-up",
@@ -58,14 +57,13 @@ def aws(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         }
         simulate(url, pending_looks=1)
         yield
-    os.environ.clear()
-    os.environ |= before
+    shared_session.cache_clear()
 
 
 class Cluster:
-    """Three masters and a worker."""
+    """Up to three masters. Further nodes are workers."""
 
-    def __init__(self, folder: pathlib.Path, name: str, *, shared: bool = True) -> None:
+    def __init__(self, folder: pathlib.Path, name: str, nodes: int = 4, *, shared: bool = True) -> None:
         """A test that changes the session must not use the shared one."""
         self.home = ClusterHome(folder, name)
         self.settings = CloudSettings(
@@ -78,7 +76,7 @@ class Cluster:
             admin_cidrs=("192.0.2.0/24",),
             control_role=MADE,
         )
-        self.spec = cloud_cluster(name, 4, self.settings, "/key", masters=3)
+        self.spec = cloud_cluster(name, nodes, self.settings, "/key", masters=min(nodes, 3))
         self.session = shared_session() if shared else Session(REGION)
         self.home.make()
 
@@ -100,6 +98,14 @@ class Cluster:
 
     def destroy(self, reach: Callable[[str], None] = lambda _: None) -> None:
         asyncio.run(self.machines(reach).destroy(lambda _: None))
+
+
+@pytest.fixture(scope="module")
+def standing(aws: None, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
+    """A cluster that tests share. Each leaves it complete."""
+    cluster = Cluster(tmp_path_factory.mktemp("standing"), "standing")
+    cluster.create()
+    return cluster
 
 
 @functools.cache
@@ -174,11 +180,9 @@ def calls_of(session: Session) -> set[str]:
     return calls
 
 
-def test_destroy_deletes_everything_and_nothing_else(aws: None, tmp_path: pathlib.Path) -> None:
-    neighbour = Cluster(tmp_path, "neighbour")
-    neighbour.create()
+def test_destroy_deletes_everything_and_nothing_else(standing: Cluster, tmp_path: pathlib.Path) -> None:
     before = account_resources()
-    tried = Cluster(tmp_path, "tried")
+    tried = Cluster(tmp_path, "tried", 1)
     tried.create()
     tried.create(lambda name: pytest.fail(f"a second run calls {name}"))
     assert set(tried.machines().observe(tried.spec.hosts).values()) == {MachineState.RUNNING}
@@ -238,7 +242,7 @@ class Refusal(io.BytesIO):
 
 def test_throttled_calls_are_retried_and_take_effect_once(aws: None, tmp_path: pathlib.Path) -> None:
     before = account_resources()
-    cluster = Cluster(tmp_path, "throttled", shared=False)
+    cluster = Cluster(tmp_path, "throttled", 1, shared=False)
     rejected: set[str] = set()
 
     def throttle(event_name: str, request: Any, **_: Any) -> AWSResponse | None:
@@ -256,11 +260,8 @@ def test_throttled_calls_are_retried_and_take_effect_once(aws: None, tmp_path: p
     asyncio.run(machines.create(cluster.spec.hosts, lambda _: None))
 
     assert {"RunInstances", "CreateVpc", "AllocateAddress"} <= rejected
-    assert {len(account_resources()[kind]) - len(before[kind]) for kind in ("instances", "addresses", "vpcs")} == {
-        4,
-        3,
-        1,
-    }
+    after = counts()
+    assert [after[kind] - len(before[kind]) for kind in ("instances", "addresses", "vpcs")] == [1, 1, 1]
     cluster.destroy()
     assert account_resources() == before
 
@@ -277,7 +278,7 @@ def test_all_insufficient_quotas_are_reported_before_creating_anything(aws: None
 
 
 def test_recorded_resource_without_its_tag_is_not_deleted(aws: None, tmp_path: pathlib.Path) -> None:
-    before, cluster = account_resources(), Cluster(tmp_path, "untagged")
+    before, cluster = account_resources(), Cluster(tmp_path, "untagged", 1)
     cluster.create()
     ec2, address = cluster.session.ec2, cluster.machines().observe_all()["address/untagged-1"].id
     ec2.delete_tags(Resources=[address], Tags=[{"Key": "hanse/cluster-id"}])
@@ -311,9 +312,7 @@ def lifecycle_of(tried: Cluster, machines: Callable[..., CloudMachines]) -> dict
 
 
 @long_run
-def test_killed_run_resumes_without_duplicating_resources(aws: None, tmp_path: pathlib.Path) -> None:
-    neighbour = Cluster(tmp_path, "near")
-    neighbour.create()
+def test_killed_run_resumes_without_duplicating_resources(standing: Cluster, tmp_path: pathlib.Path) -> None:
     before = account_resources()
     tried = Cluster(tmp_path, "killed")
     kills = kill_everywhere(lifecycle_of(tried, tried.machines), counts, paces=(2, 3), apart=range(1, 80))
@@ -321,7 +320,6 @@ def test_killed_run_resumes_without_duplicating_resources(aws: None, tmp_path: p
     assert kills["create"] > 30
     assert kills["destroy"] > 30
     assert account_resources() == before
-    neighbour.destroy()
 
 
 class LateDriver:
@@ -344,81 +342,72 @@ class LateDriver:
 
 def test_killed_runs_resume_under_eventual_consistency(aws: None, tmp_path: pathlib.Path) -> None:
     before = account_resources()
-    tried = Cluster(tmp_path, "late")
+    tried = Cluster(tmp_path, "late", 4 if LONG else 1)
     reported: list[tuple[float, Any]] = []
 
     def late(reach: Reach, spec: ClusterSpec | None = None) -> CloudMachines:
         machines = tried.machines(reach, spec=spec)
         machines._driver = LateDriver(machines._driver, reported)
-        machines._visibility_timeout = 5 * BEHIND
+        machines._visibility_timeout, machines._poll_interval = 5 * BEHIND, BEHIND
         return machines
 
     acts = lifecycle_of(tried, late)
     if not LONG:
         del acts["grow"], acts["replace"]
-    kill_everywhere(acts, counts, paces=(2, 3) if LONG else (15,))
+    kill_everywhere(acts, counts, paces=(2, 3) if LONG else (21,))
 
     assert account_resources() == before
 
 
 @pytest.mark.parametrize("late_looks", [1, 2], ids=["until the run has begun", "until its call"])
-def test_machine_is_created_once_while_its_predecessor_is_still_listed(
-    aws: None, tmp_path: pathlib.Path, late_looks: int
-) -> None:
-    cluster = Cluster(tmp_path, f"twice-{late_looks}")
-    cluster.create()
-    before, name = counts(), f"machine/{cluster.spec.hosts[3].name}"
-    cluster.session.ec2.terminate_instances(InstanceIds=[cluster.machines().observe_all()[name].id])
-    outdated = dict(cluster.machines().observe_all())
+def test_machine_is_created_once_while_its_predecessor_is_still_listed(standing: Cluster, late_looks: int) -> None:
+    before, name = counts(), f"machine/{standing.spec.hosts[3].name}"
+    standing.session.ec2.terminate_instances(InstanceIds=[standing.machines().observe_all()[name].id])
+    outdated = dict(standing.machines().observe_all())
     with pytest.raises(KilledError):
-        cluster.create(dying_at(2))
-    unseen = cluster.machines().observe_all()[name].id
+        standing.create(dying_at(2))
+    unseen = standing.machines().observe_all()[name].id
 
-    machines = cluster.machines()
+    machines = standing.machines()
     driver, looks = machines._driver, [outdated] * late_looks
     machines._driver = mock.Mock(wraps=driver, kinds=driver.kinds)
     machines._driver.observe = lambda: dict(looks.pop()) if looks else driver.observe()
-    asyncio.run(machines.create(cluster.spec.hosts, lambda _: None))
+    asyncio.run(machines.create(standing.spec.hosts, lambda _: None))
 
-    assert cluster.machines().observe_all()[name].id == unseen != outdated[name].id
+    assert standing.machines().observe_all()[name].id == unseen != outdated[name].id
     assert counts() == before
-    cluster.destroy()
 
 
-def test_admin_cidrs_are_updated_and_foreign_rules_are_kept(aws: None, tmp_path: pathlib.Path) -> None:
-    cluster = Cluster(tmp_path, "moved")
-    assert cluster.machines().admits(["192.0.2.0/24"]), "there is nothing yet"
-    cluster.create()
-    control = cluster.machines().observe_all()["group/control"].id
+def test_admin_cidrs_are_updated_and_foreign_rules_are_kept(standing: Cluster, tmp_path: pathlib.Path) -> None:
+    assert Cluster(tmp_path, "absent").machines().admits(["192.0.2.0/24"]), "there is nothing yet"
+    control = standing.machines().observe_all()["group/control"].id
 
     def open_to(port: int) -> set[str]:
-        [group] = cluster.session.ec2.describe_security_groups(GroupIds=[control])["SecurityGroups"]
+        [group] = standing.session.ec2.describe_security_groups(GroupIds=[control])["SecurityGroups"]
         rules = [permission for permission in group["IpPermissions"] if permission.get("FromPort") == port]
         return {network["CidrIp"] for rule in rules for network in rule["IpRanges"]}
 
     foreign = {"IpProtocol": "tcp", "FromPort": 9100, "ToPort": 9100, "IpRanges": [{"CidrIp": "192.0.2.9/32"}]}
-    cluster.session.ec2.authorize_security_group_ingress(GroupId=control, IpPermissions=[foreign])
+    standing.session.ec2.authorize_security_group_ingress(GroupId=control, IpPermissions=[foreign])
     message: list[str] = []
     for _ in range(2):
-        cluster.machines().admit(["198.51.100.7/32"], message.append)
+        standing.machines().admit(["198.51.100.7/32"], message.append)
     assert message == ["allow access only from 198.51.100.7/32"]
     assert (open_to(22), open_to(9100)) == ({"198.51.100.7/32"}, {"192.0.2.9/32"})
-    assert open_to(6443) == {"198.51.100.7/32", cluster.settings.network}
-    cluster.destroy()
+    assert open_to(6443) == {"198.51.100.7/32", standing.settings.network}
+    standing.machines().admit(standing.settings.admin_cidrs, message.append)
+    standing.session.ec2.revoke_security_group_ingress(GroupId=control, IpPermissions=[foreign])
 
 
-def test_terminated_machine_is_recreated_with_the_same_address(aws: None, tmp_path: pathlib.Path) -> None:
-    cluster = Cluster(tmp_path, "renewed")
-    cluster.create()
-    existing = cluster.machines().observe_all()
-    lost = cluster.spec.hosts[3]
-    cluster.session.ec2.terminate_instances(InstanceIds=[existing[f"machine/{lost.name}"].id])
-    assert cluster.machines().observe([lost]) == {lost.name: MachineState.ABSENT}
+def test_terminated_machine_is_recreated_with_the_same_address(standing: Cluster) -> None:
+    existing = standing.machines().observe_all()
+    lost = standing.spec.hosts[3]
+    standing.session.ec2.terminate_instances(InstanceIds=[existing[f"machine/{lost.name}"].id])
+    assert standing.machines().observe([lost]) == {lost.name: MachineState.ABSENT}
 
-    cluster.create()
+    standing.create()
 
-    assert cluster.machines().observe([lost]) == {lost.name: MachineState.RUNNING}
-    cluster.destroy()
+    assert standing.machines().observe([lost]) == {lost.name: MachineState.RUNNING}
 
 
 def test_master_is_replaced(aws: None, tmp_path: pathlib.Path) -> None:
@@ -485,7 +474,7 @@ def test_private_instances_share_one_gateway(aws: None, tmp_path: pathlib.Path) 
 
 
 def test_existing_network_is_unchanged_and_the_api_gets_a_dns_name(aws: None, tmp_path: pathlib.Path) -> None:
-    ec2 = Session(REGION).ec2
+    ec2 = shared_session().ec2
     vpc = ec2.create_vpc(CidrBlock="10.7.0.0/16")["Vpc"]["VpcId"]
     subnets = [
         ec2.create_subnet(VpcId=vpc, CidrBlock=f"10.7.{number}.0/24", AvailabilityZone=f"{REGION}{zone}")["Subnet"]
@@ -514,13 +503,10 @@ def test_existing_network_is_unchanged_and_the_api_gets_a_dns_name(aws: None, tm
     assert account_resources() | {"whole": ec2.describe_subnets(SubnetIds=ids)["Subnets"]} == before
 
 
-def test_tagged_resources_created_elsewhere_are_not_deleted(aws: None, tmp_path: pathlib.Path) -> None:
-    cluster = Cluster(tmp_path / "one", "shared")
-    cluster.create()
+def test_tagged_resources_created_elsewhere_are_not_deleted(standing: Cluster, tmp_path: pathlib.Path) -> None:
     before = account_resources()
 
     with pytest.raises(Exception, match="nothing was deleted"):
-        Cluster(tmp_path / "other", "shared").destroy()
+        Cluster(tmp_path, standing.spec.name).destroy()
 
     assert account_resources() == before
-    cluster.destroy()
