@@ -6,20 +6,26 @@ import dataclasses
 import http
 import json
 import re
-import time
+import sys
 import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from cluster.apiserver.background.memory_release import INTERVAL
 from tests.integration.badinput.raw_http import Connection, Response
 from tests.integration.control_plane_processes import TOKEN, ControlPlane, running
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, eventually
 
 KEPT_LIMIT = 50 << 20
 """The maximum growth in resident memory, in bytes, after a group of inputs."""
+_APISERVER = """
+import runpy
+from cluster.apiserver.background import memory_release
+memory_release.FIRST = memory_release.INTERVAL = 3.0
+runpy.run_module("cluster.apiserver", run_name="__main__")
+"""
+"""An API server that returns free memory to the operating system every few seconds instead of every minute."""
 # Keys that the API server writes without any client request.
 _OWN_KEYS = (
     "/registry/masterleases/",
@@ -75,10 +81,7 @@ class ServerUnderTest:
         news = self.plane.log()[len(reported) :]
         assert "Traceback" not in news, news[:4000]
         assert TOKEN not in news
-        deadline = time.monotonic() + INTERVAL + 10  # memory is released to the OS periodically
-        while self.plane.resident() > memory + KEPT_LIMIT and time.monotonic() < deadline:
-            time.sleep(0.5)
-        assert self.plane.resident() <= memory + KEPT_LIMIT
+        eventually(lambda: self.plane.resident() <= memory + KEPT_LIMIT, "the API server releases the memory")
 
 
 def _encoded(key: str) -> str:
@@ -107,7 +110,8 @@ def check_rejection(response: Response, what: str, *, within: float = 1) -> None
 
 @pytest.fixture(scope="package")
 def under_test(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerUnderTest]:
-    with running(tmp_path_factory.mktemp("badinput")) as plane, Connection(plane) as talk:
+    command = (sys.executable, "-c", _APISERVER)
+    with running(tmp_path_factory.mktemp("badinput"), apiserver_command=command) as plane, Connection(plane) as talk:
         account = {"metadata": {"name": "default"}}  # Pods need it and no controller is running
         assert talk.ask("POST", "/api/v1/namespaces/default/serviceaccounts", account).status == 201
         yield ServerUnderTest(plane)

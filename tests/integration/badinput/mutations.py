@@ -24,8 +24,15 @@ class Mutation:
     """A mutated object. `refused` is set if every server must reject it with fieldValidation=Strict."""
 
     name: str
-    obj: Any
+    original: dict[str, Any]
+    path: Path
+    value: Any
+    drop: bool = False
     refused: bool = False
+
+    @property
+    def obj(self) -> dict[str, Any]:
+        return _changed(self.original, self.path, self.value, drop=self.drop)
 
 
 def mutations(obj: dict[str, Any]) -> Iterator[Mutation]:
@@ -33,21 +40,21 @@ def mutations(obj: dict[str, Any]) -> Iterator[Mutation]:
         if not path:
             continue
         where = ".".join(map(str, path))
-        yield Mutation(f"without {where}", _changed(obj, path, None, drop=True))
+        yield Mutation(f"without {where}", obj, path, None, drop=True)
         for odd in _ODD:
             rejected = _fits_never(value, odd) and path[0] not in ("apiVersion", "kind") and not _is_free(path)
-            yield Mutation(f"{where} = {odd!r}", _changed(obj, path, odd), rejected)
+            yield Mutation(f"{where} = {odd!r}", obj, path, odd, refused=rejected)
         if isinstance(value, str):
             for text in _TEXTS:
-                yield Mutation(f"{where} = {text!r}", _changed(obj, path, text))
+                yield Mutation(f"{where} = {text!r}", obj, path, text)
         elif isinstance(value, int) and not isinstance(value, bool):
             for number in _NUMBERS:
-                yield Mutation(f"{where} = {number!r}", _changed(obj, path, number))
+                yield Mutation(f"{where} = {number!r}", obj, path, number)
         elif isinstance(value, list) and value:
-            yield Mutation(f"{where} twice", _changed(obj, path, value * 2))
-            yield Mutation(f"{where} a thousand times", _changed(obj, path, value * 1000))
+            yield Mutation(f"{where} twice", obj, path, value * 2)
+            yield Mutation(f"{where} a thousand times", obj, path, value * 1000)
         elif isinstance(value, dict):
-            yield Mutation(f"{where} with another field", _changed(obj, (*path, "bogusField"), 1))
+            yield Mutation(f"{where} with another field", obj, (*path, "bogusField"), 1)
 
 
 def _fits_never(value: Any, odd: Any) -> bool:
@@ -73,7 +80,7 @@ def _walk(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
             yield from _walk(inner, (*path, index))
 
 
-def _changed(obj: dict[str, Any], path: Path, value: Any, *, drop: bool = False) -> dict[str, Any]:
+def _changed(obj: dict[str, Any], path: Path, value: Any, *, drop: bool) -> dict[str, Any]:
     changed = copy.deepcopy(obj)
     at: Any = changed
     for part in path[:-1]:

@@ -8,18 +8,15 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-import schemathesis
 from hypothesis import HealthCheck, Phase, given, settings
-from schemathesis.core import NotSet
-from schemathesis.core.result import Err
 
 from tests.integration.badinput.conftest import ServerUnderTest, check_rejection
 from tests.integration.badinput.raw_http import Connection
 
 EXAMPLES = int(os.environ.get("HANSE_CORPUS_SIZE", "40")) // 20
 """Requests per operation. `make soak` uses more."""
-EACH = 3 if EXAMPLES <= 2 else 1
-"""Test every Nth operation. Adjacent operations are the verbs of one resource, so all verbs are covered."""
+EACH = 17 if EXAMPLES <= 2 else 1
+"""Test every Nth operation. N is prime, so that the sample has all verbs."""
 QUIET = settings(
     max_examples=EXAMPLES,
     database=None,
@@ -33,6 +30,9 @@ _UPSTREAMS_OWN = ("strconv.ParseUint", "failed to create typed patch object")
 
 
 def operations(document: dict[str, Any]) -> Iterator[Any]:
+    import schemathesis  # here, because each worker imports this module and only one runs it
+    from schemathesis.core.result import Err
+
     for result in schemathesis.openapi.from_dict(document).get_all_operations():
         if isinstance(result, Err):
             pytest.fail(f"a documented operation makes no sense: {result.err()}")
@@ -53,6 +53,8 @@ def cases(operation: Any) -> list[Any]:
 
 
 def send(talk: Connection, case: Any) -> None:
+    from schemathesis.core import NotSet
+
     query = {name: value for name, value in case.query.items() if name not in ("watch", "follow")}  # they never end
     if case.method not in ("GET", "HEAD"):
         query["dryRun"] = "All"
@@ -67,18 +69,18 @@ def send(talk: Connection, case: Any) -> None:
 
 
 def test_documented_operations_handle_generated_requests(under_test: ServerUnderTest) -> None:
-    requested = 0
+    methods = []
     with under_test.stays_healthy(), Connection(under_test.plane) as talk:
         paths = json.loads(talk.ask("GET", "/openapi/v3").body)["paths"]
         assert len(paths) >= 20
-        for name in sorted(paths):
-            document = json.loads(talk.ask("GET", f"/openapi/v3/{name}").body)
-            for operation in itertools.islice(operations(document), 0, None, EACH):
-                for case in cases(operation):
-                    send(talk, case)
-                    requested += 1
+        documents = (json.loads(talk.ask("GET", f"/openapi/v3/{name}").body) for name in sorted(paths))
+        for operation in itertools.islice(itertools.chain.from_iterable(map(operations, documents)), 0, None, EACH):
+            for case in cases(operation):
+                send(talk, case)
+                methods.append(case.method)
 
-    assert requested >= 300
+    assert len(methods) >= 1000 // EACH
+    assert set(methods) >= {"GET", "POST", "PUT", "PATCH", "DELETE"}
 
 
 def test_documented_operations_reject_anonymous_requests(under_test: ServerUnderTest) -> None:

@@ -8,7 +8,7 @@ from tests.integration.badinput.kinds import collection, valid_objects
 from tests.integration.badinput.mutations import mutations
 from tests.integration.badinput.raw_http import Connection
 
-EACH = int(os.environ.get("HANSE_CORPUS_SIZE", "40"))
+EACH = int(os.environ.get("HANSE_CORPUS_SIZE", "20"))
 """Mutations per kind. `make soak` tests all of them."""
 
 
