@@ -2,21 +2,21 @@
 // <pre> is skipped: it can be in any language and may end in "…".
 (async () => {
   const { byKind } = await import('./kinds.js');
-  const found = new Set();
+  const words = new Set();
   const isName = (word) => byKind(word) || byKind(word.replace(/s$/, '')) || ['Helm', 'Chart', 'IngressClass', 'KiB', 'MiB', 'GiB', 'TiB', 'Mi', 'Gi'].includes(word);
   const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
   while (texts.nextNode()) {
-    const { parentElement: one, data } = texts.currentNode;
-    if (!data.trim() || one.closest('bdi, pre, code, option, .log, .unseen, .skip') || !one.checkVisibility()) continue;
+    const { parentElement: element, data } = texts.currentNode;
+    if (!data.trim() || element.closest('bdi, pre, code, option, .log, .unseen, .skip') || !element.checkVisibility()) continue;
     if (document.documentElement.lang !== 'en') {
-      for (const word of data.match(/\b[A-Z][a-z][A-Za-z]*/g) ?? []) if (!isName(word)) found.add(`not translated: ${word}`);
+      for (const word of data.match(/\b[A-Z][a-z][A-Za-z]*/g) ?? []) if (!isName(word)) words.add(`not translated: ${word}`);
     }
     const range = document.createRange();
     range.selectNode(texts.currentNode);
     const { right } = range.getBoundingClientRect();
-    for (let at = one; at; at = at.parentElement) {
-      if (getComputedStyle(at).overflowX !== 'visible' && right > at.getBoundingClientRect().right + 1) found.add(`cut off: ${data}`);
+    for (let at = element; at; at = at.parentElement) {
+      if (getComputedStyle(at).overflowX !== 'visible' && right > at.getBoundingClientRect().right + 1) words.add(`cut off: ${data}`);
     }
   }
-  return [...found];
+  return [...words];
 })()

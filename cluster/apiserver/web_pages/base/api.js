@@ -219,8 +219,8 @@ function base64url(text) {
 /** Parse an error response as a Status. Any other body, such as a proxy's, is used as the message. */
 function statusOf(refused) {
   try {
-    const found = JSON.parse(refused);
-    return { message: String(found.message ?? ""), details: found.details };
+    const body = JSON.parse(refused);
+    return { message: String(body.message ?? ""), details: body.details };
   } catch {
     return { message: refused.slice(0, 300) };
   }

@@ -12,8 +12,8 @@ export class Theme {
   }
 
   get chosen() {
-    const found = localStorage.getItem(this.#key);
-    return THEMES.includes(found) ? found : "auto";
+    const stored = localStorage.getItem(this.#key);
+    return THEMES.includes(stored) ? stored : "auto";
   }
 
   choose(theme) {

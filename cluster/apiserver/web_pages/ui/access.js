@@ -16,7 +16,7 @@ const fits = (wanted, list = []) => list.includes("*") || list.includes(wanted);
 export function allows(rule, verb, resource) {
   const [, plural, group = "", subresource = ""] = /^([^./]+)(?:\.([^/]+))?(?:\/(.+))?$/.exec(resource) ?? [];
   const asked = subresource ? [`${plural}/${subresource}`, `*/${subresource}`] : [plural];
-  return fits(verb, rule.verbs) && fits(group, rule.apiGroups) && (fits(asked[0], rule.resources) || asked.some((one) => rule.resources?.includes(one)));
+  return fits(verb, rule.verbs) && fits(group, rule.apiGroups) && (fits(asked[0], rule.resources) || asked.some((candidate) => rule.resources?.includes(candidate)));
 }
 
 /**
@@ -25,14 +25,14 @@ export function allows(rule, verb, resource) {
  */
 export function whoCan({ rolebindings, clusterrolebindings, roles, clusterroles }, verb, resource, namespace) {
   const rules = new Map();
-  for (const one of clusterroles ?? []) rules.set(`ClusterRole/${one.metadata.name}`, one.rules ?? []);
-  for (const one of roles ?? []) rules.set(`Role/${one.metadata.namespace}/${one.metadata.name}`, one.rules ?? []);
-  const bindings = [...(clusterrolebindings ?? []), ...(rolebindings ?? []).filter((one) => namespace && one.metadata.namespace === namespace)];
+  for (const role of clusterroles ?? []) rules.set(`ClusterRole/${role.metadata.name}`, role.rules ?? []);
+  for (const role of roles ?? []) rules.set(`Role/${role.metadata.namespace}/${role.metadata.name}`, role.rules ?? []);
+  const bindings = [...(clusterrolebindings ?? []), ...(rolebindings ?? []).filter((binding) => namespace && binding.metadata.namespace === namespace)];
   return bindings.flatMap((binding) => {
     const { kind, name } = binding.roleRef;
-    const found = (rules.get(kind === "ClusterRole" ? `ClusterRole/${name}` : `Role/${binding.metadata.namespace}/${name}`) ?? []).filter((rule) => allows(rule, verb, resource));
-    if (!found.length) return [];
-    const only = found.every((rule) => rule.resourceNames?.length) ? found.flatMap((rule) => rule.resourceNames) : [];
+    const granting = (rules.get(kind === "ClusterRole" ? `ClusterRole/${name}` : `Role/${binding.metadata.namespace}/${name}`) ?? []).filter((rule) => allows(rule, verb, resource));
+    if (!granting.length) return [];
+    const only = granting.every((rule) => rule.resourceNames?.length) ? granting.flatMap((rule) => rule.resourceNames) : [];
     return (binding.subjects ?? []).map((subject) => ({ subject, binding, role: binding.roleRef, only }));
   });
 }
@@ -63,16 +63,16 @@ export function accessPage(app, root) {
   async function answer() {
     const { verb, resource, namespace } = Object.fromEntries(new FormData(form));
     fill(result, el("p", { class: "nothing" }, t("list.loading")));
-    const found = await Promise.all(READ.map((plural) => read(plural, namespace.trim())));
-    if (found.every((one) => !one?.length)) {
+    const lists = await Promise.all(READ.map((plural) => read(plural, namespace.trim())));
+    if (lists.every((list) => !list?.length)) {
       fill(result, placeholder({ state: "forbidden" }, "Roles, RoleBindings"));
       return;
     }
-    const all = whoCan(Object.fromEntries(READ.map((plural, at) => [plural, found[at]])), verb.trim(), resource.trim(), namespace.trim());
+    const all = whoCan(Object.fromEntries(READ.map((plural, at) => [plural, lists[at]])), verb.trim(), resource.trim(), namespace.trim());
     const parts = all.filter(isSystemBinding);
-    fill(result, found.includes(null) ? el("p", { class: "hint" }, t("access.partly")) : null,
+    fill(result, lists.includes(null) ? el("p", { class: "hint" }, t("access.partly")) : null,
       all.length ? null : el("p", { class: "nothing" }, t("access.noSubjects")),
-      el("ul", { class: "who" }, all.filter((one) => !isSystemBinding(one)).map(row)), parts.length ? el("details", {}, el("summary", {}, t("access.parts", { n: parts.length })), el("ul", { class: "who" }, parts.map(row))) : null);
+      el("ul", { class: "who" }, all.filter((grant) => !isSystemBinding(grant)).map(row)), parts.length ? el("details", {}, el("summary", {}, t("access.parts", { n: parts.length })), el("ul", { class: "who" }, parts.map(row))) : null);
   }
 
   function row({ subject, binding, role, only }) {
@@ -108,7 +108,7 @@ function ruleList(rules) {
   return el("ul", { class: "rules" }, [...rules].sort((a, b) => stars(b) - stars(a)).map((rule) => el("li", {},
     el("span", {}, named(rule.verbs, "access.allVerbs")),
     el("span", {}, named(rule.resources ?? rule.nonResourceURLs ?? [], rule.resources ? "access.allResources" : "access.allPaths"),
-      el("span", { class: "hint" }, " ", foreign((rule.apiGroups ?? []).filter((one) => one && one !== "*").join(", "), 300)),
+      el("span", { class: "hint" }, " ", foreign((rule.apiGroups ?? []).filter((group) => group && group !== "*").join(", "), 300)),
       rule.resourceNames?.length ? el("span", { class: "hint" }, " · ", t("access.only", { names: rule.resourceNames.join(", ") })) : null))));
 }
 
@@ -119,5 +119,5 @@ export function roleFacts(_, role) {
 export function bindingFacts(_, binding) {
   const { kind, name } = binding.roleRef;
   const role = el("a", { href: link(kindOf(kind === "Role" ? "roles" : "clusterroles"), binding.metadata.namespace, name) }, foreign(name, 253));
-  return section(t("summary.about"), facts([[kind, role], [t("access.subjects"), (binding.subjects ?? []).map((one) => el("div", {}, subjectLabel(one, binding)))]]));
+  return section(t("summary.about"), facts([[kind, role], [t("access.subjects"), (binding.subjects ?? []).map((subject) => el("div", {}, subjectLabel(subject, binding)))]]));
 }

@@ -81,8 +81,8 @@ export class Actions {
   async #scaler(namespace, kind, name) {
     const scalers = kindOf("horizontalpodautoscalers");
     if (!(await this.app.rights.may("list", scalers, { namespace }))) return "";
-    const found = await this.target.api.items(path(scalers, namespace));
-    return found.find((one) => one.spec.scaleTargetRef.kind === kind && one.spec.scaleTargetRef.name === name)?.metadata.name ?? "";
+    const autoscalers = await this.target.api.items(path(scalers, namespace));
+    return autoscalers.find((autoscaler) => autoscaler.spec.scaleTargetRef.kind === kind && autoscaler.spec.scaleTargetRef.name === name)?.metadata.name ?? "";
   }
 
   async #run(object) {
@@ -113,8 +113,8 @@ export class Actions {
 
   async #drain() {
     const { api, name } = this.target;
-    const alone = (await movable(api, name)).filter((one) => !controllerOf(one)).map((one) => one.metadata);
-    const lost = alone.length ? el("p", { class: "warning" }, t("ask.drainLoses", { n: alone.length }), foreign(alone.map((one) => `${one.namespace}/${one.name}`).join(", "), 600)) : null;
+    const alone = (await movable(api, name)).filter((pod) => !controllerOf(pod)).map((pod) => pod.metadata);
+    const lost = alone.length ? el("p", { class: "warning" }, t("ask.drainLoses", { n: alone.length }), foreign(alone.map((pod) => `${pod.namespace}/${pod.name}`).join(", "), 600)) : null;
     if (!(await ask(t("ask.drain", { name }), { text: t("ask.drainText"), fields: [lost], doIt: t("do.drain"), danger: Boolean(lost) }))) return;
     this.draining = new AbortController();
     const { signal } = this.draining;

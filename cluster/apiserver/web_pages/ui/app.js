@@ -27,7 +27,7 @@ class App {
     this.user = user;
     this.rights = new Rights(api);
     this.live = new Live(api, this.rights, { changed: () => this.draw(), signedOut: () => signOut(t("signIn.expired")) });
-    this.found = "";
+    this.searchText = "";
   }
 
   async start() {
@@ -58,8 +58,8 @@ class App {
 
   async offerNamespaces() {
     if (!(await this.rights.may("list", kindOf("namespaces")))) return;
-    const found = await this.api.items(path(kindOf("namespaces")));
-    fill(byId("namespaces"), found.map((one) => el("option", { value: one.metadata.name })));
+    const namespaces = await this.api.items(path(kindOf("namespaces")));
+    fill(byId("namespaces"), namespaces.map((namespace) => el("option", { value: namespace.metadata.name })));
   }
 
   /** Open the page for the current URL. */
@@ -102,18 +102,18 @@ class App {
   }
 
   find(text) {
-    this.found = text.trim().toLowerCase();
+    this.searchText = text.trim().toLowerCase();
     if (this.page?.finds) {
       this.page.finds();
       this.draw();
-    } else if (this.found) {
+    } else if (this.searchText) {
       location.hash = "#/workloads";
     }
   }
 
   /** Return whether a record contains all search terms. */
   matches(record) {
-    return !this.found || this.found.split(/\s+/).every((word) => record.searched.includes(word));
+    return !this.searchText || this.searchText.split(/\s+/).every((word) => record.searched.includes(word));
   }
 }
 
@@ -157,9 +157,9 @@ function signOut(why = "") {
 function translate() {
   byId("sign-in-provider").hidden = !providerHost;
   byId("sign-in-provider").textContent = t("signIn.provider", { host: providerHost });
-  for (const one of document.querySelectorAll("[data-t]")) one.textContent = t(one.dataset.t);
-  for (const one of document.querySelectorAll("[data-t-label]")) one.setAttribute("aria-label", t(one.dataset.tLabel));
-  for (const one of document.querySelectorAll("[data-t-placeholder]")) one.placeholder = t(one.dataset.tPlaceholder);
+  for (const element of document.querySelectorAll("[data-t]")) element.textContent = t(element.dataset.t);
+  for (const element of document.querySelectorAll("[data-t-label]")) element.setAttribute("aria-label", t(element.dataset.tLabel));
+  for (const element of document.querySelectorAll("[data-t-placeholder]")) element.placeholder = t(element.dataset.tPlaceholder);
   fill(byId("language"), Object.entries(LANGUAGES).map(([value, name]) => el("option", { value, selected: value === language }, name)));
   fill(byId("theme"), THEMES.map((value) => el("option", { value, selected: value === theme.chosen }, t(`theme.${value}`))));
 }

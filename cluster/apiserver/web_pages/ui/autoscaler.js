@@ -10,11 +10,11 @@ const HOLDS = new Set(["ScaleDownStabilized", "ScaleUpStabilized", "TooManyRepli
 
 /** Return the autoscaler section of a workload's page, or null if it has no autoscaler. */
 export function autoscalerOf(app, { kind, namespace, name }) {
-  const found = [...app.live.store("horizontalpodautoscalers").all.values()]
-    .find((one) => one.namespace === namespace && one.object.spec.scaleTargetRef.kind === kind.kind && one.object.spec.scaleTargetRef.name === name);
-  if (!found) return null;
-  const own = el("a", { href: link(kindOf("horizontalpodautoscalers"), namespace, found.name) }, foreign(found.name, 253));
-  return section(t("scaler.title"), facts([[t("column.name"), [own, " ", mark(found.state)]], ...decision(found.object)]));
+  const autoscaler = [...app.live.store("horizontalpodautoscalers").all.values()]
+    .find((record) => record.namespace === namespace && record.object.spec.scaleTargetRef.kind === kind.kind && record.object.spec.scaleTargetRef.name === name);
+  if (!autoscaler) return null;
+  const own = el("a", { href: link(kindOf("horizontalpodautoscalers"), namespace, autoscaler.name) }, foreign(autoscaler.name, 253));
+  return section(t("scaler.title"), facts([[t("column.name"), [own, " ", mark(autoscaler.state)]], ...decision(autoscaler.object)]));
 }
 
 /** Return the details for the autoscaler's own page. */
@@ -28,16 +28,16 @@ export function autoscalerFacts(_, scaler) {
 }
 
 function decision({ spec, status = {} }) {
-  const has = (type, value) => (status.conditions ?? []).find((one) => one.type === type && one.status === value);
+  const has = (type, value) => (status.conditions ?? []).find((condition) => condition.type === type && condition.status === value);
   const hasNoneToSpare = status.currentReplicas <= (spec.minReplicas ?? 1);
-  const holds = [has("AbleToScale", "True"), has("ScalingLimited", "True")].map((one) => one?.reason).filter((one) => HOLDS.has(one) && !(one === "ScaleDownStabilized" && hasNoneToSpare));
+  const holds = [has("AbleToScale", "True"), has("ScalingLimited", "True")].map((condition) => condition?.reason).filter((reason) => HOLDS.has(reason) && !(reason === "ScaleDownStabilized" && hasNoneToSpare));
   const error = has("AbleToScale", "False") ?? has("ScalingActive", "False");
   const key = (metric) => JSON.stringify(sourceOf(metric), ["name", "container", "metric", "describedObject", "kind"]);
-  const current = new Map((status.currentMetrics ?? []).filter(sourceOf).map((one) => [key(one), sourceOf(one).current]));
+  const current = new Map((status.currentMetrics ?? []).filter(sourceOf).map((metric) => [key(metric), sourceOf(metric).current]));
   return [
     [t("column.replicas"), [t("scaler.range", { least: spec.minReplicas ?? 1, most: spec.maxReplicas, current: number(status.currentReplicas ?? 0), wanted: number(status.desiredReplicas ?? 0) })]],
-    ...(spec.metrics ?? []).map((one) => measured(sourceOf(one), current.get(key(one)))),
-    [t("scaler.why"), error ? error.message : holds.map((one) => el("div", {}, t(`scaler.${one}`)))],
+    ...(spec.metrics ?? []).map((metric) => measured(sourceOf(metric), current.get(key(metric)))),
+    [t("scaler.why"), error ? error.message : holds.map((reason) => el("div", {}, t(`scaler.${reason}`)))],
     [t("scaler.last"), stamp(status.lastScaleTime)],
   ];
 }
@@ -46,7 +46,7 @@ const sourceOf = (metric) => metric.resource ?? metric.containerResource ?? metr
 
 /** Return a metric's name, with its current and target values. */
 function measured({ name, container, metric, target }, current = {}) {
-  const field = ["averageUtilization", "averageValue", "value"].find((one) => target[one] !== undefined);
+  const field = ["averageUtilization", "averageValue", "value"].find((targetField) => target[targetField] !== undefined);
   const amount = { cpu: cores, memory: bytes }[name] ?? number;
   const shown = (value) => (value === undefined ? "?" : field === "averageUtilization" ? `${value}%` : amount(quantity(value)));
   const title = { cpu: "CPU", memory: t("memory") }[name] ?? foreign(name ?? metric.name, 253);

@@ -15,13 +15,13 @@ export function podState(pod, now = Date.now()) {
   const since = sinceOf(status) ?? pod.metadata.creationTimestamp;
   if (pod.metadata.deletionTimestamp) return deleting(pod, now);
   if (status.phase === "Succeeded") return { word: "finished", tone: "quiet", cause: null, since };
-  const broken = containers.map((one) => containerCause(pod, one)).find(Boolean);
+  const broken = containers.map((container) => containerCause(pod, container)).find(Boolean);
   if (status.phase === "Failed") {
     const cause = status.reason ? { key: status.reason === "Evicted" ? "cause.evicted" : "cause.failed", given: {}, said: status.message ?? status.reason } : broken;
     return { word: "failed", tone: "bad", cause: cause ?? { key: "cause.failed", given: {}, said: status.message ?? "" }, since };
   }
   if (broken) return { word: broken.word, tone: "bad", cause: broken, since };
-  const placed = (status.conditions ?? []).find((one) => one.type === "PodScheduled");
+  const placed = (status.conditions ?? []).find((condition) => condition.type === "PodScheduled");
   if (placed?.status === "False") {
     return { word: "unplaced", tone: "bad", cause: unplaced(placed.message ?? ""), since: placed.lastTransitionTime ?? since };
   }
@@ -29,22 +29,22 @@ export function podState(pod, now = Date.now()) {
   if (status.phase !== "Running") {
     return { word: "starting", tone: isLate ? "warn" : "quiet", cause: isLate ? { key: "cause.slow", given: {}, said: waitingText(containers) } : null, since };
   }
-  const unready = (status.containerStatuses ?? []).filter((one) => !one.ready);
+  const unready = (status.containerStatuses ?? []).filter((container) => !container.ready);
   if (unready.length) {
     const cause = { key: "cause.unready", given: { container: unready[0].name }, said: "" };
     return { word: isLate ? "notReady" : "starting", tone: isLate ? "bad" : "quiet", cause: isLate ? cause : null, since };
   }
-  const ready = (status.conditions ?? []).find((one) => one.type === "Ready");
+  const ready = (status.conditions ?? []).find((condition) => condition.type === "Ready");
   if (ready?.status === "False" && isLate) {
     return { word: "notReady", tone: "bad", cause: { key: ready.reason === "ReadinessGatesNotReady" ? "cause.gates" : "cause.nodeGone", given: { node: pod.spec?.nodeName ?? "" }, said: ready.message ?? "" }, since };
   }
-  const killed = containers.find((one) => one.lastState?.terminated?.reason === "OOMKilled" && now - Date.parse(one.lastState.terminated.finishedAt) < RECENT);
+  const killed = containers.find((container) => container.lastState?.terminated?.reason === "OOMKilled" && now - Date.parse(container.lastState.terminated.finishedAt) < RECENT);
   if (killed) return { word: "running", tone: "warn", cause: ended(pod, killed, killed.lastState.terminated), since: killed.lastState.terminated.finishedAt };
   return { word: "running", tone: "good", cause: null, since };
 }
 
 function sinceOf(status) {
-  return (status.conditions ?? []).find((one) => one.type === "Ready")?.lastTransitionTime;
+  return (status.conditions ?? []).find((condition) => condition.type === "Ready")?.lastTransitionTime;
 }
 
 function deleting(pod, now) {
@@ -55,25 +55,25 @@ function deleting(pod, now) {
   return { word: "deleting", tone: isStuck ? "bad" : "quiet", cause: isStuck ? cause : null, since: pod.metadata.deletionTimestamp };
 }
 
-function containerCause(pod, one) {
-  const waiting = one.state?.waiting;
-  const last = one.state?.terminated ?? one.lastState?.terminated;
-  if (waiting && IMAGE.has(waiting.reason)) return { word: "noImage", key: "cause.image", given: { image: one.image || imageOf(pod, one.name) }, said: waiting.message ?? waiting.reason };
-  if (waiting && CONFIG.has(waiting.reason)) return { word: "cannotStart", key: "cause.start", given: { container: one.name }, said: waiting.message ?? waiting.reason };
-  if (waiting?.reason === "CrashLoopBackOff") return { word: "crashing", ...ended(pod, one, last), container: one.name };
-  if (last && one.state?.terminated && last.exitCode !== 0) return { word: "failed", ...ended(pod, one, last), container: one.name };
+function containerCause(pod, container) {
+  const waiting = container.state?.waiting;
+  const last = container.state?.terminated ?? container.lastState?.terminated;
+  if (waiting && IMAGE.has(waiting.reason)) return { word: "noImage", key: "cause.image", given: { image: container.image || imageOf(pod, container.name) }, said: waiting.message ?? waiting.reason };
+  if (waiting && CONFIG.has(waiting.reason)) return { word: "cannotStart", key: "cause.start", given: { container: container.name }, said: waiting.message ?? waiting.reason };
+  if (waiting?.reason === "CrashLoopBackOff") return { word: "crashing", ...ended(pod, container, last), container: container.name };
+  if (last && container.state?.terminated && last.exitCode !== 0) return { word: "failed", ...ended(pod, container, last), container: container.name };
   return null;
 }
 
-function ended(pod, one, last) {
-  const given = { container: one.name, code: last?.exitCode ?? "?", n: one.restartCount ?? 0 };
-  if (last?.reason === "OOMKilled") return { key: "cause.memory", given: { ...given, limit: limitOf(pod, one.name) }, said: "", container: one.name };
+function ended(pod, container, last) {
+  const given = { container: container.name, code: last?.exitCode ?? "?", n: container.restartCount ?? 0 };
+  if (last?.reason === "OOMKilled") return { key: "cause.memory", given: { ...given, limit: limitOf(pod, container.name) }, said: "", container: container.name };
   const key = last?.exitCode === 0 ? "cause.endsWell" : last?.exitCode === 127 ? "cause.noProgram" : "cause.ends";
-  return { key, given, said: last?.message ?? "", container: one.name };
+  return { key, given, said: last?.message ?? "", container: container.name };
 }
 
 function specOf(pod, name) {
-  return [...(pod.spec?.containers ?? []), ...(pod.spec?.initContainers ?? [])].find((one) => one.name === name);
+  return [...(pod.spec?.containers ?? []), ...(pod.spec?.initContainers ?? [])].find((container) => container.name === name);
 }
 
 function imageOf(pod, name) {
@@ -95,11 +95,11 @@ const LACKS = [
 ];
 
 function unplaced(message) {
-  const found = LACKS.find(([words]) => words.test(message));
-  return { key: found?.[1] ?? "cause.unplaced", given: {}, said: message };
+  const lack = LACKS.find(([words]) => words.test(message));
+  return { key: lack?.[1] ?? "cause.unplaced", given: {}, said: message };
 }
 
 function waitingText(containers) {
-  const waiting = containers.find((one) => one.state?.waiting)?.state.waiting;
+  const waiting = containers.find((container) => container.state?.waiting)?.state.waiting;
   return waiting?.message ?? "";
 }

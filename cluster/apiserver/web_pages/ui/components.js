@@ -32,10 +32,10 @@ export function gauge(title, words, share) {
 
 /** Render an object's conditions, or null if it has none. A custom resource's conditions can have any shape. */
 export function conditions(object) {
-  const found = Array.isArray(object.status?.conditions) ? object.status.conditions.filter((one) => one?.type) : [];
-  return found.length ? section(t("node.conditions"), el("ul", { class: "who" }, found.map((one) => el("li", {},
-    el("span", { class: "main" }, foreign(one.type), " ", el("span", { class: "hint" }, foreign(one.status))),
-    el("span", { class: "hint" }, foreign(one.message || one.reason), (one.message || one.reason) && one.lastTransitionTime ? " · " : "", stamp(one.lastTransitionTime)))))) : null;
+  const entries = Array.isArray(object.status?.conditions) ? object.status.conditions.filter((condition) => condition?.type) : [];
+  return entries.length ? section(t("node.conditions"), el("ul", { class: "who" }, entries.map((condition) => el("li", {},
+    el("span", { class: "main" }, foreign(condition.type), " ", el("span", { class: "hint" }, foreign(condition.status))),
+    el("span", { class: "hint" }, foreign(condition.message || condition.reason), (condition.message || condition.reason) && condition.lastTransitionTime ? " · " : "", stamp(condition.lastTransitionTime)))))) : null;
 }
 
 /** Render name and value pairs, skipping empty values. */

@@ -14,18 +14,18 @@ const OF_SERVICE_ACCOUNTS = "kube-root-ca.crt";
 export function configPage(app, root) {
   const listing = new Listing(app, root, "ConfigMaps, Secrets");
   const table = new Table(t("nav.config"), [
-    nameColumn((one) => one.namespace),
-    { key: "type", label: t("column.kind"), wide: "minmax(0, 1fr)", value: (one) => one.kind, cell: (one) => kindOf(one.kind).kind },
+    nameColumn((record) => record.namespace),
+    { key: "type", label: t("column.kind"), wide: "minmax(0, 1fr)", value: (record) => record.kind, cell: (record) => kindOf(record.kind).kind },
     namespaceColumn(),
     ageColumn(),
-  ], (one) => link(kindOf(one.kind), one.namespace, one.name), { by: "name" });
+  ], (record) => link(kindOf(record.kind), record.namespace, record.name), { by: "name" });
 
   async function read(api) {
-    const found = await Promise.all(KINDS.map(kindOf).map(async (kind) => {
+    const lists = await Promise.all(KINDS.map(kindOf).map(async (kind) => {
       if (!(await app.rights.may("list", kind, { namespace: app.scope }))) return null;
       return (await api.items(path(kind, app.scope), NAMES_ONLY)).map(plainRecord(kind.plural));
     }));
-    return found.some(Boolean) ? found.flatMap((one) => one ?? []).filter((one) => one.name !== OF_SERVICE_ACCOUNTS) : null;
+    return lists.some(Boolean) ? lists.flatMap((list) => list ?? []).filter((record) => record.name !== OF_SERVICE_ACCOUNTS) : null;
   }
 
   const draw = () => listing.show(el("h1", {}, t("nav.config")), table, names.value ?? [], names);

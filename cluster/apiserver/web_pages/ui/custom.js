@@ -17,15 +17,15 @@ const OWN = /(^|\.)k8s\.io$|^(apps|batch|autoscaling|policy|extensions|)$/;
 export function kindsIn(groups) {
   return groups.flatMap((group) => {
     const [version] = group.versions ?? [];
-    return (version?.resources ?? []).filter((one) => one.verbs.includes("list")).map((one) => {
-      const namespaced = one.scope === "Namespaced";
+    return (version?.resources ?? []).filter((resource) => resource.verbs.includes("list")).map((resource) => {
+      const namespaced = resource.scope === "Namespaced";
       const name = group.metadata.name ?? "";
-      const found = kindOf(one.resource);
-      const address = found && found.group === name ? one.resource : name ? `${one.resource}.${version.version}.${name}${namespaced ? "" : "~"}` : one.resource;
-      const kind = one.responseKind?.kind ?? one.resource;
-      return { key: address, name: kind, address, group: name || "core", isOwn: OWN.test(name), searched: `${kind} ${one.resource} ${name}`.toLowerCase(), isKnown: Boolean(kindOf(address)) };
+      const builtIn = kindOf(resource.resource);
+      const address = builtIn && builtIn.group === name ? resource.resource : name ? `${resource.resource}.${version.version}.${name}${namespaced ? "" : "~"}` : resource.resource;
+      const kind = resource.responseKind?.kind ?? resource.resource;
+      return { key: address, name: kind, address, group: name || "core", isOwn: OWN.test(name), searched: `${kind} ${resource.resource} ${name}`.toLowerCase(), isKnown: Boolean(kindOf(address)) };
     });
-  }).filter((one) => one.isKnown);
+  }).filter((resource) => resource.isKnown);
 }
 
 export function customPage(app, root, [, address]) {
@@ -35,11 +35,11 @@ export function customPage(app, root, [, address]) {
 function allKinds(app, root) {
   const listing = new Listing(app, root, t("nav.custom"));
   const table = new Table(t("nav.custom"), [
-    { ...nameColumn((one) => one.group), label: t("column.kind"), value: (one) => `${one.isOwn} ${one.name}` },
-    { key: "group", label: "API", minor: true, wide: "minmax(0, 4fr)", value: (one) => one.group, cell: (one) => foreign(one.group, 253) },
-  ], (one) => `#/custom/${encodeURIComponent(one.address)}`, { by: "name" });
+    { ...nameColumn((resource) => resource.group), label: t("column.kind"), value: (resource) => `${resource.isOwn} ${resource.name}` },
+    { key: "group", label: "API", minor: true, wide: "minmax(0, 4fr)", value: (resource) => resource.group, cell: (resource) => foreign(resource.group, 253) },
+  ], (resource) => `#/custom/${encodeURIComponent(resource.address)}`, { by: "name" });
   const draw = () => listing.show(el("h1", {}, t("nav.custom")), table, kinds.value ?? [], kinds);
-  const kinds = new Polled(app, async (api) => (await Promise.all(["/apis", "/api"].map((one) => api.items(one, DISCOVERY)))).flatMap(kindsIn), draw);
+  const kinds = new Polled(app, async (api) => (await Promise.all(["/apis", "/api"].map((prefix) => api.items(prefix, DISCOVERY)))).flatMap(kindsIn), draw);
   return { title: t("nav.custom"), draw, finds: () => table.top(), close: () => kinds.close() };
 }
 
@@ -51,18 +51,18 @@ function objectsOf(app, root, address) {
   let made = null; // the columns that the table was built for
 
   const make = (names) => new Table(address, [
-    nameColumn((one) => [one.namespace, ...one.cells].filter(Boolean).join(" · ")),
+    nameColumn((row) => [row.namespace, ...row.cells].filter(Boolean).join(" · ")),
     ...(kind.namespaced ? [namespaceColumn()] : []),
-    ...names.slice(0, COLUMNS).map((name, at) => ({ key: `printed-${at}`, label: foreign(name, 63), minor: true, spare: at >= ON_A_TABLET, wide: "minmax(0, 1.6fr)", value: (one) => one.cells[at], cell: (one) => foreign(one.cells[at], 300) })),
+    ...names.slice(0, COLUMNS).map((name, at) => ({ key: `printed-${at}`, label: foreign(name, 63), minor: true, spare: at >= ON_A_TABLET, wide: "minmax(0, 1.6fr)", value: (row) => row.cells[at], cell: (row) => foreign(row.cells[at], 300) })),
     ageColumn(),
-  ], (one) => link(kind, one.namespace, one.name), { by: "name" });
+  ], (row) => link(kind, row.namespace, row.name), { by: "name" });
 
   function draw() {
-    const { names = [], rows = [] } = found.value ?? {};
+    const { names = [], rows = [] } = polled.value ?? {};
     if (String(names) !== made) [table, made] = [make(names), String(names)];
-    listing.show(el("h1", {}, el("a", { href: "#/custom" }, t("nav.custom")), " / ", foreign(kind.plural, 253)), table, rows, found);
+    listing.show(el("h1", {}, el("a", { href: "#/custom" }, t("nav.custom")), " / ", foreign(kind.plural, 253)), table, rows, polled);
   }
 
-  const found = new Polled(app, async (api) => (await app.rights.may("list", kind, { namespace }) ? printed(api, kind, namespace) : null), draw);
-  return { title: kind.plural, draw, finds: () => table.top(), close: () => found.close() };
+  const polled = new Polled(app, async (api) => (await app.rights.may("list", kind, { namespace }) ? printed(api, kind, namespace) : null), draw);
+  return { title: kind.plural, draw, finds: () => table.top(), close: () => polled.close() };
 }

@@ -45,7 +45,7 @@ export class Data {
 /** Decode base64 as text. Return null for binary data. */
 function decoded(value) {
   try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(value), (one) => one.charCodeAt(0)));
+    return new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(value), (character) => character.charCodeAt(0)));
   } catch {
     return null;
   }

@@ -23,26 +23,26 @@ function middle(old, fresh) {
       common[row * width + column] = old[row] === fresh[column] ? common[(row + 1) * width + column + 1] + 1 : Math.max(common[(row + 1) * width + column], common[row * width + column + 1]);
     }
   }
-  const found = [];
+  const result = [];
   let [row, column] = [0, 0];
   while (row < old.length || column < fresh.length) {
     if (row < old.length && column < fresh.length && old[row] === fresh[column]) {
-      found.push({ sign: " ", text: old[row] });
+      result.push({ sign: " ", text: old[row] });
       row += 1;
       column += 1;
     } else if (column >= fresh.length || (row < old.length && common[(row + 1) * width + column] >= common[row * width + column + 1])) {
-      found.push({ sign: "-", text: old[row] });
+      result.push({ sign: "-", text: old[row] });
       row += 1;
     } else {
-      found.push({ sign: "+", text: fresh[column] });
+      result.push({ sign: "+", text: fresh[column] });
       column += 1;
     }
   }
-  return found;
+  return result;
 }
 
 /** Return only the changed lines and their context. Null marks omitted lines. */
 export function around(lines, context = 3) {
-  const isNear = lines.map((_, at) => lines.slice(Math.max(0, at - context), at + context + 1).some((one) => one.sign !== " "));
-  return lines.flatMap((one, at) => (isNear[at] ? [one] : at === 0 || isNear[at - 1] ? [null] : []));
+  const isNear = lines.map((_, at) => lines.slice(Math.max(0, at - context), at + context + 1).some((line) => line.sign !== " "));
+  return lines.flatMap((line, at) => (isNear[at] ? [line] : at === 0 || isNear[at - 1] ? [null] : []));
 }

@@ -32,15 +32,15 @@ export function eventsTab(app, root, { kind, namespace, name, api }) {
   }
 
   function draw() {
-    const found = [...store.all.values()].filter(isAbout).sort((a, b) => (a.time < b.time ? 1 : -1));
-    update(root, found.length ? el("ul", { class: "events long" }, found.map(row)) : placeholder(store, t("tab.events")));
+    const matching = [...store.all.values()].filter(isAbout).sort((a, b) => (a.time < b.time ? 1 : -1));
+    update(root, matching.length ? el("ul", { class: "events long" }, matching.map(row)) : placeholder(store, t("tab.events")));
   }
 
-  function row(one) {
-    return el("li", { "data-key": one.key, "data-tone": one.type === "Normal" ? "quiet" : "bad" },
-      stamp(one.time, { plain: true }),
-      el("span", {}, el("span", { class: "reason" }, foreign(one.reason, 100)), one.count > 1 ? el("span", { class: "hint" }, ` × ${one.count}`) : null,
-        el("span", { class: "message" }, foreign(one.message)), one.about.name !== name ? el("span", { class: "hint" }, foreign(`${one.about.kind} ${one.about.name}`, 300)) : null));
+  function row(event) {
+    return el("li", { "data-key": event.key, "data-tone": event.type === "Normal" ? "quiet" : "bad" },
+      stamp(event.time, { plain: true }),
+      el("span", {}, el("span", { class: "reason" }, foreign(event.reason, 100)), event.count > 1 ? el("span", { class: "hint" }, ` × ${event.count}`) : null,
+        el("span", { class: "message" }, foreign(event.message)), event.about.name !== name ? el("span", { class: "hint" }, foreign(`${event.about.kind} ${event.about.name}`, 300)) : null));
   }
 
   follow();

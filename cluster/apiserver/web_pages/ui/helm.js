@@ -11,9 +11,9 @@ export async function releases(api, rights, namespace, name = "") {
   const secrets = kindOf("secrets");
   if (!(await rights.may("list", secrets, { namespace }))) return null;
   const selector = encodeURIComponent(`owner=helm,version,name${name && `=${name}`}`);
-  const found = new Map();
-  for (const one of (await api.items(`${path(secrets, namespace)}?labelSelector=${selector}`, NAMES_ONLY)).map(revision)) found.set(one.key, [...(found.get(one.key) ?? []), one]);
-  return [...found.values()].map((all) => all.sort((a, b) => b.number - a.number));
+  const byRelease = new Map();
+  for (const secret of (await api.items(`${path(secrets, namespace)}?labelSelector=${selector}`, NAMES_ONLY)).map(revision)) byRelease.set(secret.key, [...(byRelease.get(secret.key) ?? []), secret]);
+  return [...byRelease.values()].map((all) => all.sort((a, b) => b.number - a.number));
 }
 
 function revision({ metadata }) {
@@ -32,10 +32,10 @@ export class Contents {
   }
 
   async read(api, rights, revisions, changed) {
-    for (const one of revisions.filter((each) => !this.#known.has(each.stored))) {
-      const may = await rights.may("get", kindOf("secrets"), { namespace: one.namespace });
+    for (const unread of revisions.filter((candidate) => !this.#known.has(candidate.stored))) {
+      const may = await rights.may("get", kindOf("secrets"), { namespace: unread.namespace });
       try {
-        this.#known.set(one.stored, may ? await opened(await api.request(path(kindOf("secrets"), one.namespace, one.secret))) : {});
+        this.#known.set(unread.stored, may ? await opened(await api.request(path(kindOf("secrets"), unread.namespace, unread.secret))) : {});
       } catch (error) {
         if (error.code !== 404) throw error; // Helm keeps only ten revisions
       }
@@ -47,7 +47,7 @@ export class Contents {
 /** Decode a release: gzipped JSON, base64-encoded by Helm and again by the Secret. The content is untrusted. */
 async function opened(secret) {
   try {
-    const packed = Uint8Array.from(atob(atob(secret.data.release)), (one) => one.charCodeAt(0));
+    const packed = Uint8Array.from(atob(atob(secret.data.release)), (character) => character.charCodeAt(0));
     let size = 0;
     const bounded = new TransformStream({ transform: (part, next) => ((size += part.length) > MOST ? next.error(new RangeError()) : next.enqueue(part)) });
     const { chart: { metadata }, info, config } = await new Response(new Blob([packed]).stream().pipeThrough(new DecompressionStream("gzip")).pipeThrough(bounded)).json();

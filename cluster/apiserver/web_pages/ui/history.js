@@ -26,8 +26,8 @@ export const HAVE_HISTORY = new Set(["pods", "nodes", "deployments", "statefulse
 export function queriesOf({ kind = null, namespace = "", name = "" }) {
   const within = namespace ? { namespace } : {};
   if (kind?.name === "nodes") {
-    const one = labels({ instance: name });
-    return { cpu: `sum(instance:node_cpu_utilisation:rate5m${one} * instance:node_num_cpu:sum${one})`, memory: `sum(node_memory_MemTotal_bytes${one} - node_memory_MemAvailable_bytes${one})` };
+    const selector = labels({ instance: name });
+    return { cpu: `sum(instance:node_cpu_utilisation:rate5m${selector} * instance:node_num_cpu:sum${selector})`, memory: `sum(node_memory_MemTotal_bytes${selector} - node_memory_MemAvailable_bytes${selector})` };
   }
   if (kind?.name === "pods") return { cpu: `sum(${CPU}${labels({ namespace, pod: name })})`, memory: `sum(${MEMORY}${labels({ namespace, pod: name })})` };
   if (!kind) return { cpu: `sum(${CPU}${labels(within)})`, memory: `sum(${MEMORY}${labels(within)})` };
@@ -43,14 +43,14 @@ export function pathsOf(points, { start, end, step, most }) {
   for (const [time, value] of points) {
     if (time - last > step * 2.5) stretches.push([]);
     last = time;
-    stretches.at(-1).push([((time - start) / (end - start)) * WIDTH, HEIGHT - (value / most) * (HEIGHT - 4)].map((one) => one.toFixed(1)));
+    stretches.at(-1).push([((time - start) / (end - start)) * WIDTH, HEIGHT - (value / most) * (HEIGHT - 4)].map((coordinate) => coordinate.toFixed(1)));
   }
-  const lines = stretches.map((one) => one.map((point) => point.join(" ")).join("L"));
-  return { line: lines.map((one) => `M${one}h0`).join(""), area: stretches.map((one, at) => `M${one[0][0]} ${HEIGHT}L${lines[at]}L${one.at(-1)[0]} ${HEIGHT}Z`).join("") };
+  const lines = stretches.map((stretch) => stretch.map((point) => point.join(" ")).join("L"));
+  return { line: lines.map((line) => `M${line}h0`).join(""), area: stretches.map((stretch, at) => `M${stretch[0][0]} ${HEIGHT}L${lines[at]}L${stretch.at(-1)[0]} ${HEIGHT}Z`).join("") };
 }
 
 export class History {
-  #found = null;
+  #series = null;
   #span = "hour";
   #may = false;
   #at = null; // the time under the pointer
@@ -87,36 +87,36 @@ export class History {
       return (answer.data?.result?.[0]?.values ?? []).map(([time, value]) => [time, Number(value)]).filter(([, value]) => Number.isFinite(value));
     };
     try {
-      const [cpu, memory, ready] = await Promise.all(["cpu", "memory", "ready"].map((one) => (this.queries[one] ? ask(this.queries[one]) : [])));
-      if (span === this.#span) this.#found = { start, end, step, cpu, memory, ready };
+      const [cpu, memory, ready] = await Promise.all(["cpu", "memory", "ready"].map((metric) => (this.queries[metric] ? ask(this.queries[metric]) : [])));
+      if (span === this.#span) this.#series = { start, end, step, cpu, memory, ready };
     } catch (error) {
       if (error.code === undefined) throw error;
-      this.#found = null; // Prometheus is down, which has its own alert
+      this.#series = null; // Prometheus is down, which has its own alert
     }
     this.redraw();
   }
 
   /** Return the history section, or null if there is nothing to show. */
   show() {
-    if (!this.#found || (!this.#found.cpu.length && !this.#found.memory.length && this.#span === "hour")) return null;
+    if (!this.#series || (!this.#series.cpu.length && !this.#series.memory.length && this.#span === "hour")) return null;
     const choose = (span) => {
       this.#span = span;
       this.#read();
     };
-    const spans = el("div", { class: "choice", role: "group", "aria-label": t("history.span") }, Object.keys(SPANS).map((one) => el("button", { type: "button", "aria-pressed": String(one === this.#span), onclick: () => choose(one) }, t(`history.${one}`))));
+    const spans = el("div", { class: "choice", role: "group", "aria-label": t("history.span") }, Object.keys(SPANS).map((span) => el("button", { type: "button", "aria-pressed": String(span === this.#span), onclick: () => choose(span) }, t(`history.${span}`))));
     return el("section", { "data-key": "history" }, el("div", { class: "part-head" }, el("h2", {}, this.title), spans),
-      el("div", { class: "charts" }, this.#chart("CPU", "cpu", cores), this.#chart(t("memory"), "memory", bytes), this.#found.ready.length ? this.#chart(t("history.ready"), "ready", number) : null));
+      el("div", { class: "charts" }, this.#chart("CPU", "cpu", cores), this.#chart(t("memory"), "memory", bytes), this.#series.ready.length ? this.#chart(t("history.ready"), "ready", number) : null));
   }
 
   #chart(title, resource, shown) {
-    const points = this.#found[resource];
-    const { start, end } = this.#found;
+    const points = this.#series[resource];
+    const { start, end } = this.#series;
     const highest = Math.max(...points.map(([, value]) => value), 0);
     const most = highest * 1.1 || 1;
     const words = points.length ? t("history.words", { now: shown(points.at(-1)[1]), most: shown(highest) }) : t("history.none");
-    const pointed = this.#at === null ? null : points.reduce((best, one) => (!best || Math.abs(one[0] - this.#at) < Math.abs(best[0] - this.#at) ? one : best), null);
+    const pointed = this.#at === null ? null : points.reduce((best, point) => (!best || Math.abs(point[0] - this.#at) < Math.abs(best[0] - this.#at) ? point : best), null);
     const clock = (seconds) => new Date(seconds * 1000).toLocaleString(language, this.#span === "weeks" ? { month: "short", day: "numeric" } : { hour: "2-digit", minute: "2-digit" });
-    const { line, area } = pathsOf(points, { ...this.#found, most });
+    const { line, area } = pathsOf(points, { ...this.#series, most });
     const drawing = svg("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": `${title}: ${words}` },
       svg("path", { class: "chart-area", d: area }), svg("path", { class: "chart-line", d: line }),
       pointed ? svg("path", { class: "chart-at", d: `M${(((pointed[0] - start) / (end - start)) * WIDTH).toFixed(1)} 0V${HEIGHT}` }) : null);

@@ -9,9 +9,9 @@ const ALL = { en, zh };
 export const LANGUAGES = { en: "English", zh: "中文" };
 
 function usual() {
-  const found = localStorage.getItem(KEY);
-  if (found in ALL) return found;
-  return navigator.languages.some((one) => one.startsWith("zh")) && !navigator.languages[0].startsWith("en") ? "zh" : "en";
+  const stored = localStorage.getItem(KEY);
+  if (stored in ALL) return stored;
+  return navigator.languages.some((tag) => tag.startsWith("zh")) && !navigator.languages[0].startsWith("en") ? "zh" : "en";
 }
 
 export let language = usual();
@@ -41,9 +41,9 @@ export function phrase(key, given = {}) {
 }
 
 function template(key, given) {
-  const found = ALL[language][key] ?? en[key];
-  if (found === undefined) throw new Error(`no message for ${key}`);
-  const forms = found.split("|");
+  const message = ALL[language][key] ?? en[key];
+  if (message === undefined) throw new Error(`no message for ${key}`);
+  const forms = message.split("|");
   return forms.length > 1 && Number(given.n) !== 1 ? forms[1] : forms[0];
 }
 
@@ -67,8 +67,8 @@ export function age(time, now = Date.now()) {
 }
 
 export function ago(time) {
-  const found = age(time);
-  return found && t("age.ago", { age: found });
+  const elapsed = age(time);
+  return elapsed && t("age.ago", { age: elapsed });
 }
 
 /** Render an age, with the exact time as a tooltip. */

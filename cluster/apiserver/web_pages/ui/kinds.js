@@ -35,8 +35,8 @@ const KINDS = [
 
 export const WORKLOADS = ["deployments", "statefulsets", "daemonsets", "jobs", "cronjobs"];
 
-const BY_PLURAL = new Map(KINDS.map((one) => [one.plural, one]));
-const BY_KIND = new Map(KINDS.map((one) => [one.kind, one]));
+const BY_PLURAL = new Map(KINDS.map((entry) => [entry.plural, entry]));
+const BY_KIND = new Map(KINDS.map((entry) => [entry.kind, entry]));
 
 /**
  * Look up a kind by its `name`: the plural, `widgets.v1.example.com` for a custom resource, or `widgets.v1.example.com~` for a

@@ -17,11 +17,11 @@ export class Listing {
 
   /** Show the records in `all` that match the search. `store` indicates whether the list is complete. */
   show(heading, table, all, store) {
-    const found = all.filter((one) => this.app.matches(one));
-    update(this.#top, heading, counted(found, all, store));
-    if (found.length) {
+    const matching = all.filter((record) => this.app.matches(record));
+    update(this.#top, heading, counted(matching, all, store));
+    if (matching.length) {
       if (table.root.parentNode !== this.#place) this.#place.replaceChildren(table.root);
-      table.show(found);
+      table.show(matching);
     } else {
       update(this.#place, placeholder(store, this.what, { filtered: all.length > 0 }));
     }
@@ -29,9 +29,9 @@ export class Listing {
 }
 
 /** Return the shown and total counts. Nothing is shown before the first results, when 0 would be misleading. */
-function counted(found, all, store) {
+function counted(matching, all, store) {
   if ((!store.whole || store.state === "forbidden") && !all.length) return null;
-  return el("p", { class: "count", role: "status" }, found.length === all.length ? number(all.length) : t("count.of", { n: number(found.length), all: number(all.length) }));
+  return el("p", { class: "count", role: "status" }, matching.length === all.length ? number(all.length) : t("count.of", { n: number(matching.length), all: number(all.length) }));
 }
 
 /** Return the placeholder for an empty list: loading, forbidden or no results. */

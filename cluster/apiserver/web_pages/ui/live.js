@@ -77,8 +77,8 @@ export class Live {
   /** The worst state of all watches, for the connection indicator. */
   get state() {
     if (this.isSilent) return "waiting";
-    const states = new Set([...this.#stores.values()].map((one) => one.state));
-    return ["waiting", "loading"].find((one) => states.has(one)) ?? "live";
+    const states = new Set([...this.#stores.values()].map((store) => store.state));
+    return ["waiting", "loading"].find((state) => states.has(state)) ?? "live";
   }
 
   async #follow(name, store, api) {
@@ -127,9 +127,9 @@ export class Live {
     const { usageOf } = await import("./usage.js");
     while (!api.closed) {
       if (!document.hidden) {
-        const found = await usageOf(api, this.rights, this.scope);
+        const usage = await usageOf(api, this.rights, this.scope);
         if (api.closed) return;
-        this.usage = found;
+        this.usage = usage;
         this.changed();
       }
       await new Promise((done) => setTimeout(done, USAGE_EVERY));

@@ -44,7 +44,7 @@ export class LogStream {
       opened = true;
       this.tell.trouble(this.source, "");
     };
-    this.#socket.onmessage = ({ data }) => this.#take(Uint8Array.from(atob(data), (one) => one.charCodeAt(0)));
+    this.#socket.onmessage = ({ data }) => this.#take(Uint8Array.from(atob(data), (character) => character.charCodeAt(0)));
     this.#socket.onclose = () => {
       if (this.#closed) return;
       if (!opened) this.#ask();
@@ -66,7 +66,7 @@ export class LogStream {
     const lines = (this.#rest + this.#decoder.decode(bytes, { stream: true })).split("\n");
     this.#rest = lines.pop();
     // After a reconnect, the server repeats the last second of output.
-    const fresh = lines.map(lineOf).filter((one) => one.time > this.#last || !one.time);
+    const fresh = lines.map(lineOf).filter((line) => line.time > this.#last || !line.time);
     if (!fresh.length) return;
     this.#last = fresh.at(-1).time || this.#last;
     this.tell.lines(this.source, fresh);

@@ -34,8 +34,8 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
 
   const isAtEnd = () => view.scrollHeight - view.scrollTop - view.clientHeight < 40;
   const tell = {
-    lines: (source, found) => {
-      for (const one of found) fresh.push({ ...one, source });
+    lines: (source, received) => {
+      for (const line of received) fresh.push({ ...line, source });
       flush();
     },
     trouble: (source, text) => {
@@ -46,13 +46,13 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
   };
 
   const sources = () => pods.filter((pod) => !options.pod || pod.metadata.name === options.pod)
-    .flatMap((pod) => [...(pod.spec.initContainers ?? []), ...pod.spec.containers].map((one) => ({ namespace, pod: pod.metadata.name, container: one.name })))
-    .filter((one) => !options.container || one.container === options.container);
+    .flatMap((pod) => [...(pod.spec.initContainers ?? []), ...pod.spec.containers].map((container) => ({ namespace, pod: pod.metadata.name, container: container.name })))
+    .filter((source) => !options.container || source.container === options.container);
 
   /** Open a stream for each selected container and close the others. */
   function arrange() {
     if (!mayRead || options.previous) return;
-    const wanted = new Map(sources().slice(0, STREAMS).map((one) => [keyOf(one), one]));
+    const wanted = new Map(sources().slice(0, STREAMS).map((source) => [keyOf(source), source]));
     for (const [key, stream] of streams) {
       if (wanted.has(key)) continue;
       stream.close();
@@ -76,7 +76,7 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
   }
 
   async function readPrevious() {
-    const found = await Promise.all(sources().slice(0, STREAMS).map(async (source) => {
+    const texts = await Promise.all(sources().slice(0, STREAMS).map(async (source) => {
       try {
         const text = await api.text(logPath(source, { previous: "true", tailLines: String(TAIL) }));
         return text.split("\n").filter(Boolean).map((raw) => ({ ...lineOf(raw), source }));
@@ -86,7 +86,7 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
       }
     }));
     if (!options.previous) return;
-    fresh = found.flat();
+    fresh = texts.flat();
     flush();
     if (!fresh.length && !lines.length) said.textContent = t("logs.noPrevious");
   }
@@ -106,14 +106,14 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
 
   const isWanted = (line) => !options.text || line.text.toLowerCase().includes(options.text);
 
-  function append(found) {
+  function append(added) {
     const all = sources();
     const isMany = all.length > 1;
-    view.style.setProperty("--source", `${Math.max(1, ...all.map((one) => short(one).length))}ch`);
-    for (let at = 0; at < found.length;) {
+    view.style.setProperty("--source", `${Math.max(1, ...all.map((source) => short(source).length))}ch`);
+    for (let at = 0; at < added.length;) {
       let chunk = view.lastChild;
       if (!chunk || chunk.childElementCount >= CHUNK) chunk = view.appendChild(el("div", { class: "chunk" }));
-      const part = found.slice(at, at + CHUNK - chunk.childElementCount);
+      const part = added.slice(at, at + CHUNK - chunk.childElementCount);
       chunk.append(...part.map((line) => row(line, isMany)));
       at += part.length;
     }
@@ -164,13 +164,13 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
   }
 
   function drawBar() {
-    const containers = [...new Set(pods.flatMap((pod) => [...(pod.spec.initContainers ?? []), ...pod.spec.containers].map((one) => one.name)))];
+    const containers = [...new Set(pods.flatMap((pod) => [...(pod.spec.initContainers ?? []), ...pod.spec.containers].map((container) => container.name)))];
     const choice = (label, value, all, names, set) => (names.length > 1
-      ? el("select", { "aria-label": label, onchange: (event) => { set(event.target.value); restart(); } }, [["", all], ...names.map((one) => [one, one])].map(([one, shown]) => el("option", { value: one, selected: one === value }, shown)))
+      ? el("select", { "aria-label": label, onchange: (event) => { set(event.target.value); restart(); } }, [["", all], ...names.map((optionName) => [optionName, optionName])].map(([optionValue, shown]) => el("option", { value: optionValue, selected: optionValue === value }, shown)))
       : null);
     const toggle = (label, option, then) => el("label", { class: "toggle" }, el("input", { type: "checkbox", checked: options[option], onchange: (event) => { options[option] = event.target.checked; then(); } }), label);
     update(bar,
-      choice("Pod", options.pod, t("logs.allPods"), isPod ? [] : pods.map((one) => one.metadata.name).sort(), (value) => { options.pod = value; }),
+      choice("Pod", options.pod, t("logs.allPods"), isPod ? [] : pods.map((pod) => pod.metadata.name).sort(), (value) => { options.pod = value; }),
       choice(t("field.container"), options.container, t("logs.allContainers"), containers, (value) => { options.container = value; }),
       el("input", { type: "search", placeholder: t("logs.filter"), "aria-label": t("logs.filter"), oninput: (event) => { options.text = event.target.value.toLowerCase(); redraw(); } }),
       toggle(t("logs.previous"), "previous", restart),
@@ -187,20 +187,20 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
 
   function follow(selector) {
     following = selector;
-    const found = new Map();
+    const podsByName = new Map();
     const changed = () => {
-      pods = [...found.values()].filter((one) => !one.metadata.deletionTimestamp || streams.size);
+      pods = [...podsByName.values()].filter((pod) => !pod.metadata.deletionTimestamp || streams.size);
       asked = true;
       drawBar();
       arrange();
     };
     api.follow(path(kindOf("pods"), namespace), {
-      begin: () => found.clear(),
-      items: (objects) => { for (const one of objects) found.set(one.metadata.name, one); },
+      begin: () => podsByName.clear(),
+      items: (objects) => { for (const pod of objects) podsByName.set(pod.metadata.name, pod); },
       end: changed,
-      change: (type, one) => {
-        if (type === "DELETED") found.delete(one.metadata.name);
-        else found.set(one.metadata.name, one);
+      change: (type, pod) => {
+        if (type === "DELETED") podsByName.delete(pod.metadata.name);
+        else podsByName.set(pod.metadata.name, pod);
         if (type !== "MODIFIED") changed();
       },
       state: () => {},
@@ -237,6 +237,6 @@ function keyOf({ pod, container }) {
 
 /** Format a label selector for a query. */
 export function selectorText({ matchLabels = {}, matchExpressions = [] }) {
-  const one = ({ key, operator, values = [] }) => ({ In: `${key} in (${values.join(",")})`, NotIn: `${key} notin (${values.join(",")})`, Exists: key, DoesNotExist: `!${key}` })[operator];
-  return [...Object.entries(matchLabels).map(([key, value]) => `${key}=${value}`), ...matchExpressions.map(one)].join(",");
+  const requirement = ({ key, operator, values = [] }) => ({ In: `${key} in (${values.join(",")})`, NotIn: `${key} notin (${values.join(",")})`, Exists: key, DoesNotExist: `!${key}` })[operator];
+  return [...Object.entries(matchLabels).map(([key, value]) => `${key}=${value}`), ...matchExpressions.map(requirement)].join(",");
 }

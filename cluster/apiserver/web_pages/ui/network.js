@@ -11,21 +11,21 @@ import { t } from "./i18n.js";
 
 /** Return `serviceStates` for the cached data. No Service is reported as broken until the lists are complete. */
 export function statesNow(live) {
-  const stores = ["services", "endpointslices"].map((one) => live.store(one));
-  return stores.every((one) => one.whole) ? serviceStates(...stores.map((one) => [...one.all.values()])) : () => ({ word: "unknown", tone: "quiet" });
+  const stores = ["services", "endpointslices"].map((plural) => live.store(plural));
+  return stores.every((store) => store.whole) ? serviceStates(...stores.map((store) => [...store.all.values()])) : () => ({ word: "unknown", tone: "quiet" });
 }
 
 export function networkPage(app, root) {
   const listing = new Listing(app, root, "Services");
   const table = new Table(t("nav.network"), [
-    { key: "name", label: t("network.from"), wide: "minmax(0, 2.4fr)", value: (one) => one.from, cell: (one) => [el("span", { class: "main" }, foreign(one.from, 400)), el("span", { class: "sub" }, foreign(one.service, 300))] },
+    { key: "name", label: t("network.from"), wide: "minmax(0, 2.4fr)", value: (route) => route.from, cell: (route) => [el("span", { class: "main" }, foreign(route.from, 400)), el("span", { class: "sub" }, foreign(route.service, 300))] },
     namespaceColumn(),
-    stateColumn((one) => one.state),
-    { key: "service", label: "Service", minor: true, wide: "minmax(0, 2.6fr)", value: (one) => one.service, cell: (one) => foreign(one.service, 300) },
-  ], (one) => one.href, { by: "status" });
+    stateColumn((route) => route.state),
+    { key: "service", label: "Service", minor: true, wide: "minmax(0, 2.6fr)", value: (route) => route.service, cell: (route) => foreign(route.service, 300) },
+  ], (route) => route.href, { by: "status" });
 
   function draw() {
-    const [ingresses, services] = ["ingresses", "services"].map((one) => app.live.store(one));
+    const [ingresses, services] = ["ingresses", "services"].map((plural) => app.live.store(plural));
     listing.show(el("h1", {}, t("nav.network")), table, routes([...ingresses.all.values()], [...services.all.values()], statesNow(app.live)), services);
   }
 
@@ -46,13 +46,13 @@ export function ingressFacts(app, ingress) {
 export function serviceFacts(app, service) {
   const { metadata: { name, namespace }, spec = {} } = service;
   const slices = [...app.live.store("endpointslices").all.values()].filter(({ object }) => object.metadata.namespace === namespace && object.metadata.labels?.[SERVICE] === name);
-  const names = new Set(slices.flatMap(({ object }) => object.endpoints ?? []).map((one) => one.targetRef?.name));
-  const port = (one) => el("div", {}, foreign(`${one.port}/${one.protocol} → ${one.targetPort ?? one.port}`), one.nodePort ? el("span", { class: "hint" }, " ", t("network.nodePort", { port: one.nodePort })) : null);
+  const names = new Set(slices.flatMap(({ object }) => object.endpoints ?? []).map((endpoint) => endpoint.targetRef?.name));
+  const port = (servicePort) => el("div", {}, foreign(`${servicePort.port}/${servicePort.protocol} → ${servicePort.targetPort ?? servicePort.port}`), servicePort.nodePort ? el("span", { class: "hint" }, " ", t("network.nodePort", { port: servicePort.nodePort })) : null);
   return [
     section(t("summary.about"), facts([
       [t("field.type"), spec.type], [t("field.clusterIp"), spec.clusterIP], [t("node.addresses"), spec.externalName ?? outside(service)], [t("field.ports"), (spec.ports ?? []).map(port)],
       [t("field.selector"), Object.entries(spec.selector ?? {}).map(([key, value]) => `${key}=${value}`).join(", ")],
     ])),
-    spec.selector ? section(t("pods"), podList([...app.live.store("pods").all.values()].filter((one) => one.namespace === namespace && names.has(one.name)), app.live.measured())) : null,
+    spec.selector ? section(t("pods"), podList([...app.live.store("pods").all.values()].filter((pod) => pod.namespace === namespace && names.has(pod.name)), app.live.measured())) : null,
   ];
 }

@@ -15,25 +15,25 @@ const IDLE = { pods: 0, cpu: { asked: 0 }, memory: { asked: 0 } };
 export function nodesPage(app, root) {
   let load = new Map();
   const listing = new Listing(app, root, t("nav.nodes"));
-  const loadOf = (one) => load.get(one.name) ?? IDLE;
-  const taken = (one, resource) => loadOf(one)[resource].used ?? loadOf(one)[resource].asked;
+  const loadOf = (node) => load.get(node.name) ?? IDLE;
+  const taken = (node, resource) => loadOf(node)[resource].used ?? loadOf(node)[resource].asked;
   const share = (key, label, shown) => ({
-    key, label, minor: true, wide: "minmax(132px, 1.5fr)", value: (one) => -taken(one, key) / (one.allocatable[key] || 1),
-    cell: (one) => {
-      const words = `${shown(taken(one, key))} / ${shown(one.allocatable[key])}`;
-      return el("span", { class: "share" }, words, meter(taken(one, key), one.allocatable[key], words));
+    key, label, minor: true, wide: "minmax(132px, 1.5fr)", value: (node) => -taken(node, key) / (node.allocatable[key] || 1),
+    cell: (node) => {
+      const words = `${shown(taken(node, key))} / ${shown(node.allocatable[key])}`;
+      return el("span", { class: "share" }, words, meter(taken(node, key), node.allocatable[key], words));
     },
   });
   const table = new Table(t("nav.nodes"), [
-    nameColumn((one) => `${cores(taken(one, "cpu"))} CPU · ${bytes(taken(one, "memory"))} · ${t("count.pods", { n: loadOf(one).pods })}`),
-    stateColumn((one) => one.state),
-    { key: "roles", label: t("column.roles"), minor: true, spare: true, wide: "minmax(0, 1.4fr)", value: (one) => one.roles.join(), cell: (one) => foreign(one.roles.join(", "), 200) },
+    nameColumn((node) => `${cores(taken(node, "cpu"))} CPU · ${bytes(taken(node, "memory"))} · ${t("count.pods", { n: loadOf(node).pods })}`),
+    stateColumn((node) => node.state),
+    { key: "roles", label: t("column.roles"), minor: true, spare: true, wide: "minmax(0, 1.4fr)", value: (node) => node.roles.join(), cell: (node) => foreign(node.roles.join(", "), 200) },
     share("cpu", "CPU", cores),
     share("memory", t("memory"), bytes),
-    { key: "pods", label: t("pods"), minor: true, spare: true, wide: "64px", end: true, value: (one) => loadOf(one).pods, cell: (one) => number(loadOf(one).pods) },
-    { key: "version", label: t("column.version"), minor: true, spare: true, wide: "minmax(0, 1fr)", value: (one) => one.version, cell: (one) => foreign(one.version, 60) },
+    { key: "pods", label: t("pods"), minor: true, spare: true, wide: "64px", end: true, value: (node) => loadOf(node).pods, cell: (node) => number(loadOf(node).pods) },
+    { key: "version", label: t("column.version"), minor: true, spare: true, wide: "minmax(0, 1fr)", value: (node) => node.version, cell: (node) => foreign(node.version, 60) },
     { ...ageColumn(), spare: true },
-  ], (one) => link(kindOf("nodes"), "-", one.name), { by: "status" });
+  ], (node) => link(kindOf("nodes"), "-", node.name), { by: "status" });
 
   function draw() {
     const store = app.live.store("nodes");
@@ -57,7 +57,7 @@ export function capacity(load, all) {
 
 export function nodeFacts(app, node, charts) {
   const { metadata: { name }, status = {}, spec = {} } = node;
-  const pods = [...app.live.store("pods").all.values()].filter((one) => one.node === name);
+  const pods = [...app.live.store("pods").all.values()].filter((pod) => pod.node === name);
   return [
     capacity(loads(pods, app.live.measured()).get(name) ?? IDLE, nodeRecord(node).allocatable),
     charts,
@@ -65,26 +65,26 @@ export function nodeFacts(app, node, charts) {
     conditions(node),
     section(t("node.machine"), facts([
       ["kubelet", status.nodeInfo?.kubeletVersion], [t("node.system"), status.nodeInfo?.osImage], [t("node.kernel"), status.nodeInfo?.kernelVersion], [t("node.runtime"), status.nodeInfo?.containerRuntimeVersion],
-      [t("node.addresses"), (status.addresses ?? []).map((one) => `${one.type} ${one.address}`).join(", ")],
-      [t("field.taints"), (spec.taints ?? []).map((one) => `${one.key}${one.value ? `=${one.value}` : ""}:${one.effect}`).join(", ")],
+      [t("node.addresses"), (status.addresses ?? []).map((address) => `${address.type} ${address.address}`).join(", ")],
+      [t("field.taints"), (spec.taints ?? []).map((taint) => `${taint.key}${taint.value ? `=${taint.value}` : ""}:${taint.effect}`).join(", ")],
     ])),
   ];
 }
 
 /** Return each node's Pod count, requests and usage. */
 function loads(pods, usage) {
-  const found = new Map();
+  const byNode = new Map();
   for (const pod of pods) {
     if (!pod.node || pod.isDone) continue;
-    if (!found.has(pod.node)) found.set(pod.node, { pods: 0, cpu: { asked: 0 }, memory: { asked: 0 } });
-    const load = found.get(pod.node);
+    if (!byNode.has(pod.node)) byNode.set(pod.node, { pods: 0, cpu: { asked: 0 }, memory: { asked: 0 } });
+    const load = byNode.get(pod.node);
     load.pods += 1;
     for (const resource of ["cpu", "memory"]) load[resource].asked += pod.requests[resource];
   }
   for (const [name, used] of usage?.nodes ?? []) {
-    if (!found.has(name)) found.set(name, { pods: 0, cpu: { asked: 0 }, memory: { asked: 0 } });
-    for (const resource of ["cpu", "memory"]) found.get(name)[resource].used = used[resource];
+    if (!byNode.has(name)) byNode.set(name, { pods: 0, cpu: { asked: 0 }, memory: { asked: 0 } });
+    for (const resource of ["cpu", "memory"]) byNode.get(name)[resource].used = used[resource];
   }
-  return found;
+  return byNode;
 }
 

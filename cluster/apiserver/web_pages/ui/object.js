@@ -27,7 +27,7 @@ export function objectPage(app, root, [plural, namespace, name, wanted = "summar
   const kind = kindOf(plural);
   const api = app.api.again();
   const hasLogs = kind.name === "pods" || RUNS.has(kind.name);
-  const tabs = Object.keys(TABS).filter((one) => (one !== "logs" || hasLogs) && (one !== "terminal" || kind.name === "pods"));
+  const tabs = Object.keys(TABS).filter((tabName) => (tabName !== "logs" || hasLogs) && (tabName !== "terminal" || kind.name === "pods"));
   const chosen = tabs.includes(wanted) ? wanted : "summary";
   const target = { kind, namespace: kind.namespaced ? namespace : "", name, api };
   let object = null;
@@ -41,8 +41,8 @@ export function objectPage(app, root, [plural, namespace, name, wanted = "summar
   const tab = TABS[chosen](app, body, target);
   const actions = new Actions(app, target, () => draw());
 
-  const changed = (found) => {
-    object = found;
+  const changed = (latest) => {
+    object = latest;
     draw();
   };
   const told = (word, text = "") => {
@@ -59,9 +59,9 @@ export function objectPage(app, root, [plural, namespace, name, wanted = "summar
     }
     await api.follow(path(kind, target.namespace), {
       begin: () => {},
-      items: ([found]) => changed(found ?? null),
+      items: ([latest]) => changed(latest ?? null),
       end: () => {},
-      change: (type, found) => changed(type === "DELETED" ? null : found),
+      change: (type, latest) => changed(type === "DELETED" ? null : latest),
       state: told,
       signedOut: app.live.signedOut,
     }, where("metadata.name", name));
@@ -78,9 +78,9 @@ export function objectPage(app, root, [plural, namespace, name, wanted = "summar
       el("div", { class: "title" }, el("h1", {}, foreign(name, 253)), shown ? mark(shown) : null, el("div", { class: "buttons" }, actions.buttons(object))),
       shown?.cause ? el("p", { class: "cause", "data-tone": shown.tone }, why(shown.cause)) : null,
       isGone ? el("p", { class: "cause" }, missing) : null,
-      el("div", { class: "tabs", role: "tablist" }, tabs.map((one) => el("a", {
-        id: `tab-${one}`, role: "tab", "aria-selected": String(one === chosen), href: link(kind, namespace, name, one === "summary" ? "" : one),
-      }, t(`tab.${one}`)))));
+      el("div", { class: "tabs", role: "tablist" }, tabs.map((tabName) => el("a", {
+        id: `tab-${tabName}`, role: "tab", "aria-selected": String(tabName === chosen), href: link(kind, namespace, name, tabName === "summary" ? "" : tabName),
+      }, t(`tab.${tabName}`)))));
     tab.draw?.(object);
   }
 

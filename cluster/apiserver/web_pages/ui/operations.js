@@ -53,14 +53,14 @@ export function remove(api, { kind, namespace, name }, { force = false } = {}) {
 /** Return a workload's revisions as `[{number, created, images, template | data, isCurrent}]`, newest first. */
 export async function revisions(api, object, { kind, namespace }) {
   const isDeployment = kind.name === "deployments";
-  const found = await api.items(path(kindOf(isDeployment ? "replicasets" : "controllerrevisions"), namespace));
-  const own = found.filter((one) => (one.metadata.ownerReferences ?? []).some((owner) => owner.uid === object.metadata.uid));
-  const all = own.map((one) => {
-    const template = isDeployment ? one.spec.template : one.data?.spec?.template;
-    const number = isDeployment ? Number(one.metadata.annotations?.["deployment.kubernetes.io/revision"] ?? 0) : one.revision;
-    return { number, created: one.metadata.creationTimestamp, cause: one.metadata.annotations?.["kubernetes.io/change-cause"] ?? "", images: (template?.spec?.containers ?? []).map((each) => each.image), template, data: one.data };
+  const objects = await api.items(path(kindOf(isDeployment ? "replicasets" : "controllerrevisions"), namespace));
+  const own = objects.filter((revision) => (revision.metadata.ownerReferences ?? []).some((owner) => owner.uid === object.metadata.uid));
+  const all = own.map((revision) => {
+    const template = isDeployment ? revision.spec.template : revision.data?.spec?.template;
+    const number = isDeployment ? Number(revision.metadata.annotations?.["deployment.kubernetes.io/revision"] ?? 0) : revision.revision;
+    return { number, created: revision.metadata.creationTimestamp, cause: revision.metadata.annotations?.["kubernetes.io/change-cause"] ?? "", images: (template?.spec?.containers ?? []).map((container) => container.image), template, data: revision.data };
   }).sort((a, b) => b.number - a.number);
-  return all.map((one, at) => ({ ...one, isCurrent: at === 0 }));
+  return all.map((revision, at) => ({ ...revision, isCurrent: at === 0 }));
 }
 
 export function rollBack(api, { kind, namespace, name }, revision) {
@@ -78,9 +78,9 @@ export function cordon(api, name, wanted) {
 
 /** Return the Pods that a drain evicts, which excludes DaemonSet and static Pods. */
 export async function movable(api, node) {
-  return (await api.items(`${path(kindOf("pods"))}?${where("spec.nodeName", node)}`)).filter((one) => one.metadata.annotations?.["kubernetes.io/config.mirror"] === undefined
-    && !(one.metadata.ownerReferences ?? []).some((owner) => owner.controller && owner.kind === "DaemonSet")
-    && !["Succeeded", "Failed"].includes(one.status?.phase));
+  return (await api.items(`${path(kindOf("pods"))}?${where("spec.nodeName", node)}`)).filter((pod) => pod.metadata.annotations?.["kubernetes.io/config.mirror"] === undefined
+    && !(pod.metadata.ownerReferences ?? []).some((owner) => owner.controller && owner.kind === "DaemonSet")
+    && !["Succeeded", "Failed"].includes(pod.status?.phase));
 }
 
 /**

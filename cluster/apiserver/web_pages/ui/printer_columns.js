@@ -15,7 +15,7 @@ export async function printed(api, kind, namespace, selector = "") {
   do {
     const query = [`limit=${PAGE}`, selector, next && `continue=${encodeURIComponent(next)}`].filter(Boolean).join("&");
     const page = JSON.parse(await api.text(`${path(kind, namespace)}?${query}`, { accept: TABLE }));
-    if (page.columnDefinitions?.length) columns = page.columnDefinitions.map((one, at) => ({ ...one, at })).filter((one) => !one.priority && !KNOWN.test(one.name));
+    if (page.columnDefinitions?.length) columns = page.columnDefinitions.map((column, at) => ({ ...column, at })).filter((column) => !column.priority && !KNOWN.test(column.name));
     for (const row of page.rows ?? page.items?.map((object) => ({ object })) ?? []) {
       const cells = columns.map(({ at }) => String(row.cells[at] ?? "").replace(/^<(none|unset)>$/, ""));
       const record = plainRecord(kind.name)(row.object);
@@ -23,5 +23,5 @@ export async function printed(api, kind, namespace, selector = "") {
     }
     next = page.metadata?.continue ?? "";
   } while (next);
-  return { names: columns.map((one) => one.name), rows };
+  return { names: columns.map((column) => column.name), rows };
 }

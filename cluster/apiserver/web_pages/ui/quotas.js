@@ -17,12 +17,12 @@ function limits(quota) {
 const row = (title, { used, hard, share }) => gauge(title, t("capacity.of", { amount: used, all: hard }), share);
 
 export function quotaFacts(_, quota) {
-  return section(t("quota.title"), el("div", { class: "gauges" }, limits(quota).map((one) => row(foreign(one.key, 253), one))));
+  return section(t("quota.title"), el("div", { class: "gauges" }, limits(quota).map((limit) => row(foreign(limit.key, 253), limit))));
 }
 
 /** Render each quota's most used limit for the overview, or null if there are no quotas. */
 export function fullestQuotas(records) {
-  const found = records.map((one) => [one, limits(one.object)[0]]).filter(([, limit]) => limit).sort(([, a], [, b]) => b.share - a.share).slice(0, SHOWN);
+  const fullest = records.map((quota) => [quota, limits(quota.object)[0]]).filter(([, limit]) => limit).sort(([, a], [, b]) => b.share - a.share).slice(0, SHOWN);
   const title = ({ namespace, name }, { key }) => [el("a", { href: link(kindOf("resourcequotas"), namespace, name) }, foreign(namespace, 63)), " ", foreign(key, 253)];
-  return found.length ? section(t("overview.quotas"), el("div", { class: "gauges" }, found.map(([one, limit]) => row(title(one, limit), limit)))) : null;
+  return fullest.length ? section(t("overview.quotas"), el("div", { class: "gauges" }, fullest.map(([quota, limit]) => row(title(quota, limit), limit)))) : null;
 }

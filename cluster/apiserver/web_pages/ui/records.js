@@ -10,7 +10,7 @@ function common(kind, object) {
   return { kind, key: `${kind}/${namespace}/${name}`, namespace, name, uid, created: creationTimestamp, searched: words.join(" ").toLowerCase() };
 }
 
-export const controllerOf = ({ metadata }) => (metadata.ownerReferences ?? []).find((one) => one.controller);
+export const controllerOf = ({ metadata }) => (metadata.ownerReferences ?? []).find((reference) => reference.controller);
 
 /** Return a Pod's workload. A Deployment is derived from the ReplicaSet's name, and a CronJob from the Job's name. */
 export function ownerOf(pod) {
@@ -22,30 +22,30 @@ export function ownerOf(pod) {
 }
 
 function resources(containers, of) {
-  const sum = (name) => containers.reduce((total, one) => total + quantity(one.resources?.[of]?.[name]), 0);
+  const sum = (name) => containers.reduce((total, container) => total + quantity(container.resources?.[of]?.[name]), 0);
   return { cpu: sum("cpu"), memory: sum("memory") };
 }
 
 export function podRecord(pod) {
-  const found = common("pods", pod);
+  const record = common("pods", pod);
   const containers = pod.spec?.containers ?? [];
   const statuses = pod.status?.containerStatuses ?? [];
-  const images = containers.map((one) => one.image ?? "");
+  const images = containers.map((container) => container.image ?? "");
   const state = podState(pod);
   return {
-    ...found,
-    searched: `${found.searched} ${images.join(" ")} ${pod.spec?.nodeName ?? ""}`.toLowerCase(),
+    ...record,
+    searched: `${record.searched} ${images.join(" ")} ${pod.spec?.nodeName ?? ""}`.toLowerCase(),
     images,
     node: pod.spec?.nodeName ?? "",
     owner: ownerOf(pod),
     controller: controllerOf(pod)?.name,
     wanted: containers.length,
-    ready: statuses.filter((one) => one.ready).length,
-    restarts: statuses.reduce((sum, one) => sum + (one.restartCount ?? 0), 0),
+    ready: statuses.filter((container) => container.ready).length,
+    restarts: statuses.reduce((sum, container) => sum + (container.restartCount ?? 0), 0),
     requests: resources(containers, "requests"),
     limits: resources(containers, "limits"),
     isDone: pod.status?.phase === "Succeeded" || pod.status?.phase === "Failed",
-    claims: (pod.spec?.volumes ?? []).map((one) => one.persistentVolumeClaim?.claimName).filter(Boolean),
+    claims: (pod.spec?.volumes ?? []).map((volume) => volume.persistentVolumeClaim?.claimName).filter(Boolean),
     // Keep the object: a starting Pod becomes a slow start over time, so its state must be recomputed.
     object: state.tone === "good" ? null : pod,
     state,
@@ -71,7 +71,7 @@ const COUNTS = {
 /** Return a workload's state as `{word, tone, cause}`. */
 function workloadState(kind, object, wanted, ready, updated) {
   const { spec = {}, status = {} } = object;
-  const condition = (type, value) => (status.conditions ?? []).find((one) => one.type === type && one.status === value);
+  const condition = (type, value) => (status.conditions ?? []).find((candidate) => candidate.type === type && candidate.status === value);
   const error = condition("ReplicaFailure", "True") ?? condition("Progressing", "False");
   if (object.metadata.deletionTimestamp) return { word: "deleting", tone: "quiet", cause: null };
   if (kind === "cronjobs") return { word: spec.suspend ? "suspended" : "scheduled", tone: spec.suspend ? "quiet" : "good", cause: null };
@@ -97,16 +97,16 @@ function workloadState(kind, object, wanted, ready, updated) {
 
 export function workloadRecord(kind) {
   return (object) => {
-    const found = common(kind, object);
+    const record = common(kind, object);
     const [wanted, ready = 0, updated = 0] = COUNTS[kind](object.spec ?? {}, object.status ?? {});
     const template = kind === "cronjobs" ? object.spec?.jobTemplate?.spec?.template : object.spec?.template;
-    const images = (template?.spec?.containers ?? []).map((one) => one.image ?? "");
+    const images = (template?.spec?.containers ?? []).map((container) => container.image ?? "");
     return {
-      ...found,
-      searched: `${found.searched} ${images.join(" ")}`.toLowerCase(),
+      ...record,
+      searched: `${record.searched} ${images.join(" ")}`.toLowerCase(),
       images, wanted, ready,
       changed: lastChange(object),
-      release: ["namespace", "name"].map((one) => object.metadata.annotations?.[`meta.helm.sh/release-${one}`]).join("/"),
+      release: ["namespace", "name"].map((field) => object.metadata.annotations?.[`meta.helm.sh/release-${field}`]).join("/"),
       owner: controllerOf(object) ?? null,
       schedule: kind === "cronjobs" ? object.spec?.schedule ?? "" : "",
       state: workloadState(kind, object, wanted, ready, updated),
@@ -119,18 +119,18 @@ const PRESSURES = ["MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnav
 export function nodeRecord(node) {
   const { status = {}, spec = {} } = node;
   const conditions = status.conditions ?? [];
-  const ready = conditions.find((one) => one.type === "Ready");
-  const pressure = conditions.find((one) => PRESSURES.includes(one.type) && one.status === "True");
+  const ready = conditions.find((condition) => condition.type === "Ready");
+  const pressure = conditions.find((condition) => PRESSURES.includes(condition.type) && condition.status === "True");
   const isReady = ready?.status === "True";
   const bad = isReady ? pressure : ready ?? { message: "", lastTransitionTime: node.metadata.creationTimestamp };
-  const roles = Object.keys(node.metadata.labels ?? {}).map((one) => /^node-role\.kubernetes\.io\/(.+)$/.exec(one)?.[1]).filter(Boolean);
+  const roles = Object.keys(node.metadata.labels ?? {}).map((label) => /^node-role\.kubernetes\.io\/(.+)$/.exec(label)?.[1]).filter(Boolean);
   return {
     ...common("nodes", node),
     isReady,
     cordoned: Boolean(spec.unschedulable),
     roles,
     version: status.nodeInfo?.kubeletVersion ?? "",
-    address: (status.addresses ?? []).find((one) => one.type === "InternalIP")?.address ?? "",
+    address: (status.addresses ?? []).find((address) => address.type === "InternalIP")?.address ?? "",
     allocatable: { cpu: quantity(status.allocatable?.cpu), memory: quantity(status.allocatable?.memory), pods: quantity(status.allocatable?.pods) },
     state: {
       word: isReady ? (spec.unschedulable ? "cordoned" : "ready") : "silent",
@@ -167,7 +167,7 @@ export function claimRecord(claim) {
 }
 
 export function scalerRecord(scaler) {
-  const error = (scaler.status?.conditions ?? []).find((one) => one.status === "False" && ["AbleToScale", "ScalingActive"].includes(one.type));
+  const error = (scaler.status?.conditions ?? []).find((condition) => condition.status === "False" && ["AbleToScale", "ScalingActive"].includes(condition.type));
   const isOff = error?.reason === "ScalingDisabled";
   const cause = error && !isOff ? { key: "cause.notScaling", given: {}, said: error.message ?? "" } : null;
   return {

@@ -20,46 +20,46 @@ export function releasesPage(app, root, [, namespace, name]) {
 /** Poll the releases, and load the contents of the revisions that `wanted` selects in the background. */
 function followed(app, { namespace, name = "" }, wanted, draw) {
   const contents = new Contents();
-  const found = new Polled(app, async (api) => {
+  const polled = new Polled(app, async (api) => {
     const all = await releases(api, app.rights, namespace, name);
-    found.value = all;
+    polled.value = all;
     await contents.read(api, app.rights, (all ?? []).flatMap(wanted), gathered(draw));
     return all;
   }, draw);
-  return [found, (revision) => contents.of(revision) ?? {}];
+  return [polled, (revision) => contents.of(revision) ?? {}];
 }
 
 function allReleases(app, root) {
   const listing = new Listing(app, root, "Secrets");
   const table = new Table("Helm", [
-    nameColumn((one) => [one.chart, one.namespace].filter(Boolean).join(" · ")),
+    nameColumn((release) => [release.chart, release.namespace].filter(Boolean).join(" · ")),
     namespaceColumn(),
-    stateColumn((one) => one.state),
-    { key: "chart", label: "Chart", minor: true, wide: "minmax(0, 2fr)", value: (one) => one.chart ?? "", cell: (one) => foreign(one.chart, 200) },
-    { key: "application", label: t("helm.application"), minor: true, spare: true, wide: "minmax(0, 1.2fr)", cell: (one) => foreign(one.application, 100) },
-    { key: "revision", label: t("helm.revision"), minor: true, spare: true, wide: "84px", end: true, value: (one) => one.number, cell: (one) => String(one.number) },
-    { key: "age", label: t("summary.changed"), minor: true, wide: "104px", end: true, value: (one) => -Date.parse(one.created), cell: (one) => stamp(one.created) },
-  ], (one) => `#/helm/${one.namespace}/${encodeURIComponent(one.name)}`, { by: "status" });
+    stateColumn((release) => release.state),
+    { key: "chart", label: "Chart", minor: true, wide: "minmax(0, 2fr)", value: (release) => release.chart ?? "", cell: (release) => foreign(release.chart, 200) },
+    { key: "application", label: t("helm.application"), minor: true, spare: true, wide: "minmax(0, 1.2fr)", cell: (release) => foreign(release.application, 100) },
+    { key: "revision", label: t("helm.revision"), minor: true, spare: true, wide: "84px", end: true, value: (release) => release.number, cell: (release) => String(release.number) },
+    { key: "age", label: t("summary.changed"), minor: true, wide: "104px", end: true, value: (release) => -Date.parse(release.created), cell: (release) => stamp(release.created) },
+  ], (release) => `#/helm/${release.namespace}/${encodeURIComponent(release.name)}`, { by: "status" });
 
   function draw() {
-    const all = (found.value ?? []).map(([one]) => ({ ...one, ...held(one), searched: `${one.key} ${held(one).chart ?? ""}`.toLowerCase() }));
-    listing.show(el("h1", {}, t("helm.title")), table, all, found);
+    const all = (polled.value ?? []).map(([release]) => ({ ...release, ...held(release), searched: `${release.key} ${held(release).chart ?? ""}`.toLowerCase() }));
+    listing.show(el("h1", {}, t("helm.title")), table, all, polled);
   }
 
-  const [found, held] = followed(app, { namespace: app.scope }, (all) => all[0], draw);
-  return { title: t("helm.title"), draw, finds: () => table.top(), close: () => found.close() };
+  const [polled, held] = followed(app, { namespace: app.scope }, (all) => all[0], draw);
+  return { title: t("helm.title"), draw, finds: () => table.top(), close: () => polled.close() };
 }
 
 function oneRelease(app, root, namespace, name) {
   const data = new Data(true, () => draw());
-  const [found, held] = followed(app, { namespace, name }, (all) => all.slice(0, SHOWN), draw);
+  const [polled, held] = followed(app, { namespace, name }, (all) => all.slice(0, SHOWN), draw);
 
   function draw() {
-    const all = found.value?.[0] ?? [];
+    const all = polled.value?.[0] ?? [];
     const [newest] = all;
     const head = el("header", { class: "object ruled" }, el("p", { class: "crumbs" }, "Helm", " · ", foreign(namespace, 63)), el("div", { class: "title" }, el("h1", {}, foreign(name, 253)), newest ? mark(newest.state) : null));
     if (!newest) {
-      update(root, head, found.state === "live" ? el("p", { class: "nothing" }, t("object.gone")) : placeholder(found, "Secrets"));
+      update(root, head, polled.state === "live" ? el("p", { class: "nothing" }, t("object.gone")) : placeholder(polled, "Secrets"));
       return;
     }
     const { chart, application, description, notes, values, isUnreadable } = held(newest);
@@ -73,18 +73,18 @@ function oneRelease(app, root, namespace, name) {
   }
 
   function workloads() {
-    const own = WORKLOADS.flatMap((one) => [...app.live.store(one).all.values()]).filter((one) => one.release === `${namespace}/${name}` && !one.owner);
-    return own.length ? section(t("nav.workloads"), el("ul", { class: "ways" }, own.map((one) => el("li", { "data-key": one.key },
-      el("a", { href: link(kindOf(one.kind), one.namespace, one.name) }, foreign(one.name, 253)), el("span", { class: "hint" }, kindOf(one.kind).kind), mark(one.state))))) : null;
+    const own = WORKLOADS.flatMap((plural) => [...app.live.store(plural).all.values()]).filter((workload) => workload.release === `${namespace}/${name}` && !workload.owner);
+    return own.length ? section(t("nav.workloads"), el("ul", { class: "ways" }, own.map((workload) => el("li", { "data-key": workload.key },
+      el("a", { href: link(kindOf(workload.kind), workload.namespace, workload.name) }, foreign(workload.name, 253)), el("span", { class: "hint" }, kindOf(workload.kind).kind), mark(workload.state))))) : null;
   }
 
-  function past(one, at) {
-    const { chart, description } = held(one);
-    const mayGoBack = at && one.state.word !== "failed" && NAME.test(name) && Number.isInteger(one.number); // the command is pasted into a shell
-    return el("li", { "data-key": one.number }, el("span", { class: "number" }, t("revisions.number", { n: one.number })),
-      el("span", {}, foreign(chart, 200), " ", el("span", { class: one.state.tone === "bad" ? "error" : "hint" }, foreign(description, 400))), stamp(one.created),
-      mayGoBack ? action(t("helm.rollBack"), () => copy(`helm rollback -n ${one.namespace} ${name} ${one.number}`)) : mark(one.state));
+  function past(revision, at) {
+    const { chart, description } = held(revision);
+    const mayGoBack = at && revision.state.word !== "failed" && NAME.test(name) && Number.isInteger(revision.number); // the command is pasted into a shell
+    return el("li", { "data-key": revision.number }, el("span", { class: "number" }, t("revisions.number", { n: revision.number })),
+      el("span", {}, foreign(chart, 200), " ", el("span", { class: revision.state.tone === "bad" ? "error" : "hint" }, foreign(description, 400))), stamp(revision.created),
+      mayGoBack ? action(t("helm.rollBack"), () => copy(`helm rollback -n ${revision.namespace} ${name} ${revision.number}`)) : mark(revision.state));
   }
 
-  return { title: name, draw, close: () => found.close() };
+  return { title: name, draw, close: () => polled.close() };
 }

@@ -10,7 +10,7 @@ const SHOWN = 10;
 export const REVISED = new Set(["deployments", "statefulsets", "daemonsets"]);
 
 export class Revisions {
-  #found = [];
+  #revisions = [];
   #of = 0;
 
   constructor(app, target, redraw) {
@@ -25,10 +25,10 @@ export class Revisions {
       this.#of = object.metadata.generation;
       this.#read(object);
     }
-    if (this.#found.length < 2) return null;
-    return section(t("revisions.title"), el("ol", { class: "revisions" }, this.#found.slice(0, SHOWN).map((one) => el("li", { "data-key": one.number },
-      el("span", { class: "number" }, t("revisions.number", { n: one.number })), el("span", {}, foreign(one.cause || one.images.join(", "), 400)), stamp(one.created),
-      one.isCurrent ? el("span", { class: "hint" }, t("revisions.current")) : this.may ? action(t("revisions.back"), () => this.#back(one)) : null))));
+    if (this.#revisions.length < 2) return null;
+    return section(t("revisions.title"), el("ol", { class: "revisions" }, this.#revisions.slice(0, SHOWN).map((revision) => el("li", { "data-key": revision.number },
+      el("span", { class: "number" }, t("revisions.number", { n: revision.number })), el("span", {}, foreign(revision.cause || revision.images.join(", "), 400)), stamp(revision.created),
+      revision.isCurrent ? el("span", { class: "hint" }, t("revisions.current")) : this.may ? action(t("revisions.back"), () => this.#back(revision)) : null))));
   }
 
   async #read(object) {
@@ -39,16 +39,16 @@ export class Revisions {
     });
     this.may = mayChange;
     if (!mayRead) return;
-    this.#found = await revisions(api, object, this.target);
+    this.#revisions = await revisions(api, object, this.target);
     this.redraw();
   }
 
-  async #back(one) {
+  async #back(revision) {
     const { api, name } = this.target;
-    if (!(await ask(t("revisions.ask", { name, n: one.number }), { text: one.images.join(", "), doIt: t("revisions.back") }))) return;
+    if (!(await ask(t("revisions.ask", { name, n: revision.number }), { text: revision.images.join(", "), doIt: t("revisions.back") }))) return;
     try {
-      await rollBack(api, this.target, one);
-      say(t("revisions.done", { name, n: one.number }), "good");
+      await rollBack(api, this.target, revision);
+      say(t("revisions.done", { name, n: revision.number }), "good");
     } catch (error) {
       if (error.code === undefined) throw error;
       say(error.message, "bad");

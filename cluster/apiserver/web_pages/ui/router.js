@@ -29,8 +29,8 @@ export const PLACES = Object.entries(MAKE).map(([name, make]) => ({ name, make, 
 
 /** Return the page for the URL segments after `#/`. Unknown URLs lead to the overview. */
 export function pageOf([first = "", second, third]) {
-  if ([second, third].some((one) => /^\.\.?$/.test(one))) return PLACES[0]; // dot segments would change the API path
-  const place = PLACES.find((one) => one.href === `#/${first}`);
+  if ([second, third].some((segment) => /^\.\.?$/.test(segment))) return PLACES[0]; // dot segments would change the API path
+  const place = PLACES.find((candidate) => candidate.href === `#/${first}`);
   // `nodes` is the list page, and `nodes/-/NAME` is one node.
   if (place && (!third || ["custom", "helm"].includes(first))) return place;
   if (!kindOf(first) || !second || !third) return PLACES[0];

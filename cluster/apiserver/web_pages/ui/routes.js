@@ -11,20 +11,20 @@ export function serviceStates(services, slices) {
   for (const { object } of slices) {
     const key = `${object.metadata.namespace}/${object.metadata.labels?.[SERVICE] ?? ""}`;
     const sum = endpoints.get(key) ?? { ready: new Set(), all: new Set() };
-    for (const one of object.endpoints ?? []) {
-      const who = one.targetRef?.name ?? one.addresses?.[0]; // a dual-stack Pod is in one slice per IP family
+    for (const endpoint of object.endpoints ?? []) {
+      const who = endpoint.targetRef?.name ?? endpoint.addresses?.[0]; // a dual-stack Pod is in one slice per IP family
       sum.all.add(who);
-      if (one.conditions?.ready !== false) sum.ready.add(who);
+      if (endpoint.conditions?.ready !== false) sum.ready.add(who);
     }
     endpoints.set(key, sum);
   }
-  const known = new Map(services.map((one) => [`${one.namespace}/${one.name}`, one.object]));
+  const known = new Map(services.map((service) => [`${service.namespace}/${service.name}`, service.object]));
   return (namespace, name) => {
     const service = known.get(`${namespace}/${name}`);
     if (!service) return { word: "noService", tone: "bad" };
     const { type, selector } = service.spec ?? {};
     if (type === "ExternalName") return { word: "external", tone: "quiet" };
-    const [ready, all] = ["ready", "all"].map((one) => endpoints.get(`${namespace}/${name}`)?.[one].size ?? 0);
+    const [ready, all] = ["ready", "all"].map((field) => endpoints.get(`${namespace}/${name}`)?.[field].size ?? 0);
     if (ready) return { word: "answering", tone: ready < all ? "warn" : "good", given: { ready, all } };
     // For example the cluster DNS Service, which every node serves locally.
     if (!selector && service.metadata.labels?.[OTHER_PROXY]) return { word: "otherProxy", tone: "quiet" };
@@ -34,22 +34,22 @@ export function serviceStates(services, slices) {
 
 /** Return an Ingress's paths as `[{from, name, service, state}]`. */
 export function pathsOf({ metadata, spec = {} }, stateOf) {
-  const ofRules = (spec.rules ?? []).flatMap((rule) => (rule.http?.paths ?? []).map((one) => [`${rule.host ?? "*"}${one.path ?? "/"}`, one.backend]));
+  const ofRules = (spec.rules ?? []).flatMap((rule) => (rule.http?.paths ?? []).map((httpPath) => [`${rule.host ?? "*"}${httpPath.path ?? "/"}`, httpPath.backend]));
   return [...ofRules, ...(spec.defaultBackend ? [["*", spec.defaultBackend]] : [])].map(([from, { service, resource }]) => (service
     ? { from, name: service.name, service: `${service.name}:${service.port?.name ?? service.port?.number ?? ""}`, state: stateOf(metadata.namespace, service.name) }
     : { from, name: "", service: `${resource?.kind} ${resource?.name}`, state: { word: "external", tone: "quiet" } }));
 }
 
-export const outside = (object) => (object.status?.loadBalancer?.ingress ?? []).map((one) => one.ip ?? one.hostname).join(", ");
+export const outside = (object) => (object.status?.loadBalancer?.ingress ?? []).map((address) => address.ip ?? address.hostname).join(", ");
 
 /** Return all external routes as `{from, service, namespace, state, href}`. */
 export function routes(ingresses, services, stateOf) {
-  const ofIngress = (one) => pathsOf(one.object, stateOf).map((each, at) => ({
-    ...each, key: `${one.key} ${at}`, namespace: one.namespace, searched: `${one.searched} ${each.from} ${each.name}`.toLowerCase(), href: link(kindOf("ingresses"), one.namespace, one.name),
+  const ofIngress = (ingress) => pathsOf(ingress.object, stateOf).map((route, at) => ({
+    ...route, key: `${ingress.key} ${at}`, namespace: ingress.namespace, searched: `${ingress.searched} ${route.from} ${route.name}`.toLowerCase(), href: link(kindOf("ingresses"), ingress.namespace, ingress.name),
   }));
   const ofService = ({ key, name, namespace, searched, object }) => {
     const { type = "ClusterIP", clusterIP = "", externalName = "", ports = [] } = object.spec ?? {};
-    const numbers = [...new Set(ports.map((one) => (type === "NodePort" ? `${one.port}:${one.nodePort}` : one.port)))].join(", ");
+    const numbers = [...new Set(ports.map((port) => (type === "NodePort" ? `${port.port}:${port.nodePort}` : port.port)))].join(", ");
     const address = externalName || outside(object) || (clusterIP === "None" ? "" : clusterIP);
     return { key, from: `${name}.${namespace}`, service: [type, address, numbers].filter(Boolean).join(" · "), namespace, state: stateOf(namespace, name), searched, href: link(kindOf("services"), namespace, name) };
   };

@@ -135,10 +135,10 @@ export class Screen {
     const next = text[at + 1];
     if (next === undefined) return 0;
     if (next === "[") {
-      const found = /^\u001b\[([<-?]?)([0-9;:]*)([ -/]*)([@-~])/.exec(text.slice(at, at + 200));
-      if (!found) return text.length - at < 100 ? 0 : 2;
-      this.#sequence(found[1], found[2].split(/[;:]/).map((one) => Number(one) || 0), found[4]);
-      return found[0].length;
+      const match = /^\u001b\[([<-?]?)([0-9;:]*)([ -/]*)([@-~])/.exec(text.slice(at, at + 200));
+      if (!match) return text.length - at < 100 ? 0 : 2;
+      this.#sequence(match[1], match[2].split(/[;:]/).map((parameter) => Number(parameter) || 0), match[4]);
+      return match[0].length;
     }
     if (next === "]" || next === "P" || next === "^" || next === "_") {
       const end = /\u0007|\u001b\\/.exec(text.slice(at + 2));
@@ -184,7 +184,7 @@ export class Screen {
       case "J":
         if (first === 0) erase(line, this.x);
         if (first === 1) erase(line, 0, this.x + 1);
-        this.lines.forEach((one, at) => { if (first >= 2 || (first === 0 && at > this.y) || (first === 1 && at < this.y)) erase(one, 0); });
+        this.lines.forEach((otherLine, at) => { if (first >= 2 || (first === 0 && at > this.y) || (first === 1 && at < this.y)) erase(otherLine, 0); });
         break;
       case "K": erase(line, first === 0 ? this.x : 0, first === 1 ? this.x + 1 : this.columns); break;
       case "L": if (this.y <= this.bottom) this.#scroll(-count, Math.max(this.y, this.top)); break;
@@ -205,7 +205,7 @@ export class Screen {
       case "c": this.answer("\u001b[?1;2c"); break;
       case "m": this.#colour(numbers); break;
       case "h": case "l": if (first === 4) this.inserts = letter === "h"; break;
-      case "?h": case "?l": for (const one of numbers) this.#mode(one, letter === "h"); break;
+      case "?h": case "?l": for (const mode of numbers) this.#mode(mode, letter === "h"); break;
       default: // unsupported sequence
     }
   }
@@ -238,28 +238,28 @@ export class Screen {
 
   #colour(numbers) {
     for (let at = 0; at < numbers.length; at += 1) {
-      const one = numbers[at];
-      const place = one === 38 ? "fore" : one === 48 ? "back" : "";
-      if (one === 0) this.style = {};
-      else if (one === 1) this.style.bold = true;
-      else if (one === 2) this.style.faint = true;
-      else if (one === 4) this.style.under = true;
-      else if (one === 7) this.style.inverse = true;
-      else if (one === 22) this.style.bold = this.style.faint = false;
-      else if (one === 24) this.style.under = false;
-      else if (one === 27) this.style.inverse = false;
+      const code = numbers[at];
+      const place = code === 38 ? "fore" : code === 48 ? "back" : "";
+      if (code === 0) this.style = {};
+      else if (code === 1) this.style.bold = true;
+      else if (code === 2) this.style.faint = true;
+      else if (code === 4) this.style.under = true;
+      else if (code === 7) this.style.inverse = true;
+      else if (code === 22) this.style.bold = this.style.faint = false;
+      else if (code === 24) this.style.under = false;
+      else if (code === 27) this.style.inverse = false;
       else if (place && numbers[at + 1] === 5) {
         this.style[place] = basic(numbers[at + 2]);
         at += 2;
       } else if (place && numbers[at + 1] === 2) {
         this.style[place] = "";
         at += 4;
-      } else if (one === 39) this.style.fore = "";
-      else if (one === 49) this.style.back = "";
-      else if (one >= 30 && one < 30 + COLOURS) this.style.fore = String(one - 30);
-      else if (one >= 90 && one < 90 + COLOURS) this.style.fore = String(one - 90);
-      else if (one >= 40 && one < 40 + COLOURS) this.style.back = String(one - 40);
-      else if (one >= 100 && one < 100 + COLOURS) this.style.back = String(one - 100);
+      } else if (code === 39) this.style.fore = "";
+      else if (code === 49) this.style.back = "";
+      else if (code >= 30 && code < 30 + COLOURS) this.style.fore = String(code - 30);
+      else if (code >= 90 && code < 90 + COLOURS) this.style.fore = String(code - 90);
+      else if (code >= 40 && code < 40 + COLOURS) this.style.back = String(code - 40);
+      else if (code >= 100 && code < 100 + COLOURS) this.style.back = String(code - 100);
     }
     this.look = lookOf(this.style);
   }

@@ -14,16 +14,16 @@ import { percent, t } from "./i18n.js";
 export function storagePage(app, root) {
   let users = new Map();
   const listing = new Listing(app, root, "PersistentVolumeClaims");
-  const usedBy = (one) => users.get(`${one.namespace}/${one.name}`) ?? [];
+  const usedBy = (claim) => users.get(`${claim.namespace}/${claim.name}`) ?? [];
   const table = new Table(t("nav.storage"), [
-    nameColumn((one) => `${one.namespace} · ${amount(one, fullness.of(one))}`),
+    nameColumn((claim) => `${claim.namespace} · ${amount(claim, fullness.of(claim))}`),
     namespaceColumn(),
-    stateColumn((one) => fullness.of(one)?.state ?? one.state),
-    { key: "size", label: t("column.size"), minor: true, wide: "minmax(170px, 2fr)", value: (one) => -(fullness.of(one)?.share ?? 0), cell: (one) => share(one, fullness.of(one)) },
-    { key: "class", label: "StorageClass", minor: true, spare: true, wide: "minmax(96px, 1.2fr)", value: (one) => one.className, cell: (one) => foreign(one.className, 253) },
-    { key: "pods", label: t("column.usedBy"), minor: true, spare: true, wide: "minmax(0, 2fr)", value: (one) => usedBy(one).length, cell: (one) => foreign(usedBy(one).join(", "), 300) },
+    stateColumn((claim) => fullness.of(claim)?.state ?? claim.state),
+    { key: "size", label: t("column.size"), minor: true, wide: "minmax(170px, 2fr)", value: (claim) => -(fullness.of(claim)?.share ?? 0), cell: (claim) => share(claim, fullness.of(claim)) },
+    { key: "class", label: "StorageClass", minor: true, spare: true, wide: "minmax(96px, 1.2fr)", value: (claim) => claim.className, cell: (claim) => foreign(claim.className, 253) },
+    { key: "pods", label: t("column.usedBy"), minor: true, spare: true, wide: "minmax(0, 2fr)", value: (claim) => usedBy(claim).length, cell: (claim) => foreign(usedBy(claim).join(", "), 300) },
     { ...ageColumn(), spare: true },
-  ], (one) => link(kindOf("persistentvolumeclaims"), one.namespace, one.name), { by: "status" });
+  ], (claim) => link(kindOf("persistentvolumeclaims"), claim.namespace, claim.name), { by: "status" });
 
   function draw() {
     const store = app.live.store("persistentvolumeclaims");
@@ -50,7 +50,7 @@ function share(claim, full) {
 export function claimFacts(app, object, fullness) {
   const claim = claimRecord(object);
   const full = fullness.of(claim);
-  const users = [...app.live.store("pods").all.values()].filter((one) => one.namespace === claim.namespace && one.claims.includes(claim.name));
+  const users = [...app.live.store("pods").all.values()].filter((pod) => pod.namespace === claim.namespace && pod.claims.includes(claim.name));
   return [
     section(t("summary.about"), facts([
       [t("column.size"), share(claim, full)],

@@ -64,26 +64,26 @@ function ownParts(app, target, redraw) {
 
 /** Render the `kubectl get` columns and the conditions of an object of any kind. */
 function anyKind(app, { kind, namespace, name }, redraw) {
-  const found = new Polled(app, async (api) => (await app.rights.may("list", kind, { namespace }) ? printed(api, kind, namespace, where("metadata.name", name)) : null), redraw, 5000);
+  const polled = new Polled(app, async (api) => (await app.rights.may("list", kind, { namespace }) ? printed(api, kind, namespace, where("metadata.name", name)) : null), redraw, 5000);
   const show = (object) => {
-    const { names = [], rows: [row] = [] } = found.value ?? {};
-    return [row?.cells.some(Boolean) ? section(t("summary.about"), facts(names.map((one, at) => [foreign(one, 63), row.cells[at]]))) : null, conditions(object)];
+    const { names = [], rows: [row] = [] } = polled.value ?? {};
+    return [row?.cells.some(Boolean) ? section(t("summary.about"), facts(names.map((heading, at) => [foreign(heading, 63), row.cells[at]]))) : null, conditions(object)];
   };
-  return { show, close: () => found.close() };
+  return { show, close: () => polled.close() };
 }
 
 /** Return a workload's Pods from the cache. */
 function podsOf(app, { metadata: { namespace, name } }, { kind }) {
   const isOwn = (pod) => (kind === "ReplicaSet" ? pod.controller === name : pod.owner?.kind === kind && pod.owner.name === name);
-  return section(t("pods"), podList([...app.live.store("pods").all.values()].filter((one) => one.namespace === namespace && isOwn(one)), app.live.measured()));
+  return section(t("pods"), podList([...app.live.store("pods").all.values()].filter((pod) => pod.namespace === namespace && isOwn(pod)), app.live.measured()));
 }
 
-const images = (record) => [t("field.image"), record.images.map((one) => el("div", {}, foreign(one, 600)))];
+const images = (record) => [t("field.image"), record.images.map((image) => el("div", {}, foreign(image, 600)))];
 
 function cronJobFacts(app, cronJob) {
   const { metadata, spec, status = {} } = cronJob;
-  const jobs = [...app.live.store("jobs").all.values()].filter((one) => one.owner?.uid === metadata.uid).sort((a, b) => (a.created < b.created ? 1 : -1));
-  const row = (one) => el("li", { "data-key": one.key }, el("a", { href: link(kindOf("jobs"), one.namespace, one.name) }, foreign(one.name, 253)), el("span", { class: "hint" }, stamp(one.created)), mark(one.state));
+  const jobs = [...app.live.store("jobs").all.values()].filter((job) => job.owner?.uid === metadata.uid).sort((a, b) => (a.created < b.created ? 1 : -1));
+  const row = (job) => el("li", { "data-key": job.key }, el("a", { href: link(kindOf("jobs"), job.namespace, job.name) }, foreign(job.name, 253)), el("span", { class: "hint" }, stamp(job.created)), mark(job.state));
   return [
     section(t("summary.about"), facts([
       images(workloadRecord("cronjobs")(cronJob)),
@@ -113,13 +113,13 @@ function podFacts(app, pod) {
   const status = pod.status ?? {};
   const node = record.node && el("a", { href: link(kindOf("nodes"), "-", record.node) }, foreign(record.node, 253));
   return [
-    section(t("summary.containers"), el("ul", { class: "containers" }, [...(pod.spec.initContainers ?? []), ...pod.spec.containers].map((one) => container(pod, one, status, used)))),
+    section(t("summary.containers"), el("ul", { class: "containers" }, [...(pod.spec.initContainers ?? []), ...pod.spec.containers].map((containerSpec) => container(pod, containerSpec, status, used)))),
     section(t("summary.about"), facts([
       [t("summary.partOf"), owner && (ownerKind ? el("a", { href: link(ownerKind, record.namespace, owner.name) }, `${owner.kind} `, foreign(owner.name, 253)) : `${owner.kind} ${owner.name}`)],
       [t("field.node"), node],
       ["IP", status.podIP],
       ["ServiceAccount", pod.spec.serviceAccountName],
-      [t("summary.volumes"), (pod.spec.volumes ?? []).filter((one) => !one.projected).map(volume(record.namespace))],
+      [t("summary.volumes"), (pod.spec.volumes ?? []).filter((podVolume) => !podVolume.projected).map(volume(record.namespace))],
     ])),
   ];
 }
@@ -129,42 +129,42 @@ function forward({ metadata }, port) {
   return action(t("summary.forward"), () => copy(`kubectl port-forward -n ${metadata.namespace} pod/${metadata.name} ${port}`), { small: true });
 }
 
-function container(pod, one, status, used) {
-  const found = [...(status.containerStatuses ?? []), ...(status.initContainerStatuses ?? [])].find((each) => each.name === one.name) ?? {};
-  const [word, detail] = Object.entries(found.state ?? {})[0] ?? ["waiting", {}];
-  const tone = word === "running" ? (found.ready ? "good" : "warn") : word === "terminated" && detail.exitCode === 0 ? "quiet" : "bad";
-  const amounts = used?.containers.find((each) => each.name === one.name);
+function container(pod, spec, status, used) {
+  const reported = [...(status.containerStatuses ?? []), ...(status.initContainerStatuses ?? [])].find((containerStatus) => containerStatus.name === spec.name) ?? {};
+  const [word, detail] = Object.entries(reported.state ?? {})[0] ?? ["waiting", {}];
+  const tone = word === "running" ? (reported.ready ? "good" : "warn") : word === "terminated" && detail.exitCode === 0 ? "quiet" : "bad";
+  const amounts = used?.containers.find((sample) => sample.name === spec.name);
   const row = (name, resource, shown) => {
-    const limit = one.resources?.limits?.[resource];
-    const asked = one.resources?.requests?.[resource];
+    const limit = spec.resources?.limits?.[resource];
+    const asked = spec.resources?.requests?.[resource];
     const words = [amounts && t("capacity.used", { amount: shown(amounts[resource]) }), asked && t("capacity.asked", { amount: shown(quantity(asked)) }), limit && t("summary.limit", { amount: shown(quantity(limit)) })].filter(Boolean).join(" · ");
     return words ? [name, [words]] : [name, ""];
   };
-  const last = found.lastState?.terminated;
-  return el("li", { "data-key": one.name },
-    el("h3", {}, foreign(one.name, 63), " ", el("span", { class: "state", "data-tone": tone }, detail.reason ? foreign(detail.reason, 100) : t(`container.${word}`))),
+  const last = reported.lastState?.terminated;
+  return el("li", { "data-key": spec.name },
+    el("h3", {}, foreign(spec.name, 63), " ", el("span", { class: "state", "data-tone": tone }, detail.reason ? foreign(detail.reason, 100) : t(`container.${word}`))),
     facts([
-      [t("field.image"), one.image],
-      [t("column.restarts"), found.restartCount ? number(found.restartCount) : ""],
+      [t("field.image"), spec.image],
+      [t("column.restarts"), reported.restartCount ? number(reported.restartCount) : ""],
       [t("summary.lastEnd"), last && [t("summary.exitCode", { code: last.exitCode }), " ", el("span", { class: "hint" }, foreign(last.reason, 100), last.finishedAt ? [" · ", stamp(last.finishedAt)] : null)]],
       row("CPU", "cpu", cores), row(t("memory"), "memory", bytes),
-      [t("field.ports"), (one.ports ?? []).map((port) => el("div", {}, `${port.containerPort} ${port.name ?? ""} `, forward(pod, port.containerPort)))],
-      [t("field.command"), [...(one.command ?? []), ...(one.args ?? [])].join(" ")],
+      [t("field.ports"), (spec.ports ?? []).map((port) => el("div", {}, `${port.containerPort} ${port.name ?? ""} `, forward(pod, port.containerPort)))],
+      [t("field.command"), [...(spec.command ?? []), ...(spec.args ?? [])].join(" ")],
     ]));
 }
 
 function volume(namespace) {
   const places = { configMap: ["configmaps", "name"], secret: ["secrets", "secretName"], persistentVolumeClaim: ["persistentvolumeclaims", "claimName"] };
-  return (one) => {
-    const [type] = Object.keys(one).filter((key) => key !== "name");
+  return (podVolume) => {
+    const [type] = Object.keys(podVolume).filter((key) => key !== "name");
     const [plural, field] = places[type] ?? [];
-    const name = plural && one[type][field];
-    return el("div", {}, foreign(one.name, 63), " ", el("span", { class: "hint" }, type ?? "emptyDir", " "), name ? el("a", { href: link(kindOf(plural), namespace, name) }, foreign(name, 253)) : null);
+    const name = plural && podVolume[type][field];
+    return el("div", {}, foreign(podVolume.name, 63), " ", el("span", { class: "hint" }, type ?? "emptyDir", " "), name ? el("a", { href: link(kindOf(plural), namespace, name) }, foreign(name, 253)) : null);
   };
 }
 
 function about({ metadata }) {
-  const pairs = (found = {}) => Object.entries(found).filter(([key]) => key !== "kubectl.kubernetes.io/last-applied-configuration")
+  const pairs = (values = {}) => Object.entries(values).filter(([key]) => key !== "kubectl.kubernetes.io/last-applied-configuration")
     .map(([key, value]) => el("div", { class: "pair" }, el("span", { class: "hint" }, foreign(key, 400), " "), foreign(value, 400)));
   return section(t("summary.more"), facts([[t("field.labels"), pairs(metadata.labels)], [t("field.annotations"), pairs(metadata.annotations)], ["UID", metadata.uid], [t("summary.created"), stamp(metadata.creationTimestamp)]]));
 }

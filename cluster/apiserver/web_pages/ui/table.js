@@ -35,20 +35,20 @@ export class Table {
       el("div", { class: "grid-top", role: "rowgroup" }, this.head), this.body);
     this.root.addEventListener("scroll", () => this.#follow(), { passive: true });
     this.body.addEventListener("click", (event) => this.#leave(event.target.closest(".grid-row")?.dataset.key ?? ""));
-    this.root.style.setProperty("--columns", columns.map((one) => one.wide ?? "minmax(0, 1fr)").join(" "));
-    this.root.style.setProperty("--some-columns", columns.filter((one) => !one.spare).map((one) => one.wide ?? "minmax(0, 1fr)").join(" "));
-    this.root.style.setProperty("--few-columns", columns.filter((one) => !one.minor).map((one) => one.narrow ?? one.wide ?? "minmax(0, 1fr)").join(" "));
+    this.root.style.setProperty("--columns", columns.map((column) => column.wide ?? "minmax(0, 1fr)").join(" "));
+    this.root.style.setProperty("--some-columns", columns.filter((column) => !column.spare).map((column) => column.wide ?? "minmax(0, 1fr)").join(" "));
+    this.root.style.setProperty("--few-columns", columns.filter((column) => !column.minor).map((column) => column.narrow ?? column.wide ?? "minmax(0, 1fr)").join(" "));
     this.seen = new ResizeObserver(() => this.#follow());
     this.seen.observe(this.root);
   }
 
   show(items) {
     const { by, down } = this.#sorted;
-    const column = this.columns.find((one) => one.key === by);
+    const column = this.columns.find((candidate) => candidate.key === by);
     if (column) {
       const value = column.value;
       const compare = (a, b) => (typeof a === "number" ? a - b : collator.compare(a, b));
-      items = items.map((one) => [value(one), one]).sort(([a], [b]) => compare(a, b) * (down ? -1 : 1)).map(([, one]) => one);
+      items = items.map((item) => [value(item), item]).sort(([a], [b]) => compare(a, b) * (down ? -1 : 1)).map(([, item]) => item);
     }
     this.#items = items;
     this.root.setAttribute("aria-rowcount", items.length + 1);
@@ -71,8 +71,8 @@ export class Table {
 
   #drawHead() {
     const { by, down } = this.#sorted;
-    update(this.head, this.columns.map((one) => el("span", { role: "columnheader", class: classes(one), "aria-sort": one.key === by ? (down ? "descending" : "ascending") : "none" },
-      one.value ? el("button", { type: "button", onclick: () => this.#sort(one.key) }, one.label, one.key === by ? el("span", { "aria-hidden": "true" }, down ? " ↓" : " ↑") : null) : one.label)));
+    update(this.head, this.columns.map((column) => el("span", { role: "columnheader", class: classes(column), "aria-sort": column.key === by ? (down ? "descending" : "ascending") : "none" },
+      column.value ? el("button", { type: "button", onclick: () => this.#sort(column.key) }, column.label, column.key === by ? el("span", { "aria-hidden": "true" }, down ? " ↓" : " ↑") : null) : column.label)));
   }
 
   #sort(key) {
@@ -106,14 +106,14 @@ export class Table {
       const item = this.#items[at];
       const row = el("div", {
         class: item.key === this.#active ? "grid-row active" : "grid-row", role: "row", id: `row ${item.key}`.replace(/\s/g, "_"), "data-key": item.key, "aria-rowindex": at + 2,
-      }, this.columns.map((one, place) => el("span", { role: "gridcell", class: classes(one) },
-        place ? one.cell(item) : el("a", { class: "covers", href: this.href(item), tabindex: "-1", draggable: "false" }, one.cell(item)))));
+      }, this.columns.map((column, place) => el("span", { role: "gridcell", class: classes(column) },
+        place ? column.cell(item) : el("a", { class: "covers", href: this.href(item), tabindex: "-1", draggable: "false" }, column.cell(item)))));
       row.style.transform = `translateY(${at * height}px)`;
       rows.push(row);
     }
     if (rows.length) update(this.body, rows);
     else fill(this.body);
-    const isSeen = this.#items.slice(first, last).some((one) => one.key === this.#active);
+    const isSeen = this.#items.slice(first, last).some((item) => item.key === this.#active);
     if (isSeen) this.root.setAttribute("aria-activedescendant", `row ${this.#active}`.replace(/\s/g, "_"));
     else this.root.removeAttribute("aria-activedescendant");
   }
@@ -124,7 +124,7 @@ export class Table {
     const page = Math.max(1, Math.floor(this.root.clientHeight / height) - 2);
     const last = this.#items.length - 1;
     const steps = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page, Home: -last - 1, End: last + 1 };
-    const at = this.#items.findIndex((one) => one.key === this.#active);
+    const at = this.#items.findIndex((item) => item.key === this.#active);
     if (event.key === "Enter" && at >= 0) {
       this.#leave(this.#active);
       location.hash = this.href(this.#items[at]);
@@ -151,18 +151,18 @@ function classes(column) {
 
 /** Return the name column. `below(item)` is shown under the name on phones, in place of the hidden columns. */
 export function nameColumn(below) {
-  return { key: "name", label: t("column.name"), wide: "minmax(0, 3fr)", value: (one) => one.name, cell: (one) => [el("span", { class: "main" }, foreign(one.name, 253)), el("span", { class: "sub" }, foreign(below(one), 400))] };
+  return { key: "name", label: t("column.name"), wide: "minmax(0, 3fr)", value: (record) => record.name, cell: (record) => [el("span", { class: "main" }, foreign(record.name, 253)), el("span", { class: "sub" }, foreign(below(record), 400))] };
 }
 
 export function namespaceColumn() {
-  return { key: "namespace", label: t("scope.label"), minor: true, wide: "minmax(96px, 1.2fr)", value: (one) => one.namespace, cell: (one) => foreign(one.namespace, 63) };
+  return { key: "namespace", label: t("scope.label"), minor: true, wide: "minmax(96px, 1.2fr)", value: (record) => record.namespace, cell: (record) => foreign(record.namespace, 63) };
 }
 
 /** Return the state column, which sorts the worst first and fits the longest state label. */
 export function stateColumn(stateOf) {
-  return { key: "status", label: t("column.state"), wide: "196px", narrow: "auto", value: (one) => ORDER[stateOf(one).tone], cell: (one) => mark(stateOf(one)) };
+  return { key: "status", label: t("column.state"), wide: "196px", narrow: "auto", value: (record) => ORDER[stateOf(record).tone], cell: (record) => mark(stateOf(record)) };
 }
 
 export function ageColumn() {
-  return { key: "age", label: t("column.age"), minor: true, wide: "72px", end: true, value: (one) => -Date.parse(one.created), cell: (one) => stamp(one.created, { plain: true }) };
+  return { key: "age", label: t("column.age"), minor: true, wide: "72px", end: true, value: (record) => -Date.parse(record.created), cell: (record) => stamp(record.created, { plain: true }) };
 }

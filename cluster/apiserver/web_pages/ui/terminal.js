@@ -66,7 +66,7 @@ export function terminalTab(app, root, { namespace, name, api }) {
     screen.above = [];
     screen.reset();
     said.textContent = t("terminal.opening");
-    const query = new URLSearchParams([["container", container], ["stdin", "true"], ["stdout", "true"], ["tty", "true"], ...SHELL.map((one) => ["command", one])]);
+    const query = new URLSearchParams([["container", container], ["stdin", "true"], ["stdout", "true"], ["tty", "true"], ...SHELL.map((argument) => ["command", argument])]);
     const opened = socket = api.socket(`${path(kindOf("pods"), namespace, name, "exec")}?${query}`, PROTOCOL);
     opened.binaryType = "arraybuffer";
     let wasOpen = false;
@@ -113,12 +113,12 @@ export function terminalTab(app, root, { namespace, name, api }) {
     const cursor = above.length + screen.y;
     while (output.childElementCount > lines.length) output.lastChild.remove();
     lines.forEach((line, at) => {
-      const found = output.children[at] ?? output.appendChild(el("div", { class: "row" }));
+      const rowElement = output.children[at] ?? output.appendChild(el("div", { class: "row" }));
       const place = at === cursor && screen.showsCursor && socket ? Math.min(screen.x, screen.columns - 1) : -1;
       const key = `${place} ${line.map((cell) => cell.join("\u0001")).join("")}`;
-      if (found.drawn === key) return;
-      found.drawn = key;
-      fill(found, runs(line, place));
+      if (rowElement.drawn === key) return;
+      rowElement.drawn = key;
+      fill(rowElement, runs(line, place));
     });
     if (isAtEnd) frame.scrollTop = frame.scrollHeight;
   }, 16);
@@ -162,10 +162,10 @@ export function terminalTab(app, root, { namespace, name, api }) {
       said.textContent = t("terminal.forbidden");
       return;
     }
-    const names = pod.spec.containers.map((one) => one.name);
+    const names = pod.spec.containers.map((spec) => spec.name);
     [container] = names;
     if (names.length > 1) {
-      fill(bar, el("select", { "aria-label": t("field.container"), onchange: (event) => { container = event.target.value; open(); } }, names.map((one) => el("option", { value: one }, one))));
+      fill(bar, el("select", { "aria-label": t("field.container"), onchange: (event) => { container = event.target.value; open(); } }, names.map((containerName) => el("option", { value: containerName }, containerName))));
     }
     open();
   }
@@ -186,16 +186,16 @@ export function terminalTab(app, root, { namespace, name, api }) {
 
 /** Split a line into runs of equal style. The cursor cell is its own run. */
 function runs(line, cursor) {
-  const found = [];
+  const result = [];
   line.forEach(([character, look], at) => {
     const name = at === cursor ? `${look} cursor`.trim() : look;
-    const last = found.at(-1);
+    const last = result.at(-1);
     if (last && last.name === name) last.text += character;
-    else found.push({ name, text: character });
+    else result.push({ name, text: character });
   });
-  const end = found.at(-1);
+  const end = result.at(-1);
   if (end && !end.name) end.text = end.text.trimEnd() || " ";
-  return found.map((one) => (one.name ? el("span", { class: one.name }, one.text) : one.text));
+  return result.map((run) => (run.name ? el("span", { class: run.name }, run.text) : run.text));
 }
 
 /** Return the message for the Status that ends a session. */

@@ -8,7 +8,7 @@ const GROUP = { group: "metrics.k8s.io", namespaced: true };
 let isServed; // whether the cluster serves the metrics API; checked once
 
 function served(api) {
-  isServed ??= api.request("/apis").then((found) => (found.groups ?? []).some((one) => one.name === GROUP.group));
+  isServed ??= api.request("/apis").then((discovery) => (discovery.groups ?? []).some((group) => group.name === GROUP.group));
   return isServed;
 }
 
@@ -24,8 +24,8 @@ export async function usageOf(api, rights, scope) {
       list(api, rights, { ...GROUP, plural: "nodes", namespaced: false }, "", `${ROOT}/nodes`),
     ]);
     return {
-      pods: new Map(pods.map((one) => [`${one.metadata.namespace}/${one.metadata.name}`, ofPod(one)])),
-      nodes: new Map(nodes.map((one) => [one.metadata.name, amounts(one.usage)])),
+      pods: new Map(pods.map((pod) => [`${pod.metadata.namespace}/${pod.metadata.name}`, ofPod(pod)])),
+      nodes: new Map(nodes.map((node) => [node.metadata.name, amounts(node.usage)])),
     };
   } catch (error) {
     if (error.code === undefined) throw error;
@@ -40,8 +40,8 @@ async function list(api, rights, kind, namespace, path) {
 }
 
 function ofPod({ containers = [] }) {
-  const found = containers.map((one) => ({ name: one.name, ...amounts(one.usage) }));
-  return { cpu: found.reduce((sum, one) => sum + one.cpu, 0), memory: found.reduce((sum, one) => sum + one.memory, 0), containers: found };
+  const samples = containers.map((container) => ({ name: container.name, ...amounts(container.usage) }));
+  return { cpu: samples.reduce((sum, sample) => sum + sample.cpu, 0), memory: samples.reduce((sum, sample) => sum + sample.memory, 0), containers: samples };
 }
 
 function amounts(usage = {}) {

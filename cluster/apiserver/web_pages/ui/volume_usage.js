@@ -31,10 +31,10 @@ export class Fullness {
    */
   of(claim) {
     if (!this.#isClosed) this.#follow();
-    const found = this.#polled?.value?.get(`${claim.namespace}/${claim.name}`);
-    if (!found || !(found.capacity > 0)) return null;
-    const share = 1 - found.available / found.capacity;
-    return { ...found, share, isShared: found.capacity > SHARED * claim.size, state: share > NEARLY_FULL ? { word: "full", tone: "bad" } : null };
+    const measured = this.#polled?.value?.get(`${claim.namespace}/${claim.name}`);
+    if (!measured || !(measured.capacity > 0)) return null;
+    const share = 1 - measured.available / measured.capacity;
+    return { ...measured, share, isShared: measured.capacity > SHARED * claim.size, state: share > NEARLY_FULL ? { word: "full", tone: "bad" } : null };
   }
 
   /** Restart polling when the set of nodes that use the claims changes. */
@@ -43,7 +43,7 @@ export class Fullness {
     if (this.#polled && pods.version === this.version) return;
     this.version = pods.version;
     const isUser = (pod) => pod.node && !pod.isDone && (this.name ? pod.namespace === this.namespace && pod.claims.includes(this.name) : pod.claims.length);
-    const nodes = [...new Set([...pods.all.values()].filter(isUser).map((one) => one.node))].sort();
+    const nodes = [...new Set([...pods.all.values()].filter(isUser).map((pod) => pod.node))].sort();
     if (this.#polled && String(nodes) === this.#asked) return;
     this.#asked = String(nodes);
     const known = this.#polled?.value ?? null;
@@ -64,20 +64,20 @@ export class Fullness {
 async function remembered(api, namespace) {
   const query = `{__name__=~"kubelet_volume_stats_(used|available|capacity)_bytes"${namespace && `,namespace=${JSON.stringify(namespace)}`}}`;
   const answer = await api.request(`${QUERY}?${new URLSearchParams({ query })}`);
-  const found = new Map();
+  const byClaim = new Map();
   for (const { metric, value } of answer.data?.result ?? []) {
     const key = `${metric.namespace}/${metric.persistentvolumeclaim}`;
-    found.set(key, { ...found.get(key), [metric.__name__.split("_")[3]]: Number(value[1]) });
+    byClaim.set(key, { ...byClaim.get(key), [metric.__name__.split("_")[3]]: Number(value[1]) });
   }
-  return found;
+  return byClaim;
 }
 
 /** Fetch one node's volume statistics. An unresponsive node does not affect the others. */
 async function told(api, node) {
   try {
     const { pods = [] } = await api.request(`${path(kindOf("nodes"), "", node, "proxy")}/stats/summary`);
-    return pods.flatMap((pod) => pod.volume ?? []).filter((one) => one.pvcRef)
-      .map((one) => [`${one.pvcRef.namespace}/${one.pvcRef.name}`, { used: one.usedBytes, available: one.availableBytes, capacity: one.capacityBytes }]);
+    return pods.flatMap((pod) => pod.volume ?? []).filter((volume) => volume.pvcRef)
+      .map((volume) => [`${volume.pvcRef.namespace}/${volume.pvcRef.name}`, { used: volume.usedBytes, available: volume.availableBytes, capacity: volume.capacityBytes }]);
   } catch (error) {
     if (error.code === undefined || error.code === 401) throw error;
     return [];

@@ -15,18 +15,18 @@ export function workloadsPage(app, root) {
   const usageOf = new Map(); // by workload
   let worst = new Map();
   // A Pod's problem is more specific than the workload's unready count.
-  const stateOf = (one) => worst.get(`${kindOf(one.kind).kind}/${one.namespace}/${one.name}`) ?? stateNow(one);
+  const stateOf = (record) => worst.get(`${kindOf(record.kind).kind}/${record.namespace}/${record.name}`) ?? stateNow(record);
 
   const columns = () => [
-    { ...nameColumn((one) => [!showPods && kindOf(one.kind).kind, one.namespace, age(one.created)].filter(Boolean).join(" · ")), wide: `minmax(0, ${showPods ? 4 : 2.6}fr)` },
-    showPods ? null : { key: "type", label: t("column.kind"), minor: true, spare: true, wide: "96px", value: (one) => one.kind, cell: (one) => kindOf(one.kind).kind },
+    { ...nameColumn((record) => [!showPods && kindOf(record.kind).kind, record.namespace, age(record.created)].filter(Boolean).join(" · ")), wide: `minmax(0, ${showPods ? 4 : 2.6}fr)` },
+    showPods ? null : { key: "type", label: t("column.kind"), minor: true, spare: true, wide: "96px", value: (record) => record.kind, cell: (record) => kindOf(record.kind).kind },
     app.scope ? null : namespaceColumn(),
     stateColumn(stateOf),
-    { key: "ready", label: t("column.ready"), minor: true, wide: "68px", end: true, value: (one) => one.ready, cell: ready },
-    showPods ? { key: "restarts", label: t("column.restarts"), minor: true, spare: true, wide: "80px", end: true, value: (one) => one.restarts, cell: (one) => (one.restarts ? number(one.restarts) : "") } : null,
-    { key: "cpu", label: "CPU", minor: true, spare: true, wide: "60px", end: true, value: (one) => usage(one)?.cpu ?? -1, cell: (one) => amount(usage(one)?.cpu, cores) },
-    { key: "memory", label: t("memory"), minor: true, spare: true, wide: "80px", end: true, value: (one) => usage(one)?.memory ?? -1, cell: (one) => amount(usage(one)?.memory, bytes) },
-    { key: "image", label: t(showPods ? "field.node" : "field.image"), minor: true, spare: true, wide: "minmax(64px, 1.4fr)", value: (one) => (showPods ? one.node : one.images[0] ?? ""), cell: (one) => foreign(showPods ? one.node : one.images.map(shortImage).join(", "), 200) },
+    { key: "ready", label: t("column.ready"), minor: true, wide: "68px", end: true, value: (record) => record.ready, cell: ready },
+    showPods ? { key: "restarts", label: t("column.restarts"), minor: true, spare: true, wide: "80px", end: true, value: (record) => record.restarts, cell: (record) => (record.restarts ? number(record.restarts) : "") } : null,
+    { key: "cpu", label: "CPU", minor: true, spare: true, wide: "60px", end: true, value: (record) => usage(record)?.cpu ?? -1, cell: (record) => amount(usage(record)?.cpu, cores) },
+    { key: "memory", label: t("memory"), minor: true, spare: true, wide: "80px", end: true, value: (record) => usage(record)?.memory ?? -1, cell: (record) => amount(usage(record)?.memory, bytes) },
+    { key: "image", label: t(showPods ? "field.node" : "field.image"), minor: true, spare: true, wide: "minmax(64px, 1.4fr)", value: (record) => (showPods ? record.node : record.images[0] ?? ""), cell: (record) => foreign(showPods ? record.node : record.images.map(shortImage).join(", "), 200) },
     ageColumn(),
   ].filter(Boolean);
 
@@ -34,11 +34,11 @@ export function workloadsPage(app, root) {
   let table = make();
 
   function make() {
-    return new Table(t("nav.workloads"), columns(), (one) => link(kindOf(one.kind), one.namespace, one.name), { by: "status" });
+    return new Table(t("nav.workloads"), columns(), (record) => link(kindOf(record.kind), record.namespace, record.name), { by: "status" });
   }
 
-  function usage(one) {
-    return one.kind === "pods" ? app.live.usage?.pods.get(`${one.namespace}/${one.name}`) : usageOf.get(`${kindOf(one.kind).kind}/${one.namespace}/${one.name}`);
+  function usage(record) {
+    return record.kind === "pods" ? app.live.usage?.pods.get(`${record.namespace}/${record.name}`) : usageOf.get(`${kindOf(record.kind).kind}/${record.namespace}/${record.name}`);
   }
 
   function sumUsage() {
@@ -46,11 +46,11 @@ export function workloadsPage(app, root) {
     usageOf.clear();
     if (!measured || showPods) return;
     for (const pod of app.live.store("pods").all.values()) {
-      const found = measured.pods.get(`${pod.namespace}/${pod.name}`);
-      if (!found || !pod.owner) continue;
+      const sample = measured.pods.get(`${pod.namespace}/${pod.name}`);
+      if (!sample || !pod.owner) continue;
       const key = `${pod.owner.kind}/${pod.namespace}/${pod.owner.name}`;
       const sum = usageOf.get(key) ?? { cpu: 0, memory: 0 };
-      usageOf.set(key, { cpu: sum.cpu + found.cpu, memory: sum.memory + found.memory });
+      usageOf.set(key, { cpu: sum.cpu + sample.cpu, memory: sum.memory + sample.memory });
     }
   }
 
@@ -64,24 +64,24 @@ export function workloadsPage(app, root) {
 
   function draw() {
     const pods = app.live.store("pods");
-    const stores = showPods ? [pods] : WORKLOADS.map((one) => app.live.store(one));
+    const stores = showPods ? [pods] : WORKLOADS.map((plural) => app.live.store(plural));
     // A search also matches Pods that have an owner.
-    const bare = showPods ? [] : [...pods.all.values()].filter((one) => !one.owner || app.found);
+    const bare = showPods ? [] : [...pods.all.values()].filter((pod) => !pod.owner || app.searchText);
     // A CronJob's Jobs are listed on its own page.
-    const all = [...stores.flatMap((one) => [...one.all.values()]).filter((one) => one.owner?.kind !== "CronJob"), ...bare];
+    const all = [...stores.flatMap((store) => [...store.all.values()]).filter((record) => record.owner?.kind !== "CronJob"), ...bare];
     sumUsage();
     worst = showPods ? new Map() : worstStates(pods.all.values());
     const tab = (label, isPods) => el("button", { type: "button", "aria-pressed": String(showPods === isPods), onclick: () => choose(isPods) }, label);
     const heading = [el("h1", {}, t("nav.workloads")), el("div", { class: "choice", role: "group", "aria-label": t("nav.workloads") }, tab(t("workloads.all"), false), tab(t("pods"), true))];
-    const least = stores.find((one) => !one.whole && one.state !== "forbidden") ?? stores.find((one) => one.state !== "forbidden") ?? stores[0];
+    const least = stores.find((store) => !store.whole && store.state !== "forbidden") ?? stores.find((store) => store.state !== "forbidden") ?? stores[0];
     listing.show(heading, table, all, least);
   }
 
   return { title: t("nav.workloads"), draw, finds: () => table.top() };
 }
 
-function ready(one) {
-  return one.kind === "cronjobs" ? "" : `${one.ready}/${one.wanted}`;
+function ready(record) {
+  return record.kind === "cronjobs" ? "" : `${record.ready}/${record.wanted}`;
 }
 
 /** Shorten an image reference by removing the registry, path and digest. */

@@ -26,7 +26,7 @@ function coloured(yaml) {
     const [, before, key] = /^([ -]*)([^\s"'][^:]*|"[^"]*"):\s/.exec(line.slice(0, 400)) ?? [];
     within = /[:-] \|[-+\d]*\n$/.test(line) ? before?.length ?? line.indexOf("-") : Infinity;
     return key ? [before, el("span", { class: "key" }, key), line.slice(before.length + key.length)] : line;
-  }).reduce((all, one) => { all.append(one); return all; }, new DocumentFragment());
+  }).reduce((all, child) => { all.append(child); return all; }, new DocumentFragment());
 }
 
 /** Remove the fields that change with every write. */
@@ -47,12 +47,12 @@ function rebased(edited, before, now) {
 export function yamlTab(app, root, { kind, namespace, name, api }) {
   const where = path(kind, namespace, name);
   const bar = el("div", { class: "log-bar" });
-  const found = el("div", { class: "findings", "aria-live": "polite" });
+  const findings = el("div", { class: "findings", "aria-live": "polite" });
   const text = el("pre", { class: "yaml", tabindex: "0" });
   const numbers = el("div", { class: "numbers", "aria-hidden": "true" });
   const area = el("textarea", { class: "yaml", "aria-label": "YAML", spellcheck: "false", autocomplete: "off", wrap: "off", oninput: () => { count(); drawBar(); } });
   const editor = el("div", { class: "editor", hidden: true }, numbers, area);
-  fill(root, bar, found, text, editor);
+  fill(root, bar, findings, text, editor);
   let shown = "";
   let before = "";
   let mayChange = false;
@@ -98,7 +98,7 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
     checked = null;
     editor.hidden = !isEditing;
     text.hidden = isEditing;
-    fill(found);
+    fill(findings);
     count();
     drawBar();
   }
@@ -131,8 +131,8 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
       const others = await conflicts(sent.replace(VERSION, ""));
       const lines = difference(compared(base), compared(after));
       checked = wanted;
-      fill(found, others.length ? el("div", { class: "warning" }, el("p", {}, t("yaml.others")), el("ul", {}, others.map((one) => el("li", {}, foreign(one, 400))))) : null,
-        lines.some((one) => one.sign !== " ") ? el("pre", { class: "diff", tabindex: "0" }, around(lines).map((one) => (one ? el("div", { "data-sign": one.sign }, `${one.sign} ${one.text}`) : el("div", { class: "gap" }, "⋯")))) : el("p", { class: "hint" }, t("yaml.same")));
+      fill(findings, others.length ? el("div", { class: "warning" }, el("p", {}, t("yaml.others")), el("ul", {}, others.map((other) => el("li", {}, foreign(other, 400))))) : null,
+        lines.some((line) => line.sign !== " ") ? el("pre", { class: "diff", tabindex: "0" }, around(lines).map((line) => (line ? el("div", { "data-sign": line.sign }, `${line.sign} ${line.text}`) : el("div", { class: "gap" }, "⋯")))) : el("p", { class: "hint" }, t("yaml.same")));
     } catch (error) {
       await refused(error);
     }
@@ -146,7 +146,7 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
       return [];
     } catch (error) {
       if (error.code !== 409 || !error.causes?.length) return []; // the dry run has already reported other errors
-      return error.causes.map((one) => `${one.field} · ${/"([^"]+)"/.exec(one.message)?.[1] ?? one.message}`);
+      return error.causes.map((cause) => `${cause.field} · ${/"([^"]+)"/.exec(cause.message)?.[1] ?? cause.message}`);
     }
   }
 
@@ -163,16 +163,16 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
   async function refused(error) {
     if (error.code === undefined) throw error;
     if (error.code !== 409) {
-      fill(found, el("p", { class: "warning" }, foreign(error.message)));
+      fill(findings, el("p", { class: "warning" }, foreign(error.message)));
       return;
     }
     const current = await api.request(where);
-    const last = (current.metadata.managedFields ?? []).filter((one) => one.subresource !== "status").sort((a, b) => (a.time < b.time ? 1 : -1))[0];
+    const last = (current.metadata.managedFields ?? []).filter((entry) => entry.subresource !== "status").sort((a, b) => (a.time < b.time ? 1 : -1))[0];
     const rebase = async () => {
       before = await read();
       await check();
     };
-    fill(found, el("div", { class: "warning" }, el("p", {}, t("yaml.changed", { manager: last?.manager ?? "?" })), action(t("yaml.compare"), rebase)));
+    fill(findings, el("div", { class: "warning" }, el("p", {}, t("yaml.changed", { manager: last?.manager ?? "?" })), action(t("yaml.compare"), rebase)));
   }
 
   app.rights.may("update", kind, { namespace, name }).then((may) => {

@@ -11,13 +11,13 @@ export function age(time, now) {
 }
 
 export function since(time, now) {
-  const found = age(time, now);
-  return found === "now" ? "for under a minute" : found && `for ${found}`;
+  const elapsed = age(time, now);
+  return elapsed === "now" ? "for under a minute" : elapsed && `for ${elapsed}`;
 }
 
 export function ago(time, now) {
-  const found = age(time, now);
-  return found === "now" ? "just now" : found && `${found} ago`;
+  const elapsed = age(time, now);
+  return elapsed === "now" ? "just now" : elapsed && `${elapsed} ago`;
 }
 
 /** Return the time of day in the browser's time zone. */

@@ -115,9 +115,9 @@ class App {
 
   openTab(name) {
     this.tab = name;
-    for (const each of ["objects", "names"]) {
-      byId(`tab-${each}`).setAttribute("aria-selected", String(each === name));
-      byId(`tab-${each}`).tabIndex = each === name ? 0 : -1;
+    for (const tabName of ["objects", "names"]) {
+      byId(`tab-${tabName}`).setAttribute("aria-selected", String(tabName === name));
+      byId(`tab-${tabName}`).tabIndex = tabName === name ? 0 : -1;
     }
     byId("lists").setAttribute("aria-labelledby", `tab-${name}`);
     this.lists[name].open();
@@ -150,55 +150,55 @@ class App {
 
   drawTroubles(clusters) {
     const names = [...this.names.all.values()];
-    const found = troubles(clusters, [...this.lists.objects.notable.values()], names, Date.now());
-    this.trouble = found.filter((one) => one.type === "object").length;
+    const problems = troubles(clusters, [...this.lists.objects.notable.values()], names, Date.now());
+    this.trouble = problems.filter((problem) => problem.type === "object").length;
     const isKnown = this.clusters.whole && (this.placements.whole || this.placements.state === "forbidden");
-    const shown = this.allTroubles ? found : found.slice(0, SHOWN_TROUBLES);
-    const text = JSON.stringify([isKnown, shown, found.length, this.selected, Math.floor(Date.now() / TICK)]);
+    const shown = this.allTroubles ? problems : problems.slice(0, SHOWN_TROUBLES);
+    const text = JSON.stringify([isKnown, shown, problems.length, this.selected, Math.floor(Date.now() / TICK)]);
     if (this.troubled === text) return;
     this.troubled = text;
-    const more = found.length - shown.length;
+    const more = problems.length - shown.length;
     fill(byId("troubles"),
-      el("h2", {}, found.length ? "Problems" : isKnown && clusters.length ? "No problems" : ""),
-      found.length ? el("ol", {}, shown.map((one) => this.trouble_(one))) : isKnown && clusters.length
+      el("h2", {}, problems.length ? "Problems" : isKnown && clusters.length ? "No problems" : ""),
+      problems.length ? el("ol", {}, shown.map((problem) => this.trouble_(problem))) : isKnown && clusters.length
         ? el("p", { class: "hint" }, `${many(clusters.length, "cluster")} ${clusters.length === 1 ? "is" : "are"} reachable, and all objects are placed as intended.`) : null,
       more > 0 ? el("button", { type: "button", onclick: () => { this.allTroubles = true; this.draw(); } }, `Show ${more.toLocaleString("en")} more`) : null);
   }
 
-  trouble_(one) {
-    const isSelected = this.selected.type === one.type && this.selected.key === one.key;
-    return el("li", { "data-tone": one.tone },
-      el("button", { type: "button", class: "trouble", "aria-pressed": String(isSelected), onclick: () => this.select(one.type, one.key) },
-        el("span", { class: "title" }, foreign(one.title, 400), one.time ? el("time", { datetime: one.time, title: one.time }, since(one.time, Date.now())) : null),
-        one.did ? el("span", { class: "did" }, foreign(one.did)) : null,
-        one.todo ? el("span", { class: "todo" }, el("strong", {}, "Next step: "), foreign(one.todo)) : null));
+  trouble_(problem) {
+    const isSelected = this.selected.type === problem.type && this.selected.key === problem.key;
+    return el("li", { "data-tone": problem.tone },
+      el("button", { type: "button", class: "trouble", "aria-pressed": String(isSelected), onclick: () => this.select(problem.type, problem.key) },
+        el("span", { class: "title" }, foreign(problem.title, 400), problem.time ? el("time", { datetime: problem.time, title: problem.time }, since(problem.time, Date.now())) : null),
+        problem.did ? el("span", { class: "did" }, foreign(problem.did)) : null,
+        problem.todo ? el("span", { class: "todo" }, el("strong", {}, "Next step: "), foreign(problem.todo)) : null));
   }
 
   drawStory(clusters) {
     const placements = [...this.placements.all.values(), ...this.clusterPlacements.all.values()];
     const now = Date.now();
-    const found = story(clusters, placements, [...this.names.all.values()], this.seen, now);
-    const text = JSON.stringify([found, Math.floor(now / TICK)]);
+    const entries = story(clusters, placements, [...this.names.all.values()], this.seen, now);
+    const text = JSON.stringify([entries, Math.floor(now / TICK)]);
     if (this.storied === text) return;
     this.storied = text;
     fill(byId("story"), el("h2", {}, "The last hour"),
-      found.length ? el("ol", {}, found.map((one) => el("li", { "data-tone": one.tone },
-        el("time", { datetime: one.time, title: `${one.time}, ${ago(one.time, now)}` }, clock(one.time)),
-        one.key ? el("button", { type: "button", class: "link", onclick: () => this.select(one.type, one.key) }, foreign(one.text, 400)) : el("span", {}, foreign(one.text, 400)))))
+      entries.length ? el("ol", {}, entries.map((entry) => el("li", { "data-tone": entry.tone },
+        el("time", { datetime: entry.time, title: `${entry.time}, ${ago(entry.time, now)}` }, clock(entry.time)),
+        entry.key ? el("button", { type: "button", class: "link", onclick: () => this.select(entry.type, entry.key) }, foreign(entry.text, 400)) : el("span", {}, foreign(entry.text, 400)))))
         : el("p", { class: "hint" }, "Nothing has changed."));
   }
 
   drawTotals(clusters) {
     const health = new Map();
-    for (const one of clusters) health.set(one.health, (health.get(one.health) ?? 0) + 1);
+    for (const cluster of clusters) health.set(cluster.health, (health.get(cluster.health) ?? 0) + 1);
     const { trouble } = this;
-    const moving = [...this.lists.objects.notable.values()].filter((one) => MOVING.has(stateNow(one, Date.now()))).length;
+    const moving = [...this.lists.objects.notable.values()].filter((placement) => MOVING.has(stateNow(placement, Date.now()))).length;
     const objects = this.placements.all.size + this.clusterPlacements.all.size;
     const stale = this.lists.names.stale;
     fill(byId("totals"),
       el("li", {}, el("strong", {}, clusters.length.toLocaleString("en")), clusters.length === 1 ? " cluster" : " clusters",
-        Object.keys(HEALTH).filter((one) => health.has(one)).map((one) =>
-          el("span", { class: "pill", "data-tone": HEALTH[one].tone }, `${HEALTH[one].sign} ${health.get(one)} ${HEALTH[one].label}`))),
+        Object.keys(HEALTH).filter((level) => health.has(level)).map((level) =>
+          el("span", { class: "pill", "data-tone": HEALTH[level].tone }, `${HEALTH[level].sign} ${health.get(level)} ${HEALTH[level].label}`))),
       el("li", {}, el("strong", {}, objects.toLocaleString("en")), objects === 1 ? " object" : " objects",
         trouble ? el("span", { class: "pill", "data-tone": "bad" }, `${trouble} failing`) : null,
         moving ? el("span", { class: "pill", "data-tone": "warn" }, `${moving} changing`) : null),
@@ -209,19 +209,19 @@ class App {
   drawLive() {
     const stores = [this.clusters, this.placements, this.names, ...(this.scope ? [] : [this.clusterPlacements])];
     const live = byId("live");
-    const waiting = stores.find((one) => one.state === "waiting");
-    const word = waiting ? "waiting" : stores.some((one) => one.state === "loading") ? "loading" : "live";
+    const waiting = stores.find((store) => store.state === "waiting");
+    const word = waiting ? "waiting" : stores.some((store) => store.state === "loading") ? "loading" : "live";
     const shown = { waiting: "Reconnecting", loading: "Loading", live: "Live" }[word];
     if (live.textContent !== shown) live.textContent = shown;
     live.dataset.tone = { waiting: "warn", loading: "quiet", live: "good" }[word];
     live.title = waiting ? waiting.detail : `signed in as ${this.user}`;
-    const isolated = [...this.clusters.all.values()].some((one) => one.isolated);
-    const deletions = [...this.clusters.all.values()].flatMap((one) => one.findings.filter((found) => found.type === "DeletionsWait"));
-    const forbidden = stores.filter((one) => one.state === "forbidden");
+    const isolated = [...this.clusters.all.values()].some((cluster) => cluster.isolated);
+    const deletions = [...this.clusters.all.values()].flatMap((cluster) => cluster.findings.filter((finding) => finding.type === "DeletionsWait"));
+    const forbidden = stores.filter((store) => store.state === "forbidden");
     const notices = [
       isolated ? ["cut", "The federation appears to be cut off from its members. Eviction and DNS failover are suspended until they respond again."] : null,
-      ...deletions.slice(0, 3).map((one) => ["warn", one.message]),
-      ...forbidden.map((one) => ["quiet", `You may not read ${one.what}${this.scope ? ` in ${this.scope}` : ""}. ${one === this.clusters || this.scope ? "" : "Enter a namespace that you may read."}`]),
+      ...deletions.slice(0, 3).map((finding) => ["warn", finding.message]),
+      ...forbidden.map((store) => ["quiet", `You may not read ${store.what}${this.scope ? ` in ${this.scope}` : ""}. ${store === this.clusters || this.scope ? "" : "Enter a namespace that you may read."}`]),
     ].filter(Boolean);
     const text = JSON.stringify(notices);
     if (this.noticed === text) return;
@@ -237,23 +237,23 @@ class App {
       showCluster: (name) => this.select("cluster", name),
       showObjects: (name) => { byId("filter").value = name; this.openTab("objects"); },
     };
-    const found = type === "cluster" ? this.clusters.all.get(key) : type === "object" ? this.object(key) : this.names.all.get(key);
+    const record = type === "cluster" ? this.clusters.all.get(key) : type === "object" ? this.object(key) : this.names.all.get(key);
     root.hidden = !type;
-    if (found && found === this.detailed && type !== "cluster" && this.healthSeen === this.healths()) return;
-    this.detailed = found;
+    if (record && record === this.detailed && type !== "cluster" && this.healthSeen === this.healths()) return;
+    this.detailed = record;
     this.healthSeen = this.healths();
     if (!type) return;
     const focused = root.contains(document.activeElement) ? document.activeElement.textContent : null;
     const close = el("button", { type: "button", class: "close", "aria-label": "Close details", onclick: () => this.select("", "") }, "×");
-    const content = !found
+    const content = !record
       ? el("p", { class: "hint" }, foreign(key), " no longer exists.")
-      : type === "cluster" ? clusterDetails(found, this.tally.of(key), actions)
-        : type === "object" ? objectDetails(found, health, this.pods(found), actions)
-          : namesDetails(found, this.effectivePolicy(found), health, actions);
+      : type === "cluster" ? clusterDetails(record, this.tally.of(key), actions)
+        : type === "object" ? objectDetails(record, health, this.pods(record), actions)
+          : namesDetails(record, this.effectivePolicy(record), health, actions);
     const scrolled = root.scrollTop;
     fill(root, close, content);
     root.scrollTop = scrolled;
-    if (focused !== null) ([...root.querySelectorAll("button")].find((one) => one.textContent === focused) ?? root).focus();
+    if (focused !== null) ([...root.querySelectorAll("button")].find((button) => button.textContent === focused) ?? root).focus();
   }
 
   /** Return an application's Pods, fetched on selection and then periodically. Null until the first response. */
@@ -263,9 +263,9 @@ class App {
     if (this.podsKey !== placement.key) this.podsFound = null;
     this.podsOf = this.podsKey = placement.key;
     if (again) {
-      this.fetchPods(placement).then((found) => {
+      this.fetchPods(placement).then((fetched) => {
         if (this.podsKey !== placement.key) return;
-        this.podsFound = found;
+        this.podsFound = fetched;
         this.detailed = null;
         this.dirty();
       });
@@ -275,15 +275,15 @@ class App {
 
   async fetchPods(placement) {
     const path = `/api/v1/namespaces/${encodeURIComponent(placement.namespace)}/pods?limit=500`;
-    const found = [];
+    const pods = [];
     try {
       let next = "";
       for (let page = 0; page === 0 || (next && page < POD_PAGES); page += 1) {
         const answer = await this.api.request(next ? `${path}&continue=${encodeURIComponent(next)}` : path);
-        found.push(...(answer.items ?? []).filter((one) => isOf(placement, one)));
+        pods.push(...(answer.items ?? []).filter((pod) => isOf(placement, pod)));
         next = answer.metadata?.continue ?? "";
       }
-      return podRecords(found);
+      return podRecords(pods);
     } catch (failure) {
       if (!(failure instanceof ApiError)) throw failure;
       return failure.code === 403 ? "you may not read them" : failure.message;
@@ -322,7 +322,7 @@ class App {
   }
 
   healths() {
-    return [...this.clusters.all.values()].map((one) => `${one.name} ${one.health}`).join();
+    return [...this.clusters.all.values()].map((cluster) => `${cluster.name} ${cluster.health}`).join();
   }
 }
 

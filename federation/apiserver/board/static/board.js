@@ -26,7 +26,7 @@ export class Board {
       return fill(this.root, el("p", { class: "empty" }, "No clusters yet. ", el("code", {}, "federate join"), " registers one."));
     }
     const map = mapOf(clusters);
-    const shape = JSON.stringify(map.map(([part, regions]) => [part, regions.map(([region, all]) => [region, all.map((one) => one.name)])]));
+    const shape = JSON.stringify(map.map(([part, regions]) => [part, regions.map(([region, all]) => [region, all.map((cluster) => cluster.name)])]));
     if (shape !== this.#shape) this.#build(map, shape);
     const dense = clusters.length >= DENSE;
     this.root.classList.toggle("dense", dense);
@@ -50,21 +50,21 @@ export class Board {
     const parts = map.map(([part, regions]) =>
       el("section", { class: "part", "aria-label": part }, map.length > 1 ? el("h2", {}, part) : null, regions.map(([region, clusters]) => {
         const summary = el("span", { class: "summary" });
-        this.regions.push([summary, clusters.map((one) => one.name)]);
+        this.regions.push([summary, clusters.map((cluster) => cluster.name)]);
         return el("section", { class: "region" },
           el("h3", {}, region ? foreign(region, 63) : "No region", summary),
-          el("ul", { class: "tiles" }, clusters.map((one) => el("li", {}, this.#tile(one).button))));
+          el("ul", { class: "tiles" }, clusters.map((cluster) => el("li", {}, this.#tile(cluster).button))));
       })));
     fill(this.root, parts);
-    const names = new Set(map.flatMap(([, regions]) => regions.flatMap(([, all]) => all.map((one) => one.name))));
+    const names = new Set(map.flatMap(([, regions]) => regions.flatMap(([, all]) => all.map((cluster) => cluster.name))));
     for (const name of this.#tiles.keys()) if (!names.has(name)) this.#tiles.delete(name);
     const buttons = this.#buttons();
-    if (!buttons.some((one) => one.tabIndex === 0)) buttons[0].tabIndex = 0;
+    if (!buttons.some((button) => button.tabIndex === 0)) buttons[0].tabIndex = 0;
     if (buttons.includes(focused)) focused.focus();
   }
 
   #summaries(map) {
-    const health = new Map(map.flatMap(([, regions]) => regions.flatMap(([, all]) => all.map((one) => [one.name, one.health]))));
+    const health = new Map(map.flatMap(([, regions]) => regions.flatMap(([, all]) => all.map((cluster) => [cluster.name, cluster.health]))));
     for (const [summary, names] of this.regions) {
       const ready = names.filter((name) => health.get(name) === "Ready").length;
       summary.textContent = `${ready} of ${names.length} ready`;
@@ -83,7 +83,7 @@ export class Board {
     if (at < 0 || step === undefined) return;
     event.preventDefault();
     const next = buttons[Math.max(0, Math.min(buttons.length - 1, at + step))];
-    for (const one of buttons) one.tabIndex = one === next ? 0 : -1;
+    for (const button of buttons) button.tabIndex = button === next ? 0 : -1;
     next.focus();
   }
 }
@@ -111,7 +111,7 @@ class Tile {
     this.button.classList.toggle("dim", Boolean(paint) && !painted);
     this.button.classList.toggle("lit", Boolean(painted));
     this.sign.textContent = health.sign;
-    const findings = cluster.findings.map((one) => (one.type === "DeletionsWait" ? "deletions blocked" : one.type));
+    const findings = cluster.findings.map((finding) => (finding.type === "DeletionsWait" ? "deletions blocked" : finding.type));
     const time = health.tone === "good" ? "" : since(cluster.since, Date.now());
     this.word.textContent = [time ? `${health.label} ${time}` : health.label, cluster.cordoned ? "cordoned" : "", ...findings].filter(Boolean).join(", ");
     this.badge.textContent = painted?.label ?? "";
@@ -129,7 +129,7 @@ class Tile {
     if (tally.leaving) objects.push(`${tally.leaving} to be removed`);
     const spokenObjects = `${objects.join(", ")}${scoped ? " here" : ""}`;
     const short = [tally.objects.toLocaleString("en"), tally.failing && `✕ ${tally.failing}`, tally.pending && `… ${tally.pending}`, tally.leaving && `⇢ ${tally.leaving}`];
-    this.objects.textContent = dense ? short.filter((one) => one || one === "0").join("  ") : spokenObjects;
+    this.objects.textContent = dense ? short.filter((part) => part || part === "0").join("  ") : spokenObjects;
     this.objects.title = spokenObjects;
     this.objects.dataset.tone = tally.failing ? "bad" : tally.pending || tally.leaving ? "warn" : "";
     const spoken = [cluster.name, this.word.textContent, cluster.region && `region ${cluster.region}`, this.facts.textContent,

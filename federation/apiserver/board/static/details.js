@@ -42,7 +42,7 @@ export function clusterDetails(cluster, tally, { showObjects }) {
       ["Facts", cluster.probed ? el("span", { title: cluster.probed }, `collected ${ago(cluster.probed, now)}`) : ""],
     ]),
     el("button", { type: "button", onclick: () => showObjects(cluster.name) }, "Show its objects"),
-    conditions(cluster.conditions.filter((one) => one.type !== "Ready")),
+    conditions(cluster.conditions.filter((condition) => condition.type !== "Ready")),
   ];
 }
 
@@ -63,18 +63,18 @@ export function objectDetails(placement, healthOf, pods, { showCluster }) {
       ["Error", placement.fault],
       ["Suspended", placement.suspended ? "yes: nothing is written to members" : ""],
     ]),
-    table("Rollout", ["Cluster", "Stage", "State", "Revision", "DNS answers"], (placement.rollout?.clusters ?? []).map((one) => [
-      cluster(one.name), foreign(one.stage, 63), stateMark(one.state, TURN),
-      el("span", { title: one.revision }, one.isNew ? "new" : "previous"), trafficShare(one.traffic)])),
+    table("Rollout", ["Cluster", "Stage", "State", "Revision", "DNS answers"], (placement.rollout?.clusters ?? []).map((progress) => [
+      cluster(progress.name), foreign(progress.stage, 63), stateMark(progress.state, TURN),
+      el("span", { title: progress.revision }, progress.isNew ? "new" : "previous"), trafficShare(progress.traffic)])),
     placement.workload ? podTable(placement, pods, cluster) : null,
-    table("Clusters", ["Cluster", "Health", placement.kind === "Job" ? "Done" : "Ready", "State", "Reason"], placement.copies.map((one) =>
-      clusterRow(one.name, [replicas(one), stateMark(one.state), reasons(one.message, one.why)])), "Not placed in any cluster."),
-    table("Leaving", ["Cluster", "Health", "Replicas", "State", "Reason"], placement.evicting.map((one) =>
-      clusterRow(one.cluster, [one.replicas ?? "", stateMark(one.state), reasons(one.message, [one.reason, since(one.since, now)].filter(Boolean).join(" "))]))),
-    table(placement.copies.length ? "Moved from" : "Deleted in", ["Cluster", "Health", "Propagation", "State", "Reason"], placement.tombstones.map((one) =>
-      clusterRow(one.cluster, [foreign(one.propagation), stateMark(one.state), reasons(one.message, [one.why, since(one.since, now)].filter(Boolean).join(" "))]))),
-    table("Will return to", ["Cluster", "Health", "Replicas"], placement.displaced.map((one) => clusterRow(one.cluster, [one.replicas ?? ""]))),
-    table("Not selected", ["Cluster", "Health", "Reason"], placement.passedOver.map((one) => clusterRow(one.cluster, [foreign(one.why)]))),
+    table("Clusters", ["Cluster", "Health", placement.kind === "Job" ? "Done" : "Ready", "State", "Reason"], placement.copies.map((copy) =>
+      clusterRow(copy.name, [replicas(copy), stateMark(copy.state), reasons(copy.message, copy.why)])), "Not placed in any cluster."),
+    table("Leaving", ["Cluster", "Health", "Replicas", "State", "Reason"], placement.evicting.map((eviction) =>
+      clusterRow(eviction.cluster, [eviction.replicas ?? "", stateMark(eviction.state), reasons(eviction.message, [eviction.reason, since(eviction.since, now)].filter(Boolean).join(" "))]))),
+    table(placement.copies.length ? "Moved from" : "Deleted in", ["Cluster", "Health", "Propagation", "State", "Reason"], placement.tombstones.map((tombstone) =>
+      clusterRow(tombstone.cluster, [foreign(tombstone.propagation), stateMark(tombstone.state), reasons(tombstone.message, [tombstone.why, since(tombstone.since, now)].filter(Boolean).join(" "))]))),
+    table("Will return to", ["Cluster", "Health", "Replicas"], placement.displaced.map((entry) => clusterRow(entry.cluster, [entry.replicas ?? ""]))),
+    table("Not selected", ["Cluster", "Health", "Reason"], placement.passedOver.map((entry) => clusterRow(entry.cluster, [foreign(entry.why)]))),
     conditions(placement.conditions),
   ];
 }
@@ -86,14 +86,14 @@ export function namesDetails(names, effectivePolicy, healthOf, { showCluster }) 
     facts([
       ["Strategy", effectivePolicy?.strategy],
       ["Policy", effectivePolicy?.policy],
-      ["Errors", names.faults.map((one) => one.message || one.type).join("; ")],
+      ["Errors", names.faults.map((fault) => fault.message || fault.type).join("; ")],
     ]),
-    names.records.map((record) => table(null, ["Target", "Cluster", "Health", "Weight", "Clients"], record.targets.map((one) => [
-      foreign(one.value, 512),
-      one.cluster ? el("button", { type: "button", class: "link", onclick: () => showCluster(one.cluster) }, foreign(one.cluster, 253)) : "",
-      healthOf(one.cluster) ? healthMark(healthOf(one.cluster)) : "",
-      one.weight ?? "all",
-      one.networks.length ? foreign(one.networks.join(", ")) : "any",
+    names.records.map((record) => table(null, ["Target", "Cluster", "Health", "Weight", "Clients"], record.targets.map((target) => [
+      foreign(target.value, 512),
+      target.cluster ? el("button", { type: "button", class: "link", onclick: () => showCluster(target.cluster) }, foreign(target.cluster, 253)) : "",
+      healthOf(target.cluster) ? healthMark(healthOf(target.cluster)) : "",
+      target.weight ?? "all",
+      target.networks.length ? foreign(target.networks.join(", ")) : "any",
     ]), "No targets.", [foreign(record.name, 253), el("span", { class: "hint" }, ` ${record.type}, ${record.ttl} s`), record.stale ? tag("stale", "warn") : null])),
     conditions(names.conditions),
   ];
@@ -102,13 +102,13 @@ export function namesDetails(names, effectivePolicy, healthOf, { showCluster }) 
 function podTable(placement, pods, cluster) {
   if (pods === null) return el("p", { class: "hint" }, "Loading Pods …");
   if (typeof pods === "string") return el("p", { class: "hint" }, "Cannot list its Pods: ", foreign(pods));
-  const worst = pods.find((one) => !one.ready);
+  const worst = pods.find((pod) => !pod.ready);
   return [
     el("h3", {}, "Pods"),
-    pods.length ? el("ul", { class: "pods" }, pods.slice(0, MAX_PODS).map((one) => el("li", {},
-      el("span", { class: "mark", "data-tone": one.ready ? "good" : "bad" }, foreign(one.state, 63)), " ", foreign(one.name, 253), " in ", cluster(one.cluster),
-      one.restarts ? el("span", { class: "hint" }, `, ${many(one.restarts, "restart")}`) : null,
-      one.error ? el("span", { class: "message" }, foreign(one.error)) : null)))
+    pods.length ? el("ul", { class: "pods" }, pods.slice(0, MAX_PODS).map((pod) => el("li", {},
+      el("span", { class: "mark", "data-tone": pod.ready ? "good" : "bad" }, foreign(pod.state, 63)), " ", foreign(pod.name, 253), " in ", cluster(pod.cluster),
+      pod.restarts ? el("span", { class: "hint" }, `, ${many(pod.restarts, "restart")}`) : null,
+      pod.error ? el("span", { class: "message" }, foreign(pod.error)) : null)))
       : el("p", { class: "hint" }, "No Pods found in any reachable cluster."),
     pods.length > MAX_PODS ? el("p", { class: "hint" }, `and ${many(pods.length - MAX_PODS, "more Pod")}`) : null,
     worst ? el("p", { class: "hint" }, "Logs: ", el("code", {}, foreign(`kubectl logs -n ${placement.namespace} ${worst.name} --all-containers`))) : null,
@@ -137,11 +137,11 @@ export function tag(text, tone) {
 }
 
 function facts(rows) {
-  return el("dl", {}, rows.filter(([, value]) => value).map(([name, value]) => [el("dt", {}, name), el("dd", {}, typeof value === "string" ? foreign(value) : [value].flat().map((one) => (typeof one === "string" ? foreign(one) : one)))]));
+  return el("dl", {}, rows.filter(([, value]) => value).map(([name, value]) => [el("dt", {}, name), el("dd", {}, typeof value === "string" ? foreign(value) : [value].flat().map((part) => (typeof part === "string" ? foreign(part) : part)))]));
 }
 
 function conditions(all) {
-  return table("Conditions", ["Type", "Status", "Reason"], all.map((one) => [foreign(one.type), foreign(one.status), reasons(one.message, one.reason)]));
+  return table("Conditions", ["Type", "Status", "Reason"], all.map((condition) => [foreign(condition.type), foreign(condition.status), reasons(condition.message, condition.reason)]));
 }
 
 function table(title, columns, rows, empty, caption = title) {
@@ -149,6 +149,6 @@ function table(title, columns, rows, empty, caption = title) {
   if (!rows.length) return [title ? el("h3", {}, title) : null, el("p", { class: "hint" }, empty)];
   return el("table", {},
     el("caption", {}, caption),
-    el("thead", {}, el("tr", {}, columns.map((one) => el("th", { scope: "col" }, one)))),
+    el("thead", {}, el("tr", {}, columns.map((column) => el("th", { scope: "col" }, column)))),
     el("tbody", {}, rows.map((cells) => el("tr", {}, cells.map((cell) => el("td", {}, cell))))));
 }

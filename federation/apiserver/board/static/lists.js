@@ -6,7 +6,7 @@ import { MOVING, TROUBLE, isNotable, stateNow } from "./records.js";
 import { STATE, many, named } from "./words.js";
 import { tag } from "./details.js";
 
-const OBJECT_STATES = [["", "Any state"], ["attention", "Needs attention"], ...Object.keys(STATE).filter((one) => one !== "Gone").map((one) => [one, STATE[one].label])];
+const OBJECT_STATES = [["", "Any state"], ["attention", "Needs attention"], ...Object.keys(STATE).filter((state) => state !== "Gone").map((state) => [state, STATE[state].label])];
 
 class Filtered {
   #sorted = null;
@@ -37,9 +37,9 @@ class Filtered {
     const kind = byId("kinds").value;
     const state = byId("states").value;
     const all = this.sorted();
-    const found = all.filter((one) => this.fits(one, kind, state) && words.every((word) => one.searched.includes(word)));
-    this.rows.show(found, selected, this.label);
-    const shown = found.length === all.length ? many(all.length, this.noun) : `${found.length.toLocaleString("en")} of ${many(all.length, this.noun)}`;
+    const matching = all.filter((record) => this.fits(record, kind, state) && words.every((word) => record.searched.includes(word)));
+    this.rows.show(matching, selected, this.label);
+    const shown = matching.length === all.length ? many(all.length, this.noun) : `${matching.length.toLocaleString("en")} of ${many(all.length, this.noun)}`;
     if (byId("count").textContent !== shown) byId("count").textContent = shown;
   }
 
@@ -57,7 +57,7 @@ export class ObjectList extends Filtered {
 
   open() {
     this.options([["workloads", "Applications"], ["", "All objects"]], OBJECT_STATES);
-    this.rows = new Rows(byId("lists"), (one) => this.row(one), (one) => this.app.select("object", one.key));
+    this.rows = new Rows(byId("lists"), (record) => this.row(record), (record) => this.app.select("object", record.key));
   }
 
   count_(placement, sign) {
@@ -66,42 +66,42 @@ export class ObjectList extends Filtered {
   }
 
   keys() {
-    const of = (store) => [...store.all.values()].map((one) => [`${one.namespace}/${one.name}/${one.kind}`, () => store.all.get(one.key)]);
+    const of = (store) => [...store.all.values()].map((placement) => [`${placement.namespace}/${placement.name}/${placement.kind}`, () => store.all.get(placement.key)]);
     return [...of(this.app.placements), ...of(this.app.clusterPlacements)];
   }
 
-  fits(one, kind, state) {
-    if (kind === "workloads" && !one.workload) return false;
-    if (state === "attention") return TROUBLE.has(one.state) || MOVING.has(one.state);
-    return !state || stateNow(one, Date.now()) === state;
+  fits(placement, kind, state) {
+    if (kind === "workloads" && !placement.workload) return false;
+    if (state === "attention") return TROUBLE.has(placement.state) || MOVING.has(placement.state);
+    return !state || stateNow(placement, Date.now()) === state;
   }
 
-  row(one) {
-    const state = stateNow(one, Date.now());
+  row(placement) {
+    const state = stateNow(placement, Date.now());
     const { sign, tone, label } = STATE[state];
-    const left = [...new Set(one.tombstones.map((each) => each.cluster))];
-    const replicas = one.wanted === null ? "" : `${one.ready ?? "–"}/${one.wanted} ${one.kind === "Job" ? "done" : "ready"}`;
+    const left = [...new Set(placement.tombstones.map((tombstone) => tombstone.cluster))];
+    const replicas = placement.wanted === null ? "" : `${placement.ready ?? "–"}/${placement.wanted} ${placement.kind === "Job" ? "done" : "ready"}`;
     return [
       el("span", { class: "row-sign", "data-tone": tone, "aria-hidden": "true" }, sign),
-      el("span", { class: "row-main" }, el("span", { class: "row-name" }, foreign(one.name, 253)),
-        el("span", { class: "hint" }, foreign(one.kind, 63), one.namespace ? [" in ", foreign(one.namespace, 63)] : "")),
+      el("span", { class: "row-main" }, el("span", { class: "row-name" }, foreign(placement.name, 253)),
+        el("span", { class: "hint" }, foreign(placement.kind, 63), placement.namespace ? [" in ", foreign(placement.namespace, 63)] : "")),
       el("span", { class: "row-side" }, el("span", { "data-tone": tone }, state === "Moved" ? `Moved from ${named(left, 1)}` : label),
-        el("span", { class: "hint" }, [many(one.copies.length, "cluster"), replicas].filter(Boolean).join(" · "))),
+        el("span", { class: "hint" }, [many(placement.copies.length, "cluster"), replicas].filter(Boolean).join(" · "))),
     ];
   }
 
   paint(placement) {
     const marks = new Map();
-    for (const one of placement.tombstones) {
+    for (const tombstone of placement.tombstones) {
       const words = placement.copies.length ? ["moved away", "moved away from here"] : ["⌫", "is being deleted here"];
-      marks.set(one.cluster, { label: words[0], spoken: words[1], tone: placement.copies.length ? "quiet" : "warn" });
+      marks.set(tombstone.cluster, { label: words[0], spoken: words[1], tone: placement.copies.length ? "quiet" : "warn" });
     }
-    for (const one of placement.evicting) marks.set(one.cluster, { label: `⇢ ${one.replicas ?? ""}`, spoken: "is being evicted from this cluster", tone: "warn" });
-    for (const one of placement.copies) {
-      const { sign, tone } = STATE[one.state];
-      const label = one.wanted === null ? sign : `${one.ready ?? "–"}/${one.wanted}`;
-      const spoken = `${placement.name}: ${one.state}${one.wanted === null ? "" : `, ${one.ready ?? 0} of ${one.wanted} ready`}`;
-      marks.set(one.name, { label, spoken, tone: one.short ? "warn" : tone });
+    for (const eviction of placement.evicting) marks.set(eviction.cluster, { label: `⇢ ${eviction.replicas ?? ""}`, spoken: "is being evicted from this cluster", tone: "warn" });
+    for (const copy of placement.copies) {
+      const { sign, tone } = STATE[copy.state];
+      const label = copy.wanted === null ? sign : `${copy.ready ?? "–"}/${copy.wanted}`;
+      const spoken = `${placement.name}: ${copy.state}${copy.wanted === null ? "" : `, ${copy.ready ?? 0} of ${copy.wanted} ready`}`;
+      marks.set(copy.name, { label, spoken, tone: copy.short ? "warn" : tone });
     }
     return (cluster) => marks.get(cluster) ?? null;
   }
@@ -115,31 +115,31 @@ export class NameList extends Filtered {
 
   open() {
     this.options([["", "All names"]], [["", "Any state"], ["stale", "Stale"], ["trouble", "Failing"]]);
-    this.rows = new Rows(byId("lists"), (one) => this.row(one), (one) => this.app.select("name", one.key));
+    this.rows = new Rows(byId("lists"), (recordSet) => this.row(recordSet), (recordSet) => this.app.select("name", recordSet.key));
   }
 
   count_(names, sign) {
-    this.count += sign * new Set(names.records.map((one) => one.name)).size;
+    this.count += sign * new Set(names.records.map((record) => record.name)).size;
     if (names.stale) this.stale += sign;
   }
 
   keys() {
-    return [...this.app.names.all.values()].map((one) => [one.key, () => this.app.names.all.get(one.key)]);
+    return [...this.app.names.all.values()].map((recordSet) => [recordSet.key, () => this.app.names.all.get(recordSet.key)]);
   }
 
-  fits(one, _kind, state) {
-    if (state === "stale") return one.stale;
-    return state !== "trouble" || one.faults.length > 0;
+  fits(recordSet, _kind, state) {
+    if (state === "stale") return recordSet.stale;
+    return state !== "trouble" || recordSet.faults.length > 0;
   }
 
-  row(one) {
-    const tone = one.faults.length ? "bad" : one.stale ? "warn" : "good";
-    const answers = one.records.reduce((sum, record) => sum + record.targets.length, 0);
+  row(recordSet) {
+    const tone = recordSet.faults.length ? "bad" : recordSet.stale ? "warn" : "good";
+    const answers = recordSet.records.reduce((sum, record) => sum + record.targets.length, 0);
     return [
       el("span", { class: "row-sign", "data-tone": tone, "aria-hidden": "true" }, { bad: "✕", warn: "◷", good: "✓" }[tone]),
-      el("span", { class: "row-main" }, el("span", { class: "row-name" }, foreign(one.records[0]?.name ?? one.name, 253)),
-        el("span", { class: "hint" }, foreign(`${one.namespace}/${one.name}`))),
-      el("span", { class: "row-side" }, one.stale ? tag("stale", "warn") : el("span", {}, many(one.clusters.size, "cluster")),
+      el("span", { class: "row-main" }, el("span", { class: "row-name" }, foreign(recordSet.records[0]?.name ?? recordSet.name, 253)),
+        el("span", { class: "hint" }, foreign(`${recordSet.namespace}/${recordSet.name}`))),
+      el("span", { class: "row-side" }, recordSet.stale ? tag("stale", "warn") : el("span", {}, many(recordSet.clusters.size, "cluster")),
         el("span", { class: "hint" }, many(answers, "target"))),
     ];
   }

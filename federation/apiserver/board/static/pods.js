@@ -20,29 +20,29 @@ function podRecord(pod) {
   const status = pod.status ?? {};
   const containers = [...(status.initContainerStatuses ?? []), ...(status.containerStatuses ?? [])];
   const conditions = status.conditions ?? [];
-  const ready = status.phase === "Succeeded" || conditions.some((one) => one.type === "Ready" && one.status === "True");
+  const ready = status.phase === "Succeeded" || conditions.some((condition) => condition.type === "Ready" && condition.status === "True");
   return {
     name: pod.metadata.name,
     cluster: pod.metadata.labels?.[CLUSTER] ?? "",
     ready,
     state: pod.metadata.deletionTimestamp ? "Terminating" : stateOf(status, containers, ready),
-    restarts: containers.reduce((sum, one) => sum + (one.restartCount ?? 0), 0),
+    restarts: containers.reduce((sum, container) => sum + (container.restartCount ?? 0), 0),
     error: errorOf(status, containers, conditions),
   };
 }
 
 function stateOf(status, containers, ready) {
-  const waiting = containers.find((one) => one.state?.waiting?.reason);
+  const waiting = containers.find((container) => container.state?.waiting?.reason);
   return waiting?.state.waiting.reason ?? status.reason ?? (status.phase === "Running" && !ready ? "Not ready" : status.phase ?? "Unknown");
 }
 
 /** Return the Pod's last error: a container that cannot start or has failed, or a scheduling failure. */
 function errorOf(status, containers, conditions) {
-  for (const one of containers) {
-    const ended = [one.state?.terminated, one.lastState?.terminated].find((each) => each && each.exitCode !== 0);
-    const said = [one.state?.waiting?.message, ended && `${one.name} exited with ${ended.exitCode} (${ended.reason ?? "Error"})${ended.message ? `: ${ended.message}` : ""}`];
+  for (const container of containers) {
+    const ended = [container.state?.terminated, container.lastState?.terminated].find((termination) => termination && termination.exitCode !== 0);
+    const said = [container.state?.waiting?.message, ended && `${container.name} exited with ${ended.exitCode} (${ended.reason ?? "Error"})${ended.message ? `: ${ended.message}` : ""}`];
     if (said.some(Boolean)) return said.filter(Boolean).join("; ");
   }
-  const unplaced = conditions.find((one) => one.type === "PodScheduled" && one.status === "False");
+  const unplaced = conditions.find((condition) => condition.type === "PodScheduled" && condition.status === "False");
   return unplaced?.message ?? status.message ?? "";
 }

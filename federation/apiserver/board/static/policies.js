@@ -6,8 +6,8 @@ import { compare } from "./regions.js";
 export function policyFor(service, namespaced, clusterWide) {
   for (const candidates of [namespaced, clusterWide]) {
     const sorted = [...candidates].sort((a, b) => (a.metadata.name < b.metadata.name ? -1 : 1));
-    const found = sorted.find((one) => selects(one.spec ?? {}, service));
-    if (found) return found;
+    const selecting = sorted.find((policy) => selects(policy.spec ?? {}, service));
+    if (selecting) return selecting;
   }
   return null;
 }
@@ -18,7 +18,7 @@ function selects(spec, service) {
   const labels = new Map(Object.entries(service.metadata.labels ?? {}));
   const { matchLabels = {}, matchExpressions = [] } = spec.services ?? {};
   return Object.entries(matchLabels).every(([key, value]) => labels.get(key) === value)
-    && matchExpressions.every((one) => matches(one, labels.get(one.key)));
+    && matchExpressions.every((expression) => matches(expression, labels.get(expression.key)));
 }
 
 function matches({ operator, values = [] }, value) {
@@ -35,9 +35,9 @@ export function described(policy) {
   const spec = policy?.spec ?? {};
   const strategy = String(spec.strategy ?? "Locality");
   const said = {
-    Weighted: () => (spec.weights ?? []).map((one) => `${one.cluster} ${one.weight}`).sort(compare).join(", "),
+    Weighted: () => (spec.weights ?? []).map((entry) => `${entry.cluster} ${entry.weight}`).sort(compare).join(", "),
     Failover: () => (spec.order ?? []).join(", then "),
-    Geo: () => (spec.geo ?? []).map((one) => `${one.cluster} for ${[...(one.regions ?? []), ...(one.networks ?? [])].join(", ")}`).join("; "),
+    Geo: () => (spec.geo ?? []).map((entry) => `${entry.cluster} for ${[...(entry.regions ?? []), ...(entry.networks ?? [])].join(", ")}`).join("; "),
   }[strategy]?.();
   return {
     strategy: said ? `${strategy}: ${said}` : strategy,

@@ -17,8 +17,8 @@ export function clusterRecord(object) {
   const spec = object.spec ?? {};
   const status = object.status ?? {};
   const conditions = list(status.conditions);
-  const ready = conditions.find((one) => one.type === "Ready") ?? {};
-  const isolated = conditions.some((one) => one.type === "Isolated" && one.status === "True");
+  const ready = conditions.find((entry) => entry.type === "Ready") ?? {};
+  const isolated = conditions.some((entry) => entry.type === "Isolated" && entry.status === "True");
   const phase = object.metadata.deletionTimestamp ? "Leaving" : known(status.phase, PHASES, "Pending");
   return {
     key: object.metadata.name,
@@ -34,13 +34,13 @@ export function clusterRecord(object) {
     zones: list(spec.zones ?? status.zones).map(text),
     mode: text(spec.syncMode || "Push"),
     cordoned: spec.unschedulable === true,
-    taints: list(spec.taints).map((one) => `${text(one.key)}${one.value ? `=${text(one.value)}` : ""}:${text(one.effect)}`),
+    taints: list(spec.taints).map((taint) => `${text(taint.key)}${taint.value ? `=${text(taint.value)}` : ""}:${text(taint.effect)}`),
     nodes: { ready: number(status.nodes?.ready), total: number(status.nodes?.total) },
     cpu: usage(status.resources, "cpu"),
     memory: usage(status.resources, "memory"),
     pods: status.resources?.pods ?? null,
     probed: text(status.lastProbeTime),
-    findings: conditions.filter((one) => one.status === "True" && !USUAL.has(one.type)).map(condition),
+    findings: conditions.filter((entry) => entry.status === "True" && !USUAL.has(entry.type)).map(condition),
     conditions: conditions.map(condition),
   };
 }
@@ -52,16 +52,16 @@ function usage(resources, name) {
 export function placementRecord(object) {
   const spec = object.spec ?? {};
   const template = spec.template ?? {};
-  const reported = new Map(list(object.status?.clusters).map((one) => [one.name, one]));
-  const copies = list(spec.clusters).map((one) => copy(text(template.kind), one, reported.get(one.name)));
-  const there = new Set(copies.map((one) => one.name));
-  const evicting = list(spec.evicting).map((one) => ({
-    cluster: text(one.name), replicas: one.replicas ?? null, reason: text(one.reason), since: text(one.since),
-    ...found(reported.get(one.name)),
+  const reported = new Map(list(object.status?.clusters).map((report) => [report.name, report]));
+  const copies = list(spec.clusters).map((assignment) => copy(text(template.kind), assignment, reported.get(assignment.name)));
+  const there = new Set(copies.map((memberCopy) => memberCopy.name));
+  const evicting = list(spec.evicting).map((eviction) => ({
+    cluster: text(eviction.name), replicas: eviction.replicas ?? null, reason: text(eviction.reason), since: text(eviction.since),
+    ...reportedState(reported.get(eviction.name)),
   }));
-  const tombstones = list(spec.tombstones).map((one) => ({
-    cluster: text(one.cluster), why: text(one.why), propagation: text(one.propagation), since: text(one.since),
-    ...found(reported.get(one.cluster)),
+  const tombstones = list(spec.tombstones).map((tombstone) => ({
+    cluster: text(tombstone.cluster), why: text(tombstone.why), propagation: text(tombstone.propagation), since: text(tombstone.since),
+    ...reportedState(reported.get(tombstone.cluster)),
   }));
   const record = {
     key: `${object.metadata.namespace ?? ""}/${object.metadata.name}`,
@@ -77,17 +77,17 @@ export function placementRecord(object) {
     copies,
     evicting,
     tombstones,
-    passedOver: list(spec.passedOver).map((one) => ({ cluster: text(one.cluster), why: text(one.why) })),
-    displaced: list(spec.displaced).map((one) => ({ cluster: text(one.cluster), replicas: one.replicas ?? null })),
+    passedOver: list(spec.passedOver).map((entry) => ({ cluster: text(entry.cluster), why: text(entry.why) })),
+    displaced: list(spec.displaced).map((entry) => ({ cluster: text(entry.cluster), replicas: entry.replicas ?? null })),
     conditions: list(object.status?.conditions).map(condition),
     written: written(object),
-    workload: WORKLOADS.has(template.kind) || copies.some((one) => one.wanted !== null),
-    clusters: new Set([...there, ...evicting.map((one) => one.cluster), ...tombstones.map((one) => one.cluster)]),
+    workload: WORKLOADS.has(template.kind) || copies.some((memberCopy) => memberCopy.wanted !== null),
+    clusters: new Set([...there, ...evicting.map((eviction) => eviction.cluster), ...tombstones.map((tombstone) => tombstone.cluster)]),
   };
-  record.wanted = sum(copies.map((one) => one.wanted));
-  record.ready = sum(copies.map((one) => one.ready));
-  record.changed = record.conditions.map((one) => one.since).sort().at(-1) || record.written;
-  record.shortSince = copies.filter((one) => one.short).map((one) => one.shortSince || record.changed).sort()[0] ?? "";
+  record.wanted = sum(copies.map((memberCopy) => memberCopy.wanted));
+  record.ready = sum(copies.map((memberCopy) => memberCopy.ready));
+  record.changed = record.conditions.map((entry) => entry.since).sort().at(-1) || record.written;
+  record.shortSince = copies.filter((memberCopy) => memberCopy.short).map((memberCopy) => memberCopy.shortSince || record.changed).sort()[0] ?? "";
   record.state = stateOf(record);
   record.searched = [record.name, record.namespace, record.kind, ...record.clusters].join(" ").toLowerCase();
   return record;
@@ -97,12 +97,12 @@ export function placementRecord(object) {
 function rollout(given, assigned) {
   if (!Object.hasOwn(ROLLOUTS, given?.phase)) return null;
   const stages = list(given.stages);
-  const clusters = list(given.clusters).filter((one) => assigned.has(one.name)).map((one) => ({
-    name: text(one.name), stage: text(one.stage), state: known(one.state, TURNS, "Waiting"), revision: text(one.revision),
-    isNew: one.revision === given.target, traffic: typeof one.trafficPercent === "number" ? one.trafficPercent : null,
+  const clusters = list(given.clusters).filter((progress) => assigned.has(progress.name)).map((progress) => ({
+    name: text(progress.name), stage: text(progress.stage), state: known(progress.state, TURNS, "Waiting"), revision: text(progress.revision),
+    isNew: progress.revision === given.target, traffic: typeof progress.trafficPercent === "number" ? progress.trafficPercent : null,
   }));
   clusters.sort((a, b) => stages.indexOf(a.stage) - stages.indexOf(b.stage));
-  const updated = clusters.filter((one) => one.state === "Updated").length;
+  const updated = clusters.filter((progress) => progress.state === "Updated").length;
   return { state: ROLLOUTS[given.phase], message: text(given.message), since: text(given.since), clusters, updated };
 }
 
@@ -110,7 +110,7 @@ function rollout(given, assigned) {
 function copy(kind, wanted, reported) {
   const status = reported?.status ?? {};
   const counted = kind === "Job" ? jobCounts(wanted, status) : replicaCounts(kind, wanted, status, Boolean(reported?.status));
-  return { name: text(wanted.name), why: text(wanted.why), surge: number(wanted.surge), ...found(reported), ...counted };
+  return { name: text(wanted.name), why: text(wanted.why), surge: number(wanted.surge), ...reportedState(reported), ...counted };
 }
 
 function replicaCounts(kind, wanted, status, isKnown) {
@@ -121,26 +121,26 @@ function replicaCounts(kind, wanted, status, isKnown) {
   const ready = there === null || replicas === null ? there : Math.min(there, replicas);
   const short = replicas !== null && ready !== null && ready < replicas;
   const conditions = list(status.conditions);
-  const down = conditions.find((one) => one.type === "Available" && one.status === "False") ?? conditions.find((one) => one.type === "Progressing");
+  const down = conditions.find((entry) => entry.type === "Available" && entry.status === "False") ?? conditions.find((entry) => entry.type === "Progressing");
   return { wanted: replicas, ready, short, shortSince: short ? text(down?.lastTransitionTime) : "" };
 }
 
 /** Return a Job's counts. It is short while active Pods are unready, regardless of its completions. */
 function jobCounts(wanted, status) {
-  const end = list(status.conditions).find((one) => ["Complete", "Failed"].includes(one.type) && one.status === "True");
+  const end = list(status.conditions).find((entry) => ["Complete", "Failed"].includes(entry.type) && entry.status === "True");
   const ended = Boolean(end);
   const broken = end?.type === "Failed" ? { state: "Failed", message: text(end.message) } : {};
   const short = !ended && number(status.active) > number(status.ready);
   return { wanted: wanted.completions ?? 1, ready: number(status.succeeded), short, shortSince: short ? text(status.startTime) : "", ended, ...broken };
 }
 
-function found(reported) {
+function reportedState(reported) {
   return { state: known(reported?.state, STATES, "Pending"), message: text(reported?.message) };
 }
 
 /** Return an object's overall state: the worst that its members report, ignoring copies pending deletion. */
 function stateOf(record) {
-  const states = new Set(record.copies.map((one) => one.state));
+  const states = new Set(record.copies.map((memberCopy) => memberCopy.state));
   if (states.has("Failed") || record.fault) return "Failed";
   if (states.has("Conflict")) return "Conflict";
   if (record.tombstones.length && !record.copies.length) return "Deleting";
@@ -150,8 +150,8 @@ function stateOf(record) {
   if (states.has("Pending") || states.has("Gone") || states.has("Deleting")) return "Pending";
   if (record.suspended) return "Suspended";
   if (record.rollout) return record.rollout.state;
-  if (record.copies.some((one) => one.short)) return "Starting";
-  if (record.kind === "Job" && record.copies.some((one) => !one.ended)) return "Running";
+  if (record.copies.some((memberCopy) => memberCopy.short)) return "Starting";
+  if (record.kind === "Job" && record.copies.some((memberCopy) => !memberCopy.ended)) return "Running";
   if (record.tombstones.length) return "Moved";
   return record.copies.length ? "Applied" : "Nowhere";
 }
@@ -163,7 +163,7 @@ export function stateNow(record, now) {
 
 /** Return when an object's spec, rather than its status, was last written. */
 function written(object) {
-  const times = list(object.metadata.managedFields).filter((one) => !one.subresource).map((one) => text(one.time));
+  const times = list(object.metadata.managedFields).filter((entry) => !entry.subresource).map((entry) => text(entry.time));
   return times.sort().at(-1) || text(object.metadata.creationTimestamp);
 }
 
@@ -178,12 +178,12 @@ export function isNotable(record) {
 
 export function namesRecord(object) {
   const spec = object.spec ?? {};
-  const records = list(spec.records).map((one) => ({
-    name: text(one.name),
-    type: text(one.type),
-    ttl: number(one.ttl),
-    stale: one.stale === true,
-    targets: list(one.targets).map((target) => ({
+  const records = list(spec.records).map((record) => ({
+    name: text(record.name),
+    type: text(record.type),
+    ttl: number(record.ttl),
+    stale: record.stale === true,
+    targets: list(record.targets).map((target) => ({
       value: text(target.value), cluster: text(target.cluster), weight: target.weight ?? null,
       networks: list(target.networks).map(text),
     })),
@@ -196,20 +196,20 @@ export function namesRecord(object) {
     version: text(object.metadata.resourceVersion),
     written: written(object),
     records,
-    stale: records.some((one) => one.stale),
-    faults: conditions.filter((one) => one.status === "False"),
+    stale: records.some((record) => record.stale),
+    faults: conditions.filter((entry) => entry.status === "False"),
     conditions,
-    clusters: new Set(records.flatMap((one) => one.targets.map((target) => target.cluster)).filter(Boolean)),
+    clusters: new Set(records.flatMap((record) => record.targets.map((target) => target.cluster)).filter(Boolean)),
     searched: [object.metadata.namespace, object.metadata.name, ...records.flatMap(
-      (one) => [one.name, ...one.targets.flatMap((target) => [target.value, target.cluster])],
+      (record) => [record.name, ...record.targets.flatMap((target) => [target.value, target.cluster])],
     )].join(" ").toLowerCase(),
   };
 }
 
-function condition(one) {
+function condition(entry) {
   return {
-    type: text(one.type), status: text(one.status), reason: text(one.reason), message: text(one.message),
-    since: text(one.lastTransitionTime),
+    type: text(entry.type), status: text(entry.status), reason: text(entry.reason), message: text(entry.message),
+    since: text(entry.lastTransitionTime),
   };
 }
 
@@ -238,7 +238,7 @@ export function round(count) {
 }
 
 function sum(counts) {
-  const there = counts.filter((one) => typeof one === "number");
+  const there = counts.filter((count) => typeof count === "number");
   return there.length ? there.reduce((a, b) => a + b, 0) : null;
 }
 

@@ -9,8 +9,8 @@ const ELSEWHERE = "Other regions";
 
 export function partOfWorld(region) {
   const lower = region.toLowerCase();
-  const found = PARTS.find(([, pattern]) => pattern.test(lower) && boundary(lower, pattern));
-  return found ? found[0] : ELSEWHERE;
+  const part = PARTS.find(([, pattern]) => pattern.test(lower) && boundary(lower, pattern));
+  return part ? part[0] : ELSEWHERE;
 }
 
 /** Require a word boundary after the prefix: `us-east-1` and `use1` are in the Americas, but `usual` is not. */
@@ -31,7 +31,7 @@ export function mapOf(clusters) {
     .filter(([, regions]) => regions.size)
     .map(([part, regions]) => [
       part,
-      [...regions].sort(([a], [b]) => compare(a, b)).map(([region, found]) => [region, found.sort((a, b) => compare(a.name, b.name))]),
+      [...regions].sort(([a], [b]) => compare(a, b)).map(([region, members]) => [region, members.sort((a, b) => compare(a.name, b.name))]),
     ]);
 }
 

@@ -23,7 +23,7 @@ export class Rows {
     const active = this.#items[this.#active]?.key;
     this.#items = items;
     this.selected = selected;
-    this.#active = items.findIndex((one) => one.key === (active ?? selected));
+    this.#active = items.findIndex((item) => item.key === (active ?? selected));
     this.root.setAttribute("aria-label", label);
     this.inner.style.blockSize = `${items.length * ROW}px`;
     this.#draw();

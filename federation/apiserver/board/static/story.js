@@ -20,42 +20,42 @@ export function healthOf({ name, health, since }) {
 /** Return [{time, tone, text, type, key}, …], newest first. `seen` has events that only this page observed. */
 export function story(clusters, placements, names, seen, now) {
   const from = new Date(now - HOUR).toISOString();
-  const found = [...seen];
-  for (const one of clusters) {
-    found.push(healthOf(one));
-    for (const each of one.findings) found.push({ type: "cluster", key: one.name, time: each.since, tone: "warn", text: `Cluster ${one.name}: ${each.message || each.type}` });
+  const entries = [...seen];
+  for (const cluster of clusters) {
+    entries.push(healthOf(cluster));
+    for (const finding of cluster.findings) entries.push({ type: "cluster", key: cluster.name, time: finding.since, tone: "warn", text: `Cluster ${cluster.name}: ${finding.message || finding.type}` });
   }
   const sorts = new Map();
-  const add = (time, sort, one, words) => {
+  const add = (time, sort, subject, words) => {
     if (!(time > from)) return;
     const key = `${time.slice(0, 16)} ${sort}`;
     if (!sorts.has(key)) sorts.set(key, { time, words, all: new Map() });
-    sorts.get(key).all.set(one.key, one);
+    sorts.get(key).all.set(subject.key, subject);
   };
-  for (const one of placements) {
-    for (const each of one.evicting) add(each.since, `evicting ${each.cluster}`, one, ["warn", "object", (what) => `${what} started leaving cluster ${each.cluster}`]);
-    for (const each of one.tombstones) {
-      if (one.copies.length) add(each.since, `moved ${each.cluster}`, one, ["good", "object", (what) => `${what} moved from cluster ${each.cluster}`]);
-      else add(each.since, `deleted ${each.cluster}`, one, ["quiet", "object", (what, is) => `${what} ${is} deleted in cluster ${each.cluster}`]);
+  for (const placement of placements) {
+    for (const eviction of placement.evicting) add(eviction.since, `evicting ${eviction.cluster}`, placement, ["warn", "object", (what) => `${what} started leaving cluster ${eviction.cluster}`]);
+    for (const tombstone of placement.tombstones) {
+      if (placement.copies.length) add(tombstone.since, `moved ${tombstone.cluster}`, placement, ["good", "object", (what) => `${what} moved from cluster ${tombstone.cluster}`]);
+      else add(tombstone.since, `deleted ${tombstone.cluster}`, placement, ["quiet", "object", (what, is) => `${what} ${is} deleted in cluster ${tombstone.cluster}`]);
     }
-    if (one.copies.length && !one.evicting.length && !one.tombstones.length) {
-      const where = named(one.copies.map((each) => each.name));
-      add(one.written, `placed ${where}`, one, ["quiet", "object", (what, is) => `${what} ${is} placed in ${where}`]);
+    if (placement.copies.length && !placement.evicting.length && !placement.tombstones.length) {
+      const where = named(placement.copies.map((copy) => copy.name));
+      add(placement.written, `placed ${where}`, placement, ["quiet", "object", (what, is) => `${what} ${is} placed in ${where}`]);
     }
   }
-  for (const one of names) add(one.written, "names", one, ["quiet", "name", (what) => `DNS: ${what} changed ${what.startsWith("the") ? "its" : "their"} targets`]);
+  for (const recordSet of names) add(recordSet.written, "names", recordSet, ["quiet", "name", (what) => `DNS: ${what} changed ${what.startsWith("the") ? "its" : "their"} targets`]);
   for (const { time, words: [tone, type, say], all } of sorts.values()) {
     if (all.size > FEW) {
       const what = type === "name" ? many(all.size, "name") : many(all.size, "object");
-      found.push({ time, tone, text: say(what, "were"), type: "", key: "" });
+      entries.push({ time, tone, text: say(what, "were"), type: "", key: "" });
     } else {
-      for (const one of all.values()) found.push({ time, tone, text: say(called(one, type), "was"), type, key: one.key });
+      for (const subject of all.values()) entries.push({ time, tone, text: say(called(subject, type), "was"), type, key: subject.key });
     }
   }
-  const told = new Map(found.filter((one) => one.time > from).map((one) => [`${one.time.slice(0, 16)} ${one.text}`, one]));
+  const told = new Map(entries.filter((entry) => entry.time > from).map((entry) => [`${entry.time.slice(0, 16)} ${entry.text}`, entry]));
   return [...told.values()].sort((a, b) => (a.time < b.time ? 1 : -1)).slice(0, MAX_EVENTS);
 }
 
-function called(one, type) {
-  return type === "name" ? `the name of Service ${one.namespace}/${one.name}` : `${one.kind} ${one.namespace ? `${one.namespace}/` : ""}${one.name}`;
+function called(subject, type) {
+  return type === "name" ? `the name of Service ${subject.namespace}/${subject.name}` : `${subject.kind} ${subject.namespace ? `${subject.namespace}/` : ""}${subject.name}`;
 }

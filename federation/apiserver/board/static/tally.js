@@ -23,7 +23,7 @@ export class Tally {
         tally.ready += sign * ready;
       }
     }
-    for (const one of [...placement.tombstones, ...placement.evicting]) this.#at(one.cluster).leaving += sign;
+    for (const entry of [...placement.tombstones, ...placement.evicting]) this.#at(entry.cluster).leaving += sign;
   }
 
   #at(cluster) {

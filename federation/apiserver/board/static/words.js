@@ -41,8 +41,8 @@ export const TURN = {
   Reverting: { sign: "↶", tone: "warn", label: "Reverting" },
 };
 
-export function many(count, one, more = `${one}s`) {
-  return `${count.toLocaleString("en")} ${count === 1 ? one : more}`;
+export function many(count, singular, more = `${singular}s`) {
+  return `${count.toLocaleString("en")} ${count === 1 ? singular : more}`;
 }
 
 /** `a`, `a and b`, `a, b and 3 more clusters`. */
