@@ -90,3 +90,10 @@ def test_no_leaf_is_discarded_if_it_cannot_be_reissued(tmp_path: pathlib.Path) -
     with pytest.raises(ProvisionError, match=r"etcd-ca, front-proxy-ca has expired.*rotate-ca dev"):
         discard_leaves(SPEC, tmp_path, MADE + dt.timedelta(days=4000))
     assert sorted(tmp_path.rglob("*.crt")) == before
+
+
+def test_missing_certificate_counts_as_expired(tmp_path: pathlib.Path) -> None:
+    issue_certificates(SPEC, tmp_path, MADE)
+    (tmp_path / "hosts" / "dev-3" / "kubelet-client.crt").unlink()
+    certificates = read_certificates(SPEC, tmp_path, MADE)
+    assert [(entry.host, entry.why) for entry in certificates if entry.has_expired] == [("dev-3", "missing")]

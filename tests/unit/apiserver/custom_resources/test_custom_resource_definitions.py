@@ -1,5 +1,6 @@
 """Tests the resources that a CRD serves, its accepted names and its deletion."""
 
+from functools import partial
 from typing import Any
 
 from cluster.api.printers import custom
@@ -7,6 +8,7 @@ from cluster.apiserver.custom_resources import definitions, names, scale
 from cluster.apiserver.custom_resources.serving import DEFINITIONS
 from cluster.apiserver.custom_resources.strategy import DefinitionStrategy
 from cluster.machinery.timestamps import parse_time
+from tests.waiting import until_equal
 
 NOW = "2024-01-02T03:04:05Z"
 ESTABLISHED = {"type": "Established", "status": "True", "lastTransitionTime": NOW, "reason": "r", "message": "m"}
@@ -106,3 +108,25 @@ def test_embedded_resource_requires_api_version_and_kind() -> None:
     assert [str(fault) for fault in resource.validation_errors({"spec": {"kind": "Pod"}})] == [
         "spec.apiVersion: Required value"
     ]
+
+
+async def test_crd_is_established_when_the_conflicting_crd_is_deleted(admin) -> None:
+    group = "conflict.example.com"
+
+    async def established(plural: str) -> str | None:
+        crd = await admin.get(DEFINITIONS, f"{plural}.{group}")
+        return (definitions.condition(crd, "Established") or {}).get("status")
+
+    async def stored() -> list[str]:
+        return [crd["spec"]["names"]["plural"] for crd in (await admin.list(DEFINITIONS))["items"]]
+
+    for plural, expected in (("ships", "True"), ("boats", "False")):
+        spec = definition(group=group, names={"plural": plural, "kind": "Ship"})["spec"]
+        await admin.create(DEFINITIONS, {"metadata": {"name": f"{plural}.{group}"}, "spec": spec})
+        await until_equal(partial(established, plural), expected)
+
+    await admin.delete(DEFINITIONS, f"ships.{group}")
+    await until_equal(partial(established, "boats"), "True")
+
+    await admin.delete(DEFINITIONS, f"boats.{group}")  # removes its schema, which the whole process shares
+    await until_equal(stored, [])

@@ -6,8 +6,6 @@ The driver is a real gRPC server that records its mounts and outlives every kube
 
 import asyncio
 import os
-import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -41,13 +39,6 @@ class Steps:
             self.killed.set()
             raise Killed
         self.left -= 1
-
-
-@pytest.fixture
-def directory() -> Iterator[Path]:
-    """A short temporary path, because socket paths are limited to 107 characters."""
-    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
-        yield Path(temporary)
 
 
 async def _until_killed(work: asyncio.Task[None], steps: Steps) -> bool:

@@ -4,6 +4,8 @@ import pytest
 
 from cluster.kubelet.csi.requests import CsiSource, capability, kubelet_applies_fs_group, of_claim, of_pod_volume
 from cluster.kubelet.volumes.claims import BoundVolume
+from tests.csi_driver import DirectoryDriver
+from tests.unit.kubelet.csi.kubelet_side import Api, claim, kubelet, pod
 
 
 @pytest.mark.parametrize(
@@ -46,3 +48,12 @@ def test_sources_of_claims_and_inline_volumes():
     request = of_pod_volume(pod, own)
     assert (request.publish_secret, request.is_ephemeral) == (("lab", "s"), True)
     assert request.handle == "csi-c3bf8f942d626a59b873384df4051b4d37059545688ebe376d260bd35cb13540"
+
+
+@pytest.mark.parametrize("read_only", [False, True])
+async def test_publish_request_has_the_read_only_flag_of_the_volume(directory, read_only):
+    api = Api()
+    async with DirectoryDriver(directory, mounts=False).running() as driver, kubelet(directory, api, driver) as service:
+        await service.volumes.claimed(pod("p1"), claim("Filesystem")._replace(read_only=read_only))
+    [published] = [request for request in driver.requests if type(request).__name__ == "PublishRequest"]
+    assert published.readonly == read_only

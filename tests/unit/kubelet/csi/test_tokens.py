@@ -1,7 +1,5 @@
 """Service account tokens for CSI drivers, and republishing of mounted volumes."""
 
-import tempfile
-from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -34,13 +32,6 @@ class ApiWithTokens(Api):
         self.asked.append(request["spec"])
         ends = (datetime.now(UTC) + self.life).strftime("%Y-%m-%dT%H:%M:%SZ")
         return {"status": {"token": f"token-{len(self.asked)}", "expirationTimestamp": ends}}
-
-
-@pytest.fixture
-def directory() -> Iterator[Path]:
-    """A short temporary path, because socket paths are limited to 107 characters."""
-    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
-        yield Path(temporary)
 
 
 def published_tokens(driver: DirectoryDriver) -> list[dict[str, str]]:

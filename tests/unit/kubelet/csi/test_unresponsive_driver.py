@@ -1,9 +1,6 @@
 """A driver that fails or does not respond affects only its own volumes."""
 
 import asyncio
-import tempfile
-from collections.abc import Iterator
-from pathlib import Path
 
 import grpc
 import pytest
@@ -21,13 +18,6 @@ from tests.compare.storage.driver import ScriptedDriver
 from tests.csi_driver import NAME
 from tests.unit.kubelet.csi.kubelet_side import Api, claim, kubelet, pod
 from tests.waiting import cancel_and_wait, until
-
-
-@pytest.fixture
-def directory() -> Iterator[Path]:
-    """A short temporary path, because socket paths are limited to 107 characters."""
-    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
-        yield Path(temporary)
 
 
 async def test_other_plugins_register_meanwhile(directory):

@@ -1,8 +1,7 @@
 """A node's volume limit can change while its driver runs. A pod over the limit fails with a reason."""
 
 import asyncio
-import tempfile
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
@@ -70,13 +69,6 @@ class ApiWithLimits(Api):
             while self.limit != expected:
                 self._updated.clear()
                 await self._updated.wait()
-
-
-@pytest.fixture
-def directory() -> Iterator[Path]:
-    """A short temporary path, because socket paths are limited to 107 characters."""
-    with tempfile.TemporaryDirectory(prefix="hanse-") as temporary:
-        yield Path(temporary)
 
 
 async def test_limit_is_refreshed_at_the_configured_period(directory: Path) -> None:
