@@ -89,7 +89,7 @@ SHARED_STATE = Format("a shared state")
 SHARED_STATE_LINK = Format("the link to a shared state")
 LOG_POSITIONS = Format("the log shipper's positions")
 IMAGE_PULL = Format("the kubelet's record of an image pull")
-FEDERATION = Format("a federation's configuration")
+FEDERATION = Format("a federation's configuration", (_fields_added,))
 
 
 class NewerFormatError(Exception):

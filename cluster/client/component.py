@@ -56,15 +56,20 @@ def add_bool(parser: argparse._ActionsContainer, name: str, default: bool, text:
     parser.add_argument(name, type=go_bool, nargs="?", const=True, default=default, help=text)
 
 
-def add_component_flags(parser: argparse.ArgumentParser, *, lease: str, port: int) -> None:
-    parser.add_argument("--kubeconfig", required=True, help="kubeconfig with the API servers and credentials")
-    parser.add_argument("--bind-address", default="0.0.0.0", help="address of the HTTPS port")  # noqa: S104
+def add_secure_port_flags(parser: argparse.ArgumentParser, port: int) -> None:
+    """Add the flags that `serving_secure_port` reads, except for --bind-address."""
     parser.add_argument(
         "--secure-port", type=flag_values.port, default=port, help="health and metrics port; 0 disables it"
     )
     parser.add_argument("--tls-cert-file", type=Path, help="serving certificate; if unset, serve HTTP on loopback")
     parser.add_argument("--tls-private-key-file", type=Path)
     parser.add_argument("--client-ca-file", type=Path, help="CA of client certificates on the HTTPS port")
+
+
+def add_component_flags(parser: argparse.ArgumentParser, *, lease: str, port: int) -> None:
+    parser.add_argument("--kubeconfig", required=True, help="kubeconfig with the API servers and credentials")
+    parser.add_argument("--bind-address", default="0.0.0.0", help="address of the HTTPS port")  # noqa: S104
+    add_secure_port_flags(parser, port)
     parser.add_argument("--authentication-kubeconfig", help="kubeconfig for TokenReviews (default: --kubeconfig)")
     parser.add_argument("--authorization-kubeconfig", help="kubeconfig for access reviews (default: --kubeconfig)")
     parser.add_argument("--v", "-v", type=int, default=0, help="log level: 4 or higher for debug")
@@ -137,7 +142,7 @@ async def _run(
         ApiClient.from_kubeconfig(options.kubeconfig, user_agent=f"kube-{name}") as client,
         # Lease renewals use separate connections so that they never queue behind a burst of controller writes.
         ApiClient.from_kubeconfig(options.kubeconfig, user_agent=f"kube-{name}/leader-election", connections=2) as own,
-        _serving(options, client, pages, checks),
+        serving_secure_port(options, client, pages, checks),
     ):
         notify_ready()
         if not options.leader_elect:
@@ -159,9 +164,10 @@ async def _run(
         await elector.run(lead_as_elected)
 
 
-def _serving(
-    options: argparse.Namespace, client: ApiClient, pages: Mapping[str, Page] | None, checks: Checks
+def serving_secure_port(
+    options: argparse.Namespace, client: ApiClient, pages: Mapping[str, Page] | None = None, checks: Checks = dict
 ) -> contextlib.AbstractAsyncContextManager[int | None]:
+    """Serve health checks and metrics, unless the port is 0. The API server authorizes the requests for metrics."""
     if not options.secure_port:
         return contextlib.nullcontext(None)
     server = HealthServer({"ping": lambda: True}, allow=DelegatedAuth(client).allow, pages=pages, more_checks=checks)

@@ -13,6 +13,7 @@ import click
 from cluster.cli_support.options import ASK_BECOME_PASS, FEDERATION_CLOUD_OPTIONS, federation_init_options, pop_flags
 from cluster.clock import utc_now
 from cluster.shell_quoting import export_command
+from cluster.wording import pluralize
 from federation.cli.frame import JSON, age, print_json, progress_printer, report_errors
 from federation.dns.providers.choose import PROVIDERS
 from federation.errors import FederateError, WrongInputError
@@ -23,9 +24,17 @@ from federation.host.home import FederationConfig, Home
 from federation.host.hosts import HostOptions
 from federation.host.lifecycle import boot
 from federation.host.services import context_name, url
-from federation.wording import pluralize
 
-LOCAL_ONLY_OPTIONS = ("data_dir", "bind_address", "secure_port", "metrics_port", "dns_port", "start_at_boot")
+LOCAL_ONLY_OPTIONS = (
+    "data_dir",
+    "bind_address",
+    "secure_port",
+    "metrics_port",
+    "dns_port",
+    "dns_metrics_port",
+    "member_response_timeout",
+    "start_at_boot",
+)
 """Options that apply only to a control plane on the local host."""
 
 
@@ -42,6 +51,18 @@ LOCAL_ONLY_OPTIONS = ("data_dir", "bind_address", "secure_port", "metrics_port",
     help="Controller manager metrics port (default 0: disabled).",
 )
 @click.option("--dns-port", type=click.IntRange(1, 65535), default=None, help="DNS server port (default 10053).")
+@click.option(
+    "--dns-metrics-port",
+    type=click.IntRange(0, 65535),
+    default=None,
+    help="DNS server metrics port (default 0: disabled).",
+)
+@click.option(
+    "--member-response-timeout",
+    metavar="DURATION",
+    default=None,
+    help="How long a read of Pods, Nodes or Events waits for a member that is Ready (default 10s).",
+)
 @click.option(
     "--start-at-boot/--no-start-at-boot",
     default=None,
@@ -144,7 +165,7 @@ def _init_hosts(
     if local_flags:
         raise WrongInputError(
             f"{', '.join(local_flags)} cannot be combined with host options",
-            why="a federation on dedicated hosts uses the default ports and directories",
+            why="a federation on dedicated hosts uses the default ports, directories and timeouts",
             next_step="Remove one of the options.",
         )
     wanted = _desired_config(home, settings, provider=options.chosen_provider)
@@ -170,6 +191,8 @@ def _desired_config(home: Home, settings: dict[str, Any], **more: str) -> Federa
         options["dns_zone"] = homes.checked_zone(options["dns_zone"])
     if "bind_address" in options:
         homes.check_address(options["bind_address"])
+    if "member_response_timeout" in options:
+        homes.check_timeout(options["member_response_timeout"])
     present = home.read()
     if present is not None:
         if options.get("dns_provider", present.dns_provider) != present.dns_provider:

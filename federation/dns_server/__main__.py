@@ -6,6 +6,7 @@ import sys
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 
+from cluster.client.component import add_secure_port_flags, serving_secure_port
 from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
 from cluster.process.flag_values import port
@@ -79,6 +80,7 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
         metavar="NETWORK",
         help="network allowed to request signed transfers (default: the secondaries, else any); may be repeated",
     )
+    add_secure_port_flags(parser, port=0)
     parser.add_argument("--v", "-v", type=int, default=0)
     return parser.parse_args(argv)
 
@@ -101,7 +103,12 @@ async def run(flags: argparse.Namespace) -> None:
         secondaries=flags.secondary,
         allow_transfer=flags.allow_transfer,
     )
-    async with ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="federation-dns", connections=2) as client:
+    async with (
+        ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="federation-dns", connections=2) as client,
+        # Reviews have their own connection, so that unauthenticated requests cannot delay the watch of the records.
+        ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="federation-dns", connections=1) as reviews,
+        serving_secure_port(flags, reviews),
+    ):
         await run_until_signal(serve(settings, client), "federation-dns")
 
 

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.apiserver.configuration.durations import duration
 from cluster.cli_support import home_layout
 from cluster.cli_support.operator_files import state_folder
 from cluster.process.atomic_file import write_atomically
@@ -55,6 +56,10 @@ class FederationConfig:
     dns_port: int = 10053
     metrics_port: int = 0
     """HTTPS port for controller metrics, which require authorization. 0 disables it."""
+    dns_metrics_port: int = 0
+    """The same for the metrics of the DNS server."""
+    member_response_timeout: str = ""
+    """A duration such as 30s. If empty, the API server's default applies."""
     dns_secondaries: str = ""
     """Comma-separated; see federation.dns.secondaries."""
     dns_transfer_key_file: str = ""
@@ -107,6 +112,20 @@ def check_address(address: str) -> None:
             why=str(error),
             next_step="Specify an address of this host, for example 10.0.0.5.",
         ) from error
+
+
+def check_timeout(text: str) -> None:
+    """Raise WrongInputError unless the string is a duration that is greater than zero."""
+    try:
+        is_valid = duration(text) > 0
+    except ValueError:
+        is_valid = False
+    if not is_valid:
+        raise WrongInputError(
+            f"{text!r} is not a valid timeout",
+            why="a timeout has a unit and is greater than zero",
+            next_step="Specify a duration such as 30s or 1m30s.",
+        )
 
 
 def federations_folder() -> Path:

@@ -93,13 +93,15 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
             f"--service-account-signing-key-file={identity.service_account_key}",
             f"--service-account-issuer={url(description)}", "--enable-bootstrap-token-auth=true",
             f"--authentication-config={home.path / AUTHENTICATION}",
+            *([f"--member-response-timeout={timeout}"] if (timeout := description.member_response_timeout) else []),
         )),
         Service("controller-manager", (
             *python, "federation.controller_manager", f"--kubeconfig={files[CONTROLLER_MANAGER]}",
             "--leader-elect=false", f"--federation-name={description.name}", f"--dns-zone={description.dns_zone}",
             f"--cluster-signing-cert-file={identity.ca}",
             f"--cluster-signing-key-file={identity.ca_key}",
-            *_metrics_flags(description, identity),
+            *([f"--bind-address={description.bind_address}"] if description.metrics_port else []),
+            *_metrics_flags(description.metrics_port, identity),
             *provider_flags(home, description),
         )),
         Service(DNS_SERVICE, (
@@ -107,6 +109,7 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
             f"--bind-address={description.bind_address}", f"--port={description.dns_port}",
             *(f"--secondary={secondary}" for secondary in description.dns_secondaries.split(",") if secondary),
             *([f"--transfer-key-file={key}"] if (key := home.transfer_key(description)) else []),
+            *_metrics_flags(description.dns_metrics_port, identity),
         )),
     ]  # fmt: skip
     return [
@@ -114,12 +117,11 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
     ]
 
 
-def _metrics_flags(description: FederationConfig, identity: Identity) -> list[str]:
-    if not description.metrics_port:
+def _metrics_flags(port: int, identity: Identity) -> list[str]:
+    if not port:
         return []
     return [
-        f"--secure-port={description.metrics_port}",
-        f"--bind-address={description.bind_address}",
+        f"--secure-port={port}",
         f"--tls-cert-file={identity.certificate}",
         f"--tls-private-key-file={identity.key}",
         f"--client-ca-file={identity.ca}",

@@ -6,7 +6,7 @@ from cluster.api.resources import Resource
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
-from federation.wording import pluralize
+from cluster.wording import pluralize
 
 MANAGED = "federation.hanse.io/managed=true"
 MAX_COUNT = 500

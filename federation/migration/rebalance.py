@@ -6,11 +6,11 @@ from dataclasses import dataclass, field
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.wording import pluralize
 from federation.api.refs import Ref
 from federation.controllers.placement.effective_policy import REBALANCE
 from federation.migration.progress import Placed, read_placement, until
 from federation.placement.record import Record, where
-from federation.wording import pluralize
 
 _MAX_REASONS = 3
 """Maximum number of clusters for which a reason is printed."""

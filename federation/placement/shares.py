@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from cluster.machinery.objects import Object
+from cluster.wording import are, pluralize
 from federation.placement import ordinals, split_replicas, workloads
 from federation.placement.affinity import EVERYWHERE
 from federation.placement.members import Demand, Member
@@ -11,7 +12,6 @@ from federation.placement.plans import Assignment, PlanInput
 from federation.placement.policies import AGGREGATED, CAPACITY, NEVER, WEIGHTED, PropagationPolicy, Weight
 from federation.placement.select import LEAVING, NO_NODES, NOT_SELECTED, Selection
 from federation.placement.split_replicas import Share, Split
-from federation.wording import pluralize
 
 _EVEN = Weight(EVERYWHERE, 1)
 _NO_TAKER = "no other cluster can take its part of the Job"
@@ -88,7 +88,11 @@ def divide(
     assignments = []
     for name in sorted(counts):
         if not counts[name] and name not in held and total:
-            elsewhere = f"{total} replicas are with other clusters" if total > 1 else "the one replica is elsewhere"
+            elsewhere = (
+                f"{pluralize(total, 'replica')} {are(total)} with other clusters"
+                if total > 1
+                else "the one replica is elsewhere"
+            )
             full_or_not = "it has no capacity for another Pod" if name in full else elsewhere
             without[name] = unfit.get(name, full_or_not)
             continue

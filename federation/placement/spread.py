@@ -3,9 +3,9 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from cluster.wording import are, pluralize
 from federation.placement.members import Member
 from federation.placement.policies import Spread
-from federation.wording import are, pluralize
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,9 +38,9 @@ METRIC_SOURCES = {
     "cluster/log_shipper": "Log shipper",
     "federation/controllers": "Federation controller manager",
     "federation/dns": "Federation controller manager",
+    "federation/dns_server": "Federation DNS server",
 }
 """Maps a folder to the service that exports its metrics."""
-WITHOUT_METRICS_ENDPOINT = ROOT / "federation/dns_server"
 
 
 def with_reference(page: str, reference: str) -> str:
@@ -228,7 +228,7 @@ def declared_metrics(source: str) -> Iterator[str]:
 def metrics_reference() -> str:
     rows: dict[str, list[str]] = {service: [] for service in METRIC_SOURCES.values()}
     for file in sorted([*ROOT.glob("cluster/**/*.py"), *ROOT.glob("federation/**/*.py")]):
-        if WITHOUT_METRICS_ENDPOINT not in file.parents and "cluster.client.metrics" in (source := file.read_text()):
+        if "cluster.client.metrics" in (source := file.read_text()):
             for row in declared_metrics(source):
                 folder = next((folder for folder in METRIC_SOURCES if file.is_relative_to(ROOT / folder)), None)
                 assert folder, f"add the service of {file} to METRIC_SOURCES"

@@ -66,11 +66,11 @@ def repository_violations(prefixes: tuple[str, ...] = ("",)) -> Iterator[str]:
     for name in sorted(set(names)):
         if not name.startswith(prefixes) or name.startswith(VERBATIM) or not (ROOT / name).is_file():
             continue
-        yield from (f"{name}:0: in the file name: {found}" for found in violations(name.replace("-", " ")))
+        yield from (f"{name}:0: in the file name: {violation}" for violation in violations(name.replace("-", " ")))
         data = (ROOT / name).read_bytes()
         if b"\0" not in data:
             for number, line in enumerate(data.decode(errors="replace").split("\n"), 1):
-                yield from (f"{name}:{number}: {found}" for found in violations(line))
+                yield from (f"{name}:{number}: {violation}" for violation in violations(line))
 
 
 @pytest.mark.parametrize(
@@ -90,8 +90,8 @@ def test_standard_english_is_accepted(line: str) -> None:
 
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="requires a git checkout")
 def test_the_repository_has_no_banned_words() -> None:
-    if found := list(repository_violations()):
-        pytest.fail("\n".join([f"{len(found)} nonstandard terms:", *found]), pytrace=False)
+    if reported := list(repository_violations()):
+        pytest.fail("\n".join([f"{len(reported)} nonstandard terms:", *reported]), pytrace=False)
 
 
 if __name__ == "__main__":

@@ -245,10 +245,11 @@ CLUSTER:
   - .subnet str
   - .zone str
 FEDERATION:
-  format: 1
+  format: 2
   fields:
   - .bind_address str
   - .data_dir str
+  - .dns_metrics_port int
   - .dns_port int
   - .dns_private_zone bool
   - .dns_provider str
@@ -257,6 +258,7 @@ FEDERATION:
   - .dns_transfer_key_file str
   - .dns_zone str
   - .dns_zone_id str
+  - .member_response_timeout str
   - .metrics_port int
   - .name str
   - .name_servers[] str

@@ -92,7 +92,7 @@ def restore(home: Home, file: Path, report: ProgressCallback, more: Sequence[str
         unpacked = archive.unpack(home, file, Path(scratch))
         config = unpacked.config
         if present is not None:  # keep this host's addresses and directories
-            kept = ("data_dir", "bind_address", "secure_port", "dns_port", "metrics_port")
+            kept = ("data_dir", "bind_address", "secure_port", "dns_port", "metrics_port", "dns_metrics_port")
             config = dataclasses.replace(config, **{name: getattr(present, name) for name in kept})
             control_plane.stop(home)
         try:

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
+from cluster.wording import are, pluralize
 from federation.placement import workloads
 from federation.placement.plans import Assignment, PlanInput
 from federation.placement.policies import DIVIDED, PropagationPolicy
@@ -16,7 +17,6 @@ from federation.placement.select import Selection
 from federation.placement.shares import Assigned, weights_of
 from federation.placement.split_replicas import divide_proportionally
 from federation.placement.tenancy.quota_shares import is_federation_wide, member_limits
-from federation.wording import are, pluralize
 
 
 def are_divided(template: Object, policy: PropagationPolicy) -> bool:

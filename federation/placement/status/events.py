@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from cluster.machinery.objects import Object
+from cluster.wording import pluralize
 from federation.placement.rollout.state import FAILED_PHASES
 from federation.placement.workloads import AUTOSCALER, group_kind
-from federation.wording import pluralize
 
 NORMAL, WARNING = "Normal", "Warning"
 COMPONENT = "federation-placer"

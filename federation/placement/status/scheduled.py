@@ -1,7 +1,7 @@
 """Computes a Placement's Scheduled condition: whether the entire object has been assigned to clusters. Pure."""
 
 from cluster.machinery.objects import Object
-from federation.wording import pluralize
+from cluster.wording import pluralize
 
 SCHEDULED = "Scheduled"
 _NAMED = 5

@@ -3,12 +3,12 @@
 from collections.abc import Iterable, Sequence
 
 from cluster.machinery.objects import Object
+from cluster.wording import pluralize
 from federation.api.refs import Ref
 from federation.controllers.member_sync.context import SourceReader
 from federation.controllers.member_sync.copies import TEMPLATE_GENERATION, Copy
 from federation.membership.retention.stateful_sets import POLICY
 from federation.placement.rendering.render import TEMPLATE_UID
-from federation.wording import pluralize
 
 MAX_LISTED = 3
 
