@@ -187,7 +187,7 @@ CONTROL_PLANE: Final[Mapping[str, Field]] = {
         kind="words",
         pattern=r"[ -~]*",
         pattern_help="ASCII (Punycode) DNS names, such as xn--mnchen-3ya.example",
-        description="Additional DNS names or addresses (SANs) for the apiserver certificate.",
+        description="Additional DNS names or addresses (SANs) for the API server certificate.",
     ),
     **settings.CONTROL_PLANE,
 }

@@ -138,4 +138,4 @@ def _problems(host: dict[str, Any]) -> list[str]:
         return [host["reachable"]]
     problems = [f"{unit} is not running" for unit in host["idle_units"]]
     problems += ["etcd is not healthy"] if host["etcd"] == "unhealthy" else []
-    return problems + ([f"apiserver: {host['apiserver']}"] if host["apiserver"] not in ("", "ready") else [])
+    return problems + ([f"API server: {host['apiserver']}"] if host["apiserver"] not in ("", "ready") else [])

@@ -1,5 +1,6 @@
 """Reject changes that `provision cluster` cannot make to networks, data directories and host roles. Pure."""
 
+from cluster.wording import pluralize
 from inventory.model import ClusterSpec, PodNetwork, Role
 from inventory.settings.export import bind_mounts
 from provisioner.errors import InventoryError
@@ -70,7 +71,7 @@ def _reject_changed_members(home: ClusterHome, current: ClusterSpec, wanted: Clu
     gone = sorted({h.name for h in current.hosts} - {h.name for h in wanted.hosts})
     if gone:
         raise InventoryError(
-            f"cluster {current.name} would lose {len(gone)} hosts",
+            f"cluster {current.name} would lose {pluralize(len(gone), 'host')}",
             why=f"{', '.join(gone)} are no longer listed",
             next_step=f"Use `provision nodes remove {current.name} {' '.join(gone)}`, which drains them first.",
         )

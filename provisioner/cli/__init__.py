@@ -15,7 +15,7 @@ _CLUSTER = "provisioner.cli.cluster"
 COMMANDS = {
     "cluster": LazyCommand(f"{_CLUSTER}:cluster", "Create a cluster, or reconcile it with its inventory."),
     "preflight": LazyCommand(f"{_CLUSTER}:preflight", "Check that hosts meet the requirements of a cluster."),
-    "status": LazyCommand(f"{_CLUSTER}:status", "Show machines, etcd members, apiservers, nodes and certificates."),
+    "status": LazyCommand(f"{_CLUSTER}:status", "Show machines, etcd members, API servers, nodes and certificates."),
     "verify": LazyCommand(
         f"{_CLUSTER}:verify", "Run a smoke test: deploy a workload on two nodes, check it, and delete it."
     ),

@@ -5,6 +5,7 @@ import dataclasses
 import click
 
 from cluster.clock import utc_now
+from cluster.wording import pluralize
 from provisioner.actions.certs.plan_rotate_ca import describe_rotation, plan_rotation, stage_before, stages_ahead
 from provisioner.actions.certs.rotate import read_host_certificates, renew_due
 from provisioner.actions.certs.rotate_ca import authorities_have_expired, rotate_authorities
@@ -90,7 +91,8 @@ def rotate(name: str, due: bool, as_json: bool, ask_become_pass: bool) -> None:
             count = pending_leaves(run.spec, work.home.pki, now)
             work.finish(run, apply_cluster(run, work.cluster.record))
         work.print_result(
-            f"Renewed {count} certificates." if count else "No certificate is due for renewal.", issued=count
+            f"Renewed {pluralize(count, 'certificate')}." if count else "No certificate is due for renewal.",
+            issued=count,
         )
 
 

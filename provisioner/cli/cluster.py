@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from cluster.clock import utc_now
+from cluster.wording import pluralize
 from inventory.model import LogSettings
 from provisioner import kubeconfig
 from provisioner.actions.cluster.login import page_login
@@ -255,7 +256,8 @@ def preflight(
             if offline:
                 hosts = ", ".join(f"{host.name} ({', '.join(sorted(host.roles))})" for host in run.spec.hosts)
                 click.echo(f"{home.kind.capitalize()} {home.name}: {hosts}. No host was contacted.")
-            click.echo(f"{check_count} checks, {errors} errors, {len(results) - errors} warnings.")
+            counts = {"check": check_count, "error": errors, "warning": len(results) - errors}
+            click.echo(", ".join(pluralize(count, noun) for noun, count in counts.items()) + ".")
         if errors:
             raise click.exceptions.Exit(2 if is_invalid else 3)
 
@@ -265,7 +267,7 @@ def preflight(
 @ASK_BECOME_PASS
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Show machines, etcd members, apiservers, nodes and certificates. Read-only."""
+    """Show machines, etcd members, API servers, nodes and certificates. Read-only."""
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         lifecycle.show_status(work)
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import click
 
 from cluster.clock import utc_now
+from cluster.wording import pluralize
 from inventory.model import Role
 from provisioner.actions.describe import DescribedCluster, describe_record
 from provisioner.actions.etcd import restore_on_new_hosts as moving
@@ -213,7 +214,7 @@ def restore_elsewhere(
         move = work.finish(old, moving.with_endpoints(work.home, move, work.progress))
         run = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
         gone = work.finish(run, moving.restore_on_new_hosts(run, move, file))
-        message = f"Cluster {name} was restored from {file.name} on {len(run.spec.hosts)} new hosts."
+        message = f"Cluster {name} was restored from {file.name} on {pluralize(len(run.spec.hosts), 'new host')}."
         work.print_result(message, snapshot=str(file), deleted_nodes=list(gone))
 
 

@@ -151,7 +151,7 @@ def _zone(flags: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path
 @ASK_BECOME_PASS
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Show machines, etcd members, apiservers and certificates. Read-only."""
+    """Show machines, etcd members, API servers and certificates. Read-only."""
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         lifecycle.show_status(work)
 

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 import click
 
 from cluster.snapshots.keep import snapshots_in
+from cluster.wording import pluralize
 from inventory.model import ClusterSpec
 from provisioner.actions import user_kubeconfigs
 from provisioner.actions.cluster.apply import apply_cluster, plan_cluster
@@ -80,7 +81,9 @@ def show_plan(
             click.echo(f"      {line}")
     if cost:
         click.echo(f"Estimated total cost: {cost}.")
-    click.echo(f"{len(changes)} changes" if changes else f"Nothing to do: {home.kind} {home.name} is up to date.")
+    click.echo(
+        pluralize(len(changes), "change") if changes else f"Nothing to do: {home.kind} {home.name} is up to date."
+    )
 
 
 def reconcile(
@@ -233,14 +236,14 @@ def _remaining_snapshots_note(home: ClusterHome) -> str:
     if not home.has_snapshots():
         return ""
     return (
-        f" {_snapshots(home)} and their keys remain in {home.path}. To restore, run `{home.reconcile_command}`, then "
+        f" {_snapshots_and_keys(home)} remain in {home.path}. To restore, run `{home.reconcile_command}`, then "
         f"`{home.command('etcd restore')}`. To delete them, run `{home.command('destroy')} --purge`."
     )
 
 
-def _snapshots(home: ClusterHome) -> str:
+def _snapshots_and_keys(home: ClusterHome) -> str:
     count = len(snapshots_in(home.snapshots))
-    return f"{count} snapshot{'' if count == 1 else 's'}"
+    return f"{pluralize(count, 'snapshot')} and {'its' if count == 1 else 'their'} keys"
 
 
 def _require_name(home: ClusterHome, spec: ClusterSpec, *, purge: bool) -> None:
@@ -253,7 +256,7 @@ def _require_name(home: ClusterHome, spec: ClusterSpec, *, purge: bool) -> None:
             if purge
             else "will be kept; newer snapshots on the hosts will be lost unless you run `etcd collect` first"
         )
-        click.echo(f"{_snapshots(home)} in {home.snapshots} and their keys {fate}.", err=True)
+        click.echo(f"{_snapshots_and_keys(home)} in {home.path} {fate}.", err=True)
     else:
         click.echo("There is no snapshot on this machine, so this cannot be undone.", err=True)
     try:

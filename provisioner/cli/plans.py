@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 
 import click
 
+from cluster.wording import pluralize
 from provisioner.cli.frame import DRY_RUN, print_json
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import ActionPlan
@@ -43,5 +44,5 @@ def should_execute_plan(plan: ActionPlan, digest: str, *, dry_run: bool, as_json
     else:
         for line in plan.lines():
             click.echo(line)
-        click.echo(f"{'' if len(plan) else 'Nothing to do: '}{len(plan)} actions, plan {plan.digest}")
+        click.echo(f"{'' if len(plan) else 'Nothing to do: '}{pluralize(len(plan), 'action')}, plan {plan.digest}")
     return False

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from cluster.cli_support.options import combined
+from cluster.wording import pluralize
 from inventory.load_pools import as_declared, pool_from_options
 from inventory.model import Provider
 from inventory.pools.model import NodePool
@@ -210,7 +211,7 @@ def _change(
             return
         run_to_end(updater.update(before, pool))
         members = [member.name for member in updater.cluster.record.pools.members_of(pool.name)]
-        text = f"Pool {pool.name} has {len(members)} node{'' if len(members) == 1 else 's'}"
+        text = f"Pool {pool.name} has {pluralize(len(members), 'node')}"
         text += f": {', '.join(members)}." if members else "."
         work.print_result(
             f"Removed pool {pool.name} from cluster {name}." if pool.removing else text,

@@ -5,6 +5,7 @@ from pathlib import Path
 import click
 
 from cluster.process.atomic_file import write_atomically
+from cluster.wording import pluralize
 from provisioner.cli.frame import JSON, ConnectionOptions, working_on
 from provisioner.errors import ProvisionError
 from provisioner.execution.ledger import read_entries
@@ -30,4 +31,6 @@ def report(name: str, output: Path | None, count: int, as_json: bool) -> None:
             raise ProvisionError(
                 f"cannot write {target}", why=str(error), next_step="Specify another path with --output."
             ) from error
-        work.print_result(f"{len(runs)} runs of {name}: {target}", cluster=name, file=str(target), runs=len(runs))
+        work.print_result(
+            f"{pluralize(len(runs), 'run')} of {name}: {target}", cluster=name, file=str(target), runs=len(runs)
+        )

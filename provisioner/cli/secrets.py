@@ -2,6 +2,7 @@
 
 import click
 
+from cluster.wording import pluralize
 from provisioner.actions.secrets.rotate_key import plan_for, read_key_usage, rotate_key as apply_rotation
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, ConnectionOptions, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
@@ -32,7 +33,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
         run = work.run()
         keys = [key.name for key in read_keys(work.home.pki)]
         counts = work.finish(run, _count_secrets(run, keys[0]))
-        counted = [f"{key}: {count} Secrets" for key, count in sorted(counts.counts.items())]
+        counted = [f"{key}: {pluralize(count, 'Secret')}" for key, count in sorted(counts.counts.items())]
         message = "\n".join([f"Keys: {', '.join(keys)}; the first one encrypts new data.", *counted])
         work.print_result(message, cluster=name, keys=keys, sealed=dict(counts.counts))
         if counts.under_others(keys[0]):

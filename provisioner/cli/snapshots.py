@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 
 from cluster.snapshots.keep import snapshots_in
+from cluster.wording import are, pluralize
 from inventory.model import Role
 from provisioner.actions.etcd.collect import collect_snapshots, newest_or_named
 from provisioner.actions.etcd.list_snapshots import list_snapshots
@@ -103,7 +104,8 @@ def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: b
             verified = work.finish(run, verify_snapshots(run, available))
         bad = [result for result in verified if result.wrong]
         reported = [{"snapshot": result.name, "wrong": result.wrong} for result in verified]
-        work.print_result(f"{len(verified) - len(bad)} of {len(verified)} snapshots are valid.", snapshots=reported)
+        valid = len(verified) - len(bad)
+        work.print_result(f"{valid} of {pluralize(len(verified), 'snapshot')} {are(valid)} valid.", snapshots=reported)
         if bad:
             raise click.exceptions.Exit(1)
 
@@ -126,7 +128,7 @@ def collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, 
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
         done = work.finish(run, collect_snapshots(run, keep=keep, bucket=bucket))
-        message = f"Collected {len(done.fetched)} snapshots" + (
+        message = f"Collected {pluralize(len(done.fetched), 'snapshot')}" + (
             f", uploaded {len(done.stored)} to {bucket}." if bucket else "."
         )
         names = [fetched.name for fetched in done.fetched]

@@ -40,7 +40,7 @@ async def wait_ready(url: str, tls: ssl.SSLContext, host: str) -> None:
     """Wait until the apiserver is ready. On timeout, raises ProvisionError with the last response."""
     if message := await still_pending(lambda: readiness(url, tls), READY_TIMEOUT):
         raise ProvisionError(
-            f"the apiserver is not ready after {READY_TIMEOUT:g} s",
+            f"the API server is not ready after {READY_TIMEOUT:g} s",
             why=message,
             next_step=f"Read `journalctl -u kube-apiserver` on the host; {url} must be reachable from this machine.",
             host=host,

@@ -14,6 +14,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import Conflict, NotFound, TooManyRequests
+from cluster.wording import pluralize
 from provisioner.errors import ProvisionError
 
 _POLL_INTERVAL = 0.5  # seconds
@@ -109,7 +110,7 @@ def _drain_timeout_error(
     reported = "; ".join(f"{name}: {rejected.get(name, 'still terminating')}" for name in names[:5])
     more = f" and {len(names) - 5} more" if len(names) > 5 else ""
     return ProvisionError(
-        f"node {node} still has {len(names)} Pods after {max_wait:g} s",
+        f"node {node} still has {pluralize(len(names), 'Pod')} after {max_wait:g} s",
         why=reported + more,
         next_step="Add capacity on other nodes or change their disruption budgets, then run again. Use "
         "--drain-timeout to wait longer.",

@@ -7,6 +7,7 @@ The page has inline styles, no scripts and no external resources. Ledger text is
 import html
 from collections.abc import Sequence
 
+from cluster.wording import pluralize
 from provisioner.diagnosis.redact import redacted
 from provisioner.report.runs import RecordedRun, Step
 
@@ -85,7 +86,7 @@ def _table(run: RecordedRun) -> str:
         for step in run.steps
     )
     head = "<tr><th></th><th>Host</th><th>Step</th><th>Duration</th></tr>"
-    return f"<details><summary>{len(run.steps)} steps</summary><table>{head}{rows}</table></details>"
+    return f"<details><summary>{pluralize(len(run.steps), 'step')}</summary><table>{head}{rows}</table></details>"
 
 
 def _seconds(step: Step) -> float:

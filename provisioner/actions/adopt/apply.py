@@ -185,7 +185,7 @@ async def _require_all_hosts(run: Run) -> None:
         raise HostUnreachableError(
             f"cannot list the Nodes of cluster {run.spec.name}",
             why=str(error) or "the API does not respond",
-            next_step="Nothing was changed. Start etcd and the apiservers, then run again.",
+            next_step="Nothing was changed. Start etcd and the API servers, then run again.",
         ) from error
     problems = [f"Node {name} is not listed" for name in sorted(nodes - {host.name for host in run.spec.hosts})]
     problems += [f"there is no Node {host.name}" for host in run.spec.with_role(Role.NODE) if host.name not in nodes]

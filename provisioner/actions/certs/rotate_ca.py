@@ -15,6 +15,7 @@ from cluster.clock import utc_now
 from cluster.pki import catalogue
 from cluster.pki.inspect import inspect_certificate
 from cluster.pki.service_account_key import PUBLIC_FILE, key_ids
+from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import log_actions
 from provisioner.actions.certs.plan_rotate_ca import plan_rotation, starts_new_rotation
@@ -120,7 +121,8 @@ class _CaRotationSteps:
         if late:
             raise ProvisionError(
                 "the old ServiceAccount signing key is still in use",
-                why=f"{len(late)} Pods have tokens signed with it, e.g. {running[late[0]]}; everything else is rotated",
+                why=f"it signed the tokens of {pluralize(len(late), 'Pod')}, e.g. {running[late[0]]}; "
+                "everything else is rotated",
                 next_step="Kubelets renew tokens within 50 minutes. Run the same command again after that.",
             )
         self._tokens_checked = True

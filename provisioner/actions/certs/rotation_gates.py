@@ -19,6 +19,7 @@ from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.authority import PkiError, load_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
+from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import admin_client
 from provisioner.errors import ProvisionError
@@ -75,9 +76,9 @@ async def _apiserver(run: Run, host: HostSpec, stage: Stage) -> str:
             continue
         response = await readiness(host.api_url, context)
         if age in trusted(stage) and response:
-            return f"{host.name}: the apiserver does not accept certificates from the {age} CA: {response}"
+            return f"{host.name}: the API server does not accept certificates from the {age} CA: {response}"
         if age not in trusted(stage) and not response:
-            return f"{host.name}: the apiserver still accepts certificates from the {age} CA"
+            return f"{host.name}: the API server still accepts certificates from the {age} CA"
     return ""
 
 
@@ -107,7 +108,7 @@ async def _api(run: Run) -> str:
             if config_map["data"].get("ca.crt") != wanted
         ]
         if stale:
-            return f"{ROOT_CA} is out of date in {len(stale)} Namespaces, e.g. {stale[0]}"
+            return f"{ROOT_CA} is out of date in {pluralize(len(stale), 'Namespace')}, e.g. {stale[0]}"
         nodes = await client.list(resources.NODES)
         if waiting := not_ready(run.spec, nodes["items"]):
             name, why = next(iter(waiting.items()))
@@ -116,7 +117,7 @@ async def _api(run: Run) -> str:
             try:
                 await client.request("GET", f"/api/v1/nodes/{host.name}/proxy/healthz", patient=False)
             except ApiError as error:
-                return f"Node {host.name}: the apiserver cannot reach its kubelet: {error}"
+                return f"Node {host.name}: the API server cannot reach its kubelet: {error}"
     return ""
 
 
@@ -127,7 +128,7 @@ async def _pods(run: Run) -> str:
     by_host = await for_each(run.spec.with_role(Role.NODE), lambda host: read_pod_credentials(run.transport(host)))
     for host, credentials in by_host.items():
         if late := with_outdated_bundle(credentials, running, wanted):
-            return f"{host}: {len(late)} Pods have an outdated CA bundle, e.g. {running[late[0]]}"
+            return f"{host}: the CA bundle is out of date in {pluralize(len(late), 'Pod')}, e.g. {running[late[0]]}"
     return ""
 
 

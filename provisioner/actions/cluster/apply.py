@@ -93,9 +93,7 @@ async def _plan(run: Run) -> tuple[Change, ...]:
                 observed, file_changes=await expect_file_changes(run, bundle.digest, requested)
             )
     plan = make_plan(run.spec, observed)
-    return (
-        (Change("Build the bundle", "build the bundle of the installed release"), *plan) if bundle is UNBUILT else plan
-    )
+    return (Change("Build the bundle", "build the installed release"), *plan) if bundle is UNBUILT else plan
 
 
 async def apply_cluster(run: Run, record: ClusterRecord) -> tuple[Change, ...]:

@@ -28,7 +28,7 @@ async def write_grafana_files(run: Run, folder: Path, days: int) -> None:
         raise HostUnreachableError(
             f"cannot get a Grafana token from cluster {home.name}",
             why=str(error),
-            next_step=f"`provision status {home.name}` shows which apiservers are reachable.",
+            next_step=f"`provision status {home.name}` shows which API servers are reachable.",
         ) from error
     server = load_kubeconfig(home.kubeconfig).servers[0]
     authority = (home.pki / "ca.crt").read_text()

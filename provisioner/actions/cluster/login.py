@@ -81,7 +81,7 @@ async def page_login(home: ClusterHome, hours: int, *, view: bool) -> Login:
         raise HostUnreachableError(
             f"cannot get a web UI token from cluster {home.name}",
             why=str(error),
-            next_step=f"`provision status {home.name}` shows which apiservers are reachable.",
+            next_step=f"`provision status {home.name}` shows which API servers are reachable.",
         ) from error
     server = load_kubeconfig(home.kubeconfig).servers[0]
     return Login(

@@ -3,6 +3,7 @@
 import dataclasses
 from collections.abc import Sequence
 
+from cluster.wording import pluralize
 from inventory.model import ClusterSpec, Role
 from provisioner.actions.etcd.restore_release import release_actions
 from provisioner.errors import InventoryError
@@ -29,8 +30,8 @@ def plan_restore(
     releasing = release_actions(spec, release, stopped=restored, serving="control-plane/start") if release else ()
     push, files, services = releasing[:1], releasing[1:2], releasing[2:]
     ready = _ids([*push, *sends])
-    stop = Action("control-plane/stop", f"stop the control plane on {len(masters)} masters", after=ready)
-    etcd_stop = Action("etcd/stop", f"stop {len(members)} etcd members", after=(stop.id,))
+    stop = Action("control-plane/stop", f"stop the control plane on {pluralize(len(masters), 'master')}", after=ready)
+    etcd_stop = Action("etcd/stop", f"stop {pluralize(len(members), 'etcd member')}", after=(stop.id,))
     swaps = [
         Action(
             f"{host.name}/restore", "replace the member's data with the snapshot", host.name, (etcd_stop.id,), change

@@ -5,6 +5,7 @@ The snapshot is then served by the release that wrote it. This rolls back upgrad
 across a minor version of etcd or Kubernetes.
 """
 
+from cluster.wording import pluralize
 from inventory.model import ClusterSpec
 from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import Action, Difference
@@ -42,7 +43,7 @@ def release_actions(spec: ClusterSpec, release: str, *, stopped: tuple[str, ...]
         serving: ID of the action after which the API serves again.
     """
     change = (Difference("release", "current", release),)
-    everywhere = f"on {len(spec.hosts)} hosts"
+    everywhere = f"on {pluralize(len(spec.hosts), 'host')}"
     return (
         Action(PUSH, f"unpack release {release} {everywhere}"),
         Action(FILES, f"install the release's files {everywhere}", after=stopped, changes=change),

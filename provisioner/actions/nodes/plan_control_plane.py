@@ -178,7 +178,7 @@ class _PlanBuilder:
         self._etcd = (self._add(f"etcd/remove {name}", f"remove {name}", "", (lead,), change),)
 
     def _serve(self, host: HostSpec, after: Sequence[str]) -> None:
-        description = "start apiserver, controller manager and scheduler"
+        description = "start the API server, controller manager and scheduler"
         self._serving.append(self._add(f"{host.name}/control-plane", description, host.name, after))
 
     def _stop(self, host: HostSpec) -> None:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import yaml
 
+from cluster.wording import are, pluralize
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from inventory.sources.placement import placed_evenly
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
@@ -76,7 +77,7 @@ def with_replaced_hosts(
     new, kept = _new_hosts(home, cluster.spec, wider, leaving)
     if len(new) != len(old):
         raise InventoryError(
-            f"{len(old)} hosts are to be replaced, {len(new)} are new",
+            f"{pluralize(len(old), 'host')} {are(len(old))} to be replaced, {len(new)} {are(len(new))} new",
             why=f"{wider.inventory_name} lists {', '.join(host.name for host in new) or 'no new host'}",
             next_step="List one new host for each that is replaced.",
         )

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import NotFound
+from cluster.wording import pluralize
 from inventory.model import HostSpec
 from provisioner.actions.action_log import admin_client, log_actions
 from provisioner.actions.etcd.snapshot import take_snapshot
@@ -81,7 +82,7 @@ async def update_os(
         work = _UpdateSteps(run, client, locks, states, drain_timeout)
         with (
             run.progress.phase("Update the operating system"),
-            ledger.running(f"update packages on {len(states)} hosts"),
+            ledger.running(f"update packages on {pluralize(len(states), 'host')}"),
         ):
             await execute_plan(plan, work.steps(), ledger, on_entry=log_actions(run))
     return plan

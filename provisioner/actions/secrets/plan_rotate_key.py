@@ -63,5 +63,5 @@ def _rollout_actions(step: str, now: Sequence[str], following: Sequence[str], re
     return [
         Action(f"{step}/key", f"store the keys {', '.join(reported)}; the first one encrypts", changes=changes),
         Action(f"{step}/files", "write the encryption configuration on every master"),
-        Action(f"{step}/gate", "wait until every apiserver has loaded it"),
+        Action(f"{step}/gate", "wait until every API server has loaded it"),
     ]

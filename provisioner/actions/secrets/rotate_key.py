@@ -196,7 +196,7 @@ async def _wait_read(run: Run, host: HostSpec, wanted: str) -> None:
     async with aiohttp.ClientSession(timeout=_ONE_TRY) as session:
         if why := await still_pending(pending_reason, RELOAD_TIMEOUT, again=0.5):
             raise ProvisionError(
-                f"the apiserver has not loaded the encryption configuration after {RELOAD_TIMEOUT:g} s",
+                f"the API server has not loaded the encryption configuration after {RELOAD_TIMEOUT:g} s",
                 why=why,
                 host=host.name,
                 next_step="Read `journalctl -u kube-apiserver` on the host, correct the cause, then run again.",

@@ -1,5 +1,6 @@
 """Format a ClusterStatus as lines of text. Pure."""
 
+from cluster.wording import pluralize
 from inventory.model import Role
 from provisioner.actions.status.read import ClusterStatus, HostStatus
 from provisioner.machines.base import MachineState
@@ -94,7 +95,7 @@ def _row(host: HostStatus) -> tuple[str, ...]:
         "-" if not host.apiserver else "ready" if host.apiserver == "ready" else "not ready",
         "-" if not host.node else "Ready" if host.node == "Ready" else "NotReady",
         host.release or "-",
-        f"{days:.0f} days" if days is not None else "none",
+        pluralize(round(days), "day") if days is not None else "none",
     )
 
 
@@ -107,7 +108,7 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
     if host.idle_units:
         remarks.append(f"not running{since}: {', '.join(host.idle_units)}. {_restart_advice(status)}")
     elif host.apiserver not in ("", "ready"):
-        remarks.append(f"apiserver: {host.apiserver}. {_diagnosis_advice(status)}")
+        remarks.append(f"API server: {host.apiserver}. {_diagnosis_advice(status)}")
     if host.etcd == "unhealthy" and "etcd" not in host.idle_units:
         remarks.append(f"the etcd member is not healthy. See `{_command(status, 'etcd status')}` for details.")
     remarks += _certificates(status, host)

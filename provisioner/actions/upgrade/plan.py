@@ -134,7 +134,7 @@ def gate_text(host: HostSpec) -> str:
     if host.has(Role.ETCD):
         parts.append("its etcd member is healthy")
     if host.serves_api:
-        parts.append("its apiserver is ready")
+        parts.append("its API server is ready")
     if host.has(Role.FEDERATION):
         parts.append("its controller manager is healthy and its name server responds")
     if host.has(Role.NODE):

@@ -176,6 +176,16 @@ def test_destroy_does_not_prompt_in_scripts(home: pathlib.Path, monkeypatch: pyt
     assert taken == ["dev", "dev"]
 
 
+@pytest.mark.parametrize(("count", "message"), [(1, "1 snapshot and its keys"), (2, "2 snapshots and their keys")])
+def test_destroy_counts_the_remaining_snapshots(home: pathlib.Path, count: int, message: str) -> None:
+    cluster = ClusterHome(home, "dev")
+    cluster.snapshots.mkdir(parents=True)
+    for revision in range(count):
+        (cluster.snapshots / f"dev-20260101T000000Z-{revision}.snapshot").touch()
+
+    assert lifecycle._remaining_snapshots_note(cluster).startswith(f" {message} remain in {cluster.path}. ")
+
+
 def test_lock_holder_is_reported_with_its_command(home: pathlib.Path) -> None:
     cluster_home = ClusterHome(home, "dev")
 

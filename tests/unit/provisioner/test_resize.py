@@ -98,7 +98,7 @@ def test_explicit_roles_apply_and_the_replaced_host_may_be_omitted(tmp_path: pat
     with pytest.raises(InventoryError, match="m1 would be removed"):
         with_new_hosts(home, cluster_of(home), None, file)
     file.write_text(listed(*MASTERS[:3], WORKER))
-    with pytest.raises(InventoryError, match="1 hosts are to be replaced, 0 are new"):
+    with pytest.raises(InventoryError, match="1 host is to be replaced, 0 are new"):
         with_replaced_hosts(home, cluster_of(home), old, file)
 
 
