@@ -40,15 +40,15 @@ async def test_drain_waits_for_running_and_new_requests() -> None:
 
 async def test_ended_and_ended_with_record_the_same_metrics() -> None:
     target = route("GET", "/api/v1/nodes/a", "")
-    one, other = RequestMetrics(), RequestMetrics()
-    InFlight(one, 1, 1).ended(target, 200, 0.01)
+    first, other = RequestMetrics(), RequestMetrics()
+    InFlight(first, 1, 1).ended(target, 200, 0.01)
     InFlight(other, 1, 1).ended_with(target, 200)(0.01)
 
     def reported(metrics: RequestMetrics) -> list[str]:
         return [line for line in metrics.render().splitlines() if line.startswith("apiserver_request")]
 
-    assert reported(one) == reported(other)
-    assert any("apiserver_request_total" in line for line in reported(one))
+    assert reported(first) == reported(other)
+    assert any("apiserver_request_total" in line for line in reported(first))
 
 
 async def test_sli_histogram_has_all_buckets_and_duration_histogram_has_few() -> None:

@@ -22,11 +22,11 @@ INDEXES = st.sets(st.integers(0, 20))
 
 @given(INDEXES, INDEXES, st.integers(0, 25))
 def test_index_set_behaves_like_a_set(first: set[int], second: set[int], stop: int) -> None:
-    one, other = IndexSet().with_indexes(first), IndexSet().with_indexes(second)
-    assert list(one | other) == sorted(first | second)
-    assert (len(one), one.count_common(other), stop in one) == (len(first), len(first & second), stop in first)
-    assert list(one.missing(stop)) == sorted(set(range(stop)) - first)
-    assert set(parse_indexes(format_indexes(one), stop)) == {index for index in first if index < stop}
+    left, other = IndexSet().with_indexes(first), IndexSet().with_indexes(second)
+    assert list(left | other) == sorted(first | second)
+    assert (len(left), left.count_common(other), stop in left) == (len(first), len(first & second), stop in first)
+    assert list(left.missing(stop)) == sorted(set(range(stop)) - first)
+    assert set(parse_indexes(format_indexes(left), stop)) == {index for index in first if index < stop}
 
 
 @given(st.text("0129,-x²"))

@@ -133,13 +133,15 @@ def test_each_subset_and_family_has_its_slice() -> None:
 
 
 def test_ports_with_the_same_addresses_share_a_slice() -> None:
-    one, two = {"name": "a", "port": 80}, {"name": "b", "port": 81}
+    first_port, two = {"name": "a", "port": 80}, {"name": "b", "port": 81}
     here, existing = {"ip": "10.0.0.1"}, {"ip": "10.0.0.2"}
 
-    together, *rest = mirrored(endpoints({"addresses": [here], "ports": [one]}, {"addresses": [here], "ports": [two]}))[
-        0
-    ]
-    apart = mirrored(endpoints({"addresses": [here], "ports": [one]}, {"addresses": [existing], "ports": [two]}))[0]
+    together, *rest = mirrored(
+        endpoints({"addresses": [here], "ports": [first_port]}, {"addresses": [here], "ports": [two]})
+    )[0]
+    apart = mirrored(
+        endpoints({"addresses": [here], "ports": [first_port]}, {"addresses": [existing], "ports": [two]})
+    )[0]
 
     assert [port["port"] for port in together["ports"]] == [80, 81]
     assert rest == []

@@ -21,12 +21,16 @@ def made(name: str, kind: str, **spec: Any) -> dict[str, Any]:
 
 
 def endpoints(cluster: str, *addresses: str, hostname: str = "", ready: bool = True) -> dict[str, Any]:
-    one = {"addresses": list(addresses), "conditions": {"ready": ready}, **({"hostname": hostname} if hostname else {})}
+    endpoint = {
+        "addresses": list(addresses),
+        "conditions": {"ready": ready},
+        **({"hostname": hostname} if hostname else {}),
+    }
     labels = {"multicluster.kubernetes.io/source-cluster": cluster}
     return {
         "metadata": {"labels": labels},
         "ports": [{"name": "http", "protocol": "TCP", "port": 8080}],
-        "endpoints": [one],
+        "endpoints": [endpoint],
     }
 
 
@@ -55,7 +59,7 @@ def answers(zone: Zone, name: str, rtype: str = "A") -> list[str] | None:
     answer = zone.answer(query.name, query.type, query.key)
     assert answer is not None
     read = dns.message.from_wire(answer.message(query.identity, query_flags(query), query.question, query.opt))
-    return None if read.rcode() else sorted(one.to_text() for rrset in read.answer for one in rrset)
+    return None if read.rcode() else sorted(record.to_text() for rrset in read.answer for record in rrset)
 
 
 @pytest.mark.parametrize(

@@ -61,14 +61,16 @@ def test_a_line_cannot_contain_a_line_break() -> None:
 
 def test_parsed_addresses_contain_only_address_characters() -> None:
     service = {"spec": {"ports": [{"port": 80}]}}
-    found: list[str] = []
+    parsed: list[str] = []
     for text in texts():
         with contextlib.suppress(ValueError):
-            found += values.networks(text)
-        one = {"ports": [{"port": 80}], "endpoints": [{"addresses": [text]}]}
-        found += [each.address for each in endpoints_of(ServicePort("a", "b", "80"), service, [one])]
-    assert found
-    assert [text for text in found if not re.fullmatch(r"[0-9a-f:./]+", text)] == []
+            parsed += values.networks(text)
+        endpoint_slice = {"ports": [{"port": 80}], "endpoints": [{"addresses": [text]}]}
+        parsed += [
+            endpoint.address for endpoint in endpoints_of(ServicePort("a", "b", "80"), service, [endpoint_slice])
+        ]
+    assert parsed
+    assert [text for text in parsed if not re.fullmatch(r"[0-9a-f:./]+", text)] == []
 
 
 def test_generated_ingress_never_changes_the_configuration_of_another() -> None:

@@ -29,7 +29,7 @@ def test_too_long_hostname_is_rejected():
 
 
 @pytest.mark.parametrize(
-    ("mount", "supported", "found"),
+    ("mount", "supported", "expected"),
     [
         ({}, True, False),
         ({"readOnly": True, "recursiveReadOnly": "IfPossible"}, True, True),
@@ -38,11 +38,11 @@ def test_too_long_hostname_is_rejected():
         ({"recursiveReadOnly": "Enabled"}, True, "it is not read-only"),
     ],
 )
-def test_recursive_read_only(mount, supported, found):
-    if isinstance(found, bool):
-        assert is_recursive({"name": "data", **mount}, supported) is found
+def test_recursive_read_only(mount, supported, expected):
+    if isinstance(expected, bool):
+        assert is_recursive({"name": "data", **mount}, supported) is expected
     else:
-        with pytest.raises(VolumeError, match=found):
+        with pytest.raises(VolumeError, match=expected):
             is_recursive({"name": "data", **mount}, supported)
 
 

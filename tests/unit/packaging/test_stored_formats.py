@@ -35,9 +35,9 @@ RECORD = ClusterRecord(provider="local", nodes=2)
 @pytest.fixture
 def home(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> ClusterHome:
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
-    found = ClusterHome(tmp_path, "dev")
-    found.write_record(RECORD)
-    return found
+    cluster_home = ClusterHome(tmp_path, "dev")
+    cluster_home.write_record(RECORD)
+    return cluster_home
 
 
 def write_all(home: ClusterHome) -> dict[str, Callable[[], Any]]:

@@ -44,7 +44,7 @@ def test_host_output_is_parsed_and_unrelated_files_are_ignored() -> None:
 
 
 @pytest.mark.parametrize(
-    ("found", "said", "warnings"),
+    ("snapshots", "said", "warnings"),
     [
         ({"a": has(50, 5), "b": has(20)}, "5 minutes old: revision 995, on a", []),
         ({"a": has(50), "b": has(46)}, "46 minutes old", ["no host has taken a snapshot for 46 minutes"]),
@@ -56,9 +56,9 @@ def test_host_output_is_parsed_and_unrelated_files_are_ignored() -> None:
     ],
 )
 def test_age_of_the_newest_snapshot_is_reported(
-    found: dict[str, HostSnapshots], said: str, warnings: list[str]
+    snapshots: dict[str, HostSnapshots], said: str, warnings: list[str]
 ) -> None:
-    reported = freshness(found, 15, NOW)
+    reported = freshness(snapshots, 15, NOW)
     assert said in reported.said
     assert len(reported.warnings) == len(warnings)
     assert all(part in warning for part, warning in zip(warnings, reported.warnings, strict=True))

@@ -112,8 +112,8 @@ def test_plan_lists_its_changes_and_is_deterministic() -> None:
 
 
 def test_replacing_a_worker_affects_no_other_host() -> None:
-    one, other = host("w1", WORKER), host("w2", WORKER)
-    requested = ControlPlaneChange("nodes replace", spec(host("m0"), one), spec(host("m0"), other), (other,), (one,))
+    old, other = host("w1", WORKER), host("w2", WORKER)
+    requested = ControlPlaneChange("nodes replace", spec(host("m0"), old), spec(host("m0"), other), (other,), (old,))
 
     plan = plan_change(requested, ())
 

@@ -192,10 +192,10 @@ def test_files_and_services_of_an_installed_host_are_not_leftovers(spec: Cluster
 
 
 def test_cloned_hosts_are_found(spec: ClusterSpec) -> None:
-    one, other = subject(spec, 0), subject(spec, 1)
-    same: dict[str, Any] = {key: one.examined[key] for key in ("machine_id", "product_uuid", "hostname", "devices")}
+    first, other = subject(spec, 0), subject(spec, 1)
+    same: dict[str, Any] = {key: first.examined[key] for key in ("machine_id", "product_uuid", "hostname", "devices")}
     copied = dataclasses.replace(other, examined=Examined({**other.examined.data, **same}))
-    checks = {result.check for result in run_checks(Fleet(spec, (one, copied)))}
+    checks = {result.check for result in run_checks(Fleet(spec, (first, copied)))}
     assert checks == {"fleet.machine-id", "fleet.product-uuid", "fleet.mac", "fleet.hostnames"}
 
 

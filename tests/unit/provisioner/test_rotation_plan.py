@@ -14,7 +14,7 @@ TRUST, SIGN, DROP, RETIRE = Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.RETIRE
 
 
 @pytest.mark.parametrize(
-    ("found", "until", "ahead"),
+    ("progress", "until", "ahead"),
     [
         (Progress(), None, (TRUST, SIGN, DROP)),
         (Progress(), TRUST, (TRUST,)),
@@ -29,8 +29,8 @@ TRUST, SIGN, DROP, RETIRE = Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.RETIRE
         (Progress(RETIRE, whole=False), None, (RETIRE,)),
     ],
 )
-def test_remaining_stages(found: Progress, until: Stage | None, ahead: tuple[Stage, ...]) -> None:
-    assert stages_ahead(found, until) == ahead
+def test_remaining_stages(progress: Progress, until: Stage | None, ahead: tuple[Stage, ...]) -> None:
+    assert stages_ahead(progress, until) == ahead
 
 
 def test_expired_ca_does_not_wait_for_tokens_of_the_previous_rotation() -> None:
@@ -40,7 +40,7 @@ def test_expired_ca_does_not_wait_for_tokens_of_the_previous_rotation() -> None:
 
 
 @pytest.mark.parametrize(
-    ("found", "target"),
+    ("progress", "target"),
     [
         (Progress(TRUST, whole=False), Stage.START),
         (Progress(SIGN), TRUST),
@@ -50,14 +50,14 @@ def test_expired_ca_does_not_wait_for_tokens_of_the_previous_rotation() -> None:
         (Progress(Stage.START, whole=False, back=True), Stage.START),
     ],
 )
-def test_rollback_reverts_one_stage_and_can_be_resumed(found: Progress, target: Stage) -> None:
-    assert stage_before(found) is target
+def test_rollback_reverts_one_stage_and_can_be_resumed(progress: Progress, target: Stage) -> None:
+    assert stage_before(progress) is target
 
 
-@pytest.mark.parametrize("found", [Progress(), Progress(RETIRE, whole=False)])
-def test_impossible_rollback_is_rejected(found: Progress) -> None:
+@pytest.mark.parametrize("progress", [Progress(), Progress(RETIRE, whole=False)])
+def test_impossible_rollback_is_rejected(progress: Progress) -> None:
     with pytest.raises(InventoryError):
-        stage_before(found)
+        stage_before(progress)
 
 
 def test_past_stage_is_rejected() -> None:
@@ -72,8 +72,8 @@ def test_etcd_members_restart_one_at_a_time_when_trusted_cas_change() -> None:
     assert [action.id for action in restarts] == [
         f"{stage}/etcd dev-{number}" for stage in (TRUST, DROP) for number in (1, 2, 3)
     ]
-    for one, other in itertools.pairwise(restarts[:3]):
-        assert other.after == (one.id,)
+    for earlier, other in itertools.pairwise(restarts[:3]):
+        assert other.after == (earlier.id,)
     gates = [action.id for action in plan if action.id.endswith("/gate")]
     assert gates == ["trust/gate", "sign/gate", "drop/gate"]
     assert all(action.after for action in list(plan)[1:])

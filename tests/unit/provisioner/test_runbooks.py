@@ -64,13 +64,13 @@ def page(text: str = PAGE, word: str = "new") -> Runbook:
 
 
 def test_runbook_is_parsed() -> None:
-    found = page()
-    assert found.title == "A file is gone"
-    assert found.needs == {"PLACE": "the folder, with or without a slash", "NAME": ""}
-    assert [block.purpose for block in found.mitigation] == [Purpose.PROBE, Purpose.ROLLBACK, Purpose.DO, Purpose.GATE]
-    assert found.mitigation[1].about == "Make it again."
-    assert found.mitigation[3].timeout == 1
-    assert found.rehearsed_by == ("tests/unit/provisioner/test_runbooks.py::test_nothing",)
+    parsed = page()
+    assert parsed.title == "A file is gone"
+    assert parsed.needs == {"PLACE": "the folder, with or without a slash", "NAME": ""}
+    assert [block.purpose for block in parsed.mitigation] == [Purpose.PROBE, Purpose.ROLLBACK, Purpose.DO, Purpose.GATE]
+    assert parsed.mitigation[1].about == "Make it again."
+    assert parsed.mitigation[3].timeout == 1
+    assert parsed.rehearsed_by == ("tests/unit/provisioner/test_runbooks.py::test_nothing",)
 
 
 @pytest.mark.parametrize(
@@ -189,8 +189,8 @@ async def test_values_are_not_executed_as_commands(tmp_path: pathlib.Path) -> No
 
 @pytest.mark.parametrize("name", runbook_names())
 def test_every_bundled_runbook_is_valid_and_its_tests_exist(name: str) -> None:
-    found = runbook(name)
-    for test in found.rehearsed_by:
+    parsed = runbook(name)
+    for test in parsed.rehearsed_by:
         path, _, function = test.partition("::")
         assert (ROOT / path).exists(), f"{name} is rehearsed by {path}, which does not exist"
         assert not function or f"def {function}(" in (ROOT / path).read_text(), f"{path} has no {function}"

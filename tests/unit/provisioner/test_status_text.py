@@ -39,11 +39,11 @@ def test_stopped_machine_is_reported_with_its_fix(kind: str, roles: list[str], w
     lines = status_lines(ClusterStatus("c", kind, "local", False, [], [host]))
 
     [line] = [line for line in lines if line.startswith("c-1: the machine is stopped. ")]
-    assert all(each in line for each in words)
+    assert all(word in line for word in words)
 
 
 def said(home: ClusterHome, **known: Any) -> list[str]:
-    return [one.said for one in unfinished_work(home, **known)]
+    return [entry.said for entry in unfinished_work(home, **known)]
 
 
 def test_unfinished_operations_are_listed_with_their_resume_command(tmp_path: pathlib.Path) -> None:
@@ -96,8 +96,8 @@ def test_killed_run_is_reported_until_the_same_command_succeeds(
     assert said(home) == [
         f"A run to {what} did not finish, started 2026-01-02 03:04 UTC: `provision {typed}` resumes it."
     ]
-    [one] = unfinished_work(home)
-    assert (one.command, one.since) == (f"provision {typed}", "2026-01-02T03:04:00+00:00")
+    [entry] = unfinished_work(home)
+    assert (entry.command, entry.since) == (f"provision {typed}", "2026-01-02T03:04:00+00:00")
 
     with Ledger(home.ledger, verb).running(what):
         pass

@@ -82,11 +82,11 @@ def test_exported_bundle_can_be_imported(tmp_path: pathlib.Path) -> None:
     bundle = a_bundle(tmp_path)
     export_bundle(bundle, tmp_path / "file")
 
-    found = import_bundle(tmp_path / "file", tmp_path / "cache")
+    release = import_bundle(tmp_path / "file", tmp_path / "cache")
 
-    assert (found.digest, found.archive(AMD64).read_bytes()) == (bundle.digest, bundle.archive(AMD64).read_bytes())
-    assert found.versions.kubernetes == "1.37.1"
-    assert imported(tmp_path / "cache", bundle.digest) == found
+    assert (release.digest, release.archive(AMD64).read_bytes()) == (bundle.digest, bundle.archive(AMD64).read_bytes())
+    assert release.versions.kubernetes == "1.37.1"
+    assert imported(tmp_path / "cache", bundle.digest) == release
     assert imported(tmp_path / "cache", "other") is None
 
 

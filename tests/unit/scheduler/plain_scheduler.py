@@ -40,7 +40,7 @@ class Plain:
 
     def _domains(self, pod: PodInfo, spread: Spread, keys, gone=frozenset()) -> Counter:
         """Count the matching Pods per topology value, including zeros, over the eligible Nodes."""
-        found: Counter = Counter()
+        counts: Counter = Counter()
         for node in self.state.ready.values():
             if any(key not in node.labels for key in keys) or spread.topology_key not in node.labels:
                 continue
@@ -49,14 +49,14 @@ class Plain:
                 continue
             if spread.honor_taints and any(t["effect"] != "PreferNoSchedule" for t in node.taints):
                 continue  # no Pod in these tests has tolerations
-            found[node.labels[spread.topology_key]] += sum(
+            counts[node.labels[spread.topology_key]] += sum(
                 other.key.namespace == pod.key.namespace
                 and not other.terminating
                 and spread.selector.matches(other.labels)
                 for uid, other in node.pods.items()
                 if uid not in gone
             )
-        return found
+        return counts
 
     def reasons(self, pod: PodInfo, node: NodeInfo, gone=frozenset()) -> tuple[str, ...]:
         """Return why the Node rejects the Pod if the Pods in `gone` were removed; empty if it fits."""
@@ -96,21 +96,21 @@ class Plain:
     def totals(self, pod: PodInfo) -> dict[str, int]:
         """Return the score of every feasible Node."""
         nodes = [node for node in self.state.ready.values() if not self.reasons(pod, node)]
-        found = {node.name: scores.own_points(pod.shape, node, DEFAULT_PROFILE) for node in nodes}
+        points = {node.name: scores.own_points(pod.shape, node, DEFAULT_PROFILE) for node in nodes}
         disliked = {node.name: sum(t["effect"] == "PreferNoSchedule" for t in node.taints) for node in nodes}
         near = {node.name: self._affinity(pod, node) for node in nodes}
         crowds = self._crowds(pod, nodes)
         for node in nodes:
             name = node.name
             most = max(disliked.values())
-            found[name] += 3 * (100 - (100 * disliked[name] // most if most else 0))
+            points[name] += 3 * (100 - (100 * disliked[name] // most if most else 0))
             low, high = min(near.values()), max(near.values())
-            found[name] += 2 * (int(100 * ((near[name] - low) / (high - low))) if high > low else 0)
+            points[name] += 2 * (int(100 * ((near[name] - low) / (high - low))) if high > low else 0)
             known = [crowd for crowd in crowds.values() if crowd is not None]
             if name in crowds and crowds[name] is not None:
                 top, least = max(known), min(known)
-                found[name] += 2 * (100 * (top + least - crowds[name]) // top if top else 100)
-        return found
+                points[name] += 2 * (100 * (top + least - crowds[name]) // top if top else 100)
+        return points
 
     def _affinity(self, pod: PodInfo, node: NodeInfo) -> int:
         total = 0
@@ -129,7 +129,7 @@ class Plain:
             return {}
         keys = [s.topology_key for s in soft] if pod.shape.spreads else []
         counted = [node for node in nodes if all(key in node.labels for key in keys)]
-        found: dict[str, int | None] = {node.name: None for node in nodes}
+        crowds: dict[str, int | None] = {node.name: None for node in nodes}
         for node in counted:
             total = 0.0
             for spread in soft:
@@ -140,8 +140,8 @@ class Plain:
                 if spread.topology_key in node.labels:
                     domains = self._domains(pod, spread, keys)
                     total += domains[node.labels[spread.topology_key]] * math.log(size + 2) + spread.max_skew - 1
-            found[node.name] = math.floor(total + 0.5)
-        return found
+            crowds[node.name] = math.floor(total + 0.5)
+        return crowds
 
 
 def _bound_pods(state):

@@ -54,10 +54,10 @@ def test_watcher_receives_changes_until_it_stops() -> None:
 
 def test_similar_objects_share_kind_and_labels() -> None:
     value = b'{"kind":"Pod","apiVersion":"v1","metadata":{"name":"%s","namespace":"n","labels":{"app":"web"}}}'
-    one, other = Entry(value % b"a", 2), Entry(value % b"b", 3)
-    assert one.labels is other.labels
-    assert one.labels == {"app": "web"}
-    assert one.kind is other.kind
+    first, other = Entry(value % b"a", 2), Entry(value % b"b", 3)
+    assert first.labels is other.labels
+    assert first.labels == {"app": "web"}
+    assert first.kind is other.kind
 
 
 def _snapshot(change: Change) -> object:

@@ -71,7 +71,7 @@ def test_zone_shares_are_proportional_to_cpu(nodes: list[Object], shares: dict[s
 
 
 @pytest.mark.parametrize(
-    ("zones", "shares", "found"),
+    ("zones", "shares", "expected"),
     [
         ("ab", {"a": 0.45, "b": 0.55}, {"a": 1, "b": 1}),
         ("aa", {"a": 0.5, "b": 0.5}, {"a": 1, "b": 1}),
@@ -79,12 +79,12 @@ def test_zone_shares_are_proportional_to_cpu(nodes: list[Object], shares: dict[s
         ("aaaaabbccc", {"a": 0.35, "b": 0.35, "c": 0.3}, {"a": 4, "b": 3, "c": 3}),
     ],
 )
-def test_ready_endpoints_are_allocated_by_cpu(zones: str, shares: dict[str, float], found: dict[str, int]) -> None:
+def test_ready_endpoints_are_allocated_by_cpu(zones: str, shares: dict[str, float], expected: dict[str, int]) -> None:
     backends = [backend(number, zone) for number, zone in enumerate(zones)] + [backend(99, "a", ready=False)]
 
     reported = allocate_zones(backends, shares, {})
 
-    assert Counter(reported.values()) == found
+    assert Counter(reported.values()) == expected
     assert allocate_zones(backends, shares, reported) == reported
 
 

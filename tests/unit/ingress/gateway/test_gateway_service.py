@@ -33,7 +33,8 @@ def served(service: Object, address: str = "") -> Object:
 
 def places(services: list[Object]) -> dict[str, dict[int, int]]:
     return {
-        one["metadata"]["name"]: {port["port"]: port["targetPort"] for port in one["spec"]["ports"]} for one in services
+        service["metadata"]["name"]: {port["port"]: port["targetPort"] for port in service["spec"]["ports"]}
+        for service in services
     }
 
 
@@ -92,17 +93,17 @@ def test_service_of_unmanaged_gateway_is_stale() -> None:
 def test_node_slice_has_the_service_ports() -> None:
     (service,) = desired_services(Cluster(gateway("a", 80)).translated().gateways, {})
     service["metadata"]["uid"] = "1"
-    found = slice_of_node(service, "node-1", "192.0.2.1", ready=True)
+    endpoint_slice = slice_of_node(service, "node-1", "192.0.2.1", ready=True)
     second = slice_of_node(service, "node-1", "2001:db8::1", ready=True)
     assert (second["addressType"], second["endpoints"][0]["addresses"]) == ("IPv6", ["2001:db8::1"])
-    assert second["metadata"]["name"] != found["metadata"]["name"]
-    assert found["ports"] == [{"name": "port-80", "port": GATEWAY_PORTS.start, "protocol": "TCP"}]
-    assert found["endpoints"][0]["nodeName"] == "node-1"
+    assert second["metadata"]["name"] != endpoint_slice["metadata"]["name"]
+    assert endpoint_slice["ports"] == [{"name": "port-80", "port": GATEWAY_PORTS.start, "protocol": "TCP"}]
+    assert endpoint_slice["endpoints"][0]["nodeName"] == "node-1"
 
 
 def test_only_services_of_existing_gateways_with_their_own_ports_are_believed() -> None:
     translated = Cluster(gateway("a", 80) + gateway("b", 80)).translated().gateways
-    gateways = [one.gateway for one in translated]
+    gateways = [entry.gateway for entry in translated]
     first, second = desired_services(translated, {})
     assert verified_services([first, second], gateways) == [first, second]
     for target in (10256, "http", GATEWAY_PORTS.start):

@@ -31,7 +31,7 @@ def test_which_devices_a_container_gets(healthy, in_use, reusable, preferred, ch
 
 
 @pytest.mark.parametrize(
-    ("count", "places", "free", "reusable", "found"),
+    ("count", "places", "free", "reusable", "expected"),
     [
         (1, {"a": (), "b": ()}, "ab", "", None),
         (1, {"a": {0}, "b": {1}}, "ab", "", [({0}, True), ({1}, True), ({0, 1}, False)]),
@@ -42,11 +42,11 @@ def test_which_devices_a_container_gets(healthy, in_use, reusable, preferred, ch
         (2, {"a": {0}, "b": {1}}, "b", "", []),
     ],
 )
-def test_device_topology_hints(count, places, free, reusable, found):
+def test_device_topology_hints(count, places, free, reusable, expected):
     hints = device_hints(
         count, {name: frozenset(at) for name, at in places.items()}, frozenset(free), frozenset(reusable)
     )
-    assert hints == found
+    assert hints == expected
 
 
 def pod(uid):

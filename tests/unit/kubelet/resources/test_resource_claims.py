@@ -27,7 +27,7 @@ def pod(requested, statuses=()):
 
 
 @pytest.mark.parametrize(
-    ("wanted", "statuses", "found", "message"),
+    ("wanted", "statuses", "stored", "message"),
     [
         ({"resourceClaimName": "gpu"}, [], None, "fetch ResourceClaim gpu: .* not found"),
         ({"resourceClaimName": "gpu"}, [], claim({}), "is not allowed to use ResourceClaim gpu"),
@@ -41,9 +41,9 @@ def pod(requested, statuses=()):
         ),
     ],
 )
-def test_no_pod_starts_without_the_device_it_claims(wanted, statuses, found, message):
+def test_no_pod_starts_without_the_device_it_claims(wanted, statuses, stored, message):
     with pytest.raises(DevicesMissing, match=message):
-        [drivers_of(POD, found, requested) for requested in claim_names(pod(wanted, statuses))]
+        [drivers_of(POD, stored, requested) for requested in claim_names(pod(wanted, statuses))]
 
 
 def test_the_drivers_of_a_claim_are_those_of_its_devices():

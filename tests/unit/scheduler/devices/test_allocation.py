@@ -62,7 +62,7 @@ APART = {"constraints": [{"distinctAttribute": f"{DRIVER}/numa"}]}
 
 
 @pytest.mark.parametrize(
-    ("claims", "in_use", "found"),
+    ("claims", "in_use", "expected"),
     [
         ([claim(exactly())], "", ["a=g0"]),
         ([claim(exactly())], "g0 g1", ["a=g2"]),
@@ -101,13 +101,13 @@ APART = {"constraints": [{"distinctAttribute": f"{DRIVER}/numa"}]}
     ],
 )
 def test_claims_are_allocated_completely_or_not_at_all(
-    claims: list[Object], in_use: str, found: list[str] | None
+    claims: list[Object], in_use: str, expected: list[str] | None
 ) -> None:
-    assert given(allocate(FOUR, *claims, in_use=in_use)) == found
+    assert given(allocate(FOUR, *claims, in_use=in_use)) == expected
 
 
 @pytest.mark.parametrize(
-    ("slices", "found"),
+    ("slices", "expected"),
     [
         ([sliced(device("g0"), pool="n2")], None),
         ([sliced(device("g0"), pool="n2", allNodes=True)], ["a=g0"]),
@@ -120,8 +120,8 @@ def test_claims_are_allocated_completely_or_not_at_all(
         ([sliced(device("g0", nodeName="n2"), device("g1", nodeName="n1"), perDeviceNodeSelection=True)], ["a=g1"]),
     ],
 )
-def test_only_current_reachable_devices_are_allocated(slices: list[Object], found: list[str] | None) -> None:
-    assert given(allocate(slices, claim(exactly()))) == found
+def test_only_current_reachable_devices_are_allocated(slices: list[Object], expected: list[str] | None) -> None:
+    assert given(allocate(slices, claim(exactly()))) == expected
 
 
 def test_a_pool_of_a_zone_binds_the_pod_to_that_zone() -> None:
