@@ -126,8 +126,7 @@ async def _response(url: Url, request: bytes, deadline: float | None) -> AsyncIt
         try:
             async with asyncio.timeout_at(deadline):
                 stream, writer = await _connect(url)
-                stack.callback(writer.transport.abort)  # does not wait for the server's part of a TLS shutdown
-                stack.callback(writer.close)
+                stack.callback(_disconnect, writer)
                 writer.write(request)
                 reader = ResponseReader(stream)
                 head = await reader.head()
@@ -141,6 +140,13 @@ async def _response(url: Url, request: bytes, deadline: float | None) -> AsyncIt
         except OSError as error:
             raise HttpFailed(url, f"read tcp {url.authority}: read: {why(error)}") from error
         yield head, reader
+
+
+def _disconnect(writer: asyncio.StreamWriter) -> None:
+    """Close the connection without waiting for the server's part of a TLS shutdown."""
+    if not writer.is_closing():  # asyncio cannot abort a TLS transport that was closed twice
+        writer.close()
+    writer.transport.abort()
 
 
 async def _connect(url: Url) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
