@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
-from tests.compare.differences import Report, compare, load_accepted
+from tests.compare.differences import Report, compare, load_accepted, matches
 from tests.compare.recordings import recorded
-from tests.compare.suite import Observations, Scenario, Suite, observe
+from tests.compare.suite import ComparisonError, Observations, Scenario, Suite, observe
 
 
 async def compare_with(upstream: Observations, suite: Suite, scenarios: Sequence[Scenario]) -> Report:
@@ -13,6 +13,25 @@ async def compare_with(upstream: Observations, suite: Suite, scenarios: Sequence
     return compare(
         upstream, hanse, accepted, [scenario.name for scenario in suite.scenarios() if scenario.name not in hanse]
     )
+
+
+def sample(suite: Suite, patterns: Sequence[str]) -> list[Scenario]:
+    """
+    Return the scenarios whose names match a pattern, for a replay that is short enough for `make test`.
+
+    Raises ComparisonError if a pattern matches nothing, or if a group (a name up to its first slash) is left out.
+    """
+    scenarios = suite.scenarios()
+    selected = [scenario for scenario in scenarios if any(matches(pattern, scenario.name) for pattern in patterns)]
+    if unused := [pattern for pattern in patterns if not any(matches(pattern, scenario.name) for scenario in selected)]:
+        raise ComparisonError(f"the suite {suite.name} has no scenario {', '.join(unused)}")
+    if missing := _groups(scenarios) - _groups(selected):
+        raise ComparisonError(f"add a scenario of {', '.join(sorted(missing))} to the sample of the suite {suite.name}")
+    return selected
+
+
+def _groups(scenarios: Sequence[Scenario]) -> set[str]:
+    return {scenario.name.partition("/")[0] for scenario in scenarios}
 
 
 async def assert_replays(suite: Suite, scenarios: Sequence[Scenario] | None = None) -> None:

@@ -1,5 +1,7 @@
 """The list of histories. A history's name is its seed."""
 
+import re
+
 from tests.compare.controllers import dependent_histories, job_histories, workload_histories
 from tests.compare.controllers.history import History
 from tests.compare.suite import Scenario
@@ -26,3 +28,21 @@ _FAMILIES = (
 
 def histories() -> list[Scenario]:
     return [make(History(family, seed)) for family, make, count in _FAMILIES for seed in range(count)]
+
+
+def covering_histories() -> list[Scenario]:
+    """Return a few histories of each family that together have every kind of step that the family has."""
+    selected = []
+    for family, make, count in _FAMILIES:
+        candidates = [make(History(family, seed)) for seed in range(count)]
+        missing = set().union(*map(_kinds_of_steps, candidates))
+        while missing:
+            selected.append(
+                max(candidates, key=lambda history, missing=missing: len(_kinds_of_steps(history) & missing))
+            )
+            missing -= _kinds_of_steps(selected[-1])
+    return selected
+
+
+def _kinds_of_steps(history: Scenario) -> set[str]:
+    return {re.sub(r"\d+", "", step["title"]) for step in history.input["steps"]}

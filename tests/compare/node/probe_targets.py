@@ -50,6 +50,11 @@ class HttpTarget:
                 await reader.read()
 
 
+def request_lines(request: str) -> list[str]:
+    """Return the lines of a request, without the kubelet's version."""
+    return re.sub(r"(kube-\w+)/\S+", r"\1/$VERSION", request).split("\r\n")
+
+
 def _check_health(request: bytes, context: grpc.ServicerContext) -> bytes:
     status = _HEALTH.get(request[2:])
     if status is None:

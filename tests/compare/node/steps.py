@@ -1,7 +1,6 @@
 """The steps that the life cycle scenarios use in addition to the runner's."""
 
 import asyncio
-import re
 import subprocess
 import time
 from collections.abc import Mapping
@@ -12,7 +11,7 @@ from cluster.kubelet.pods.reported_runs import nanoseconds
 from cluster.kubelet.runtime.cri import CriRuntime
 from cluster.machinery.objects import Object
 from tests.compare.node.observations import matches, status_of
-from tests.compare.node.probe_targets import HttpTarget
+from tests.compare.node.probe_targets import HttpTarget, request_lines
 from tests.compare.node.runner import STEP_SECONDS, STEPS, Run, Step, observe_status, wait_for_pod
 from tests.waiting import until
 
@@ -62,7 +61,7 @@ async def observe_requests(http: HttpTarget, run: Run, count: int) -> list[list[
     """Observe the lines of the first requests that the scenario's probes and hooks sent."""
     requests = http.requests[run.namespace]
     await until(lambda: len(requests) >= count, f"{count} requests", STEP_SECONDS)
-    return [re.sub(r"(kube-\w+)/\S+", r"\1/$VERSION", request).split("\r\n") for request in requests[:count]]
+    return [request_lines(request) for request in requests[:count]]
 
 
 async def observe_journal(run: Run, pattern: str) -> list[str]:

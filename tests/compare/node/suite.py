@@ -15,14 +15,6 @@ from tests.fakes.private_registry import private_registry
 
 CONFIGURATION = {"featureGates": {"ContainerRestartRules": True}}
 """The gate is on by default since 1.35."""
-_SLOW = ("back-off/", "http/endless-body")
-_ALWAYS = (
-    "http/", "logs/long-line", "start/absent-command", "sandbox/", "sidecar/job-succeeds", "delete/no-image",
-    "delete/in-back-off", "deadline/no-image", "probe/liveness-OnFailure-exit-0", "probe/exec-with-long-output",
-    "image-change/Never", "resize/by-restart-OnFailure", "ephemeral/runs", "image/pull-secrets",
-    "message/fallback-carriage-return", "admission/port-taken-by-sidecar", "containers/exit-0-and-1",
-    "postStart/http-redirect-to-other-host",
-)  # fmt: skip
 _VARYING = (
     (r"used: \d+, capacity: \d+", "used: $USED, capacity: $CAPACITY"),
     (r"back-off \w+ restarting", "back-off $DELAY restarting"),
@@ -34,12 +26,6 @@ _VARYING = (
 def scenarios() -> list[Scenario]:
     modules = (restarts, termination, probes, hooks, updates, failures, admission, logs, http)
     return [scenario for module in modules for scenario in module.scenarios()]
-
-
-def quick_scenarios() -> list[Scenario]:
-    """Return every third scenario that does not wait long, and those for faults that Hanse has had."""
-    short = [scenario for scenario in scenarios() if not scenario.name.startswith(_SLOW)]
-    return [scenario for index, scenario in enumerate(short) if index % 3 == 0 or scenario.name.startswith(_ALWAYS)]
 
 
 async def observe(side: Side, selected: Sequence[Scenario]) -> Observations:

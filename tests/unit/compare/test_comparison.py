@@ -5,7 +5,7 @@ import pytest
 from tests.compare import suite as suite_module
 from tests.compare.differences import ABSENT, Accepted, compare, differences, load_accepted
 from tests.compare.recordings import record, recorded
-from tests.compare.replay import assert_replays
+from tests.compare.replay import assert_replays, sample
 from tests.compare.suite import ComparisonError, Scenario, Suite, observe
 
 
@@ -65,6 +65,15 @@ async def test_a_replay_fails_on_a_difference_from_the_recording(suite_of):
     await assert_replays(suite, suite.scenarios()[:1])
     with pytest.raises(AssertionError, match=r"upstream: 6\n +hanse: +9"):
         await assert_replays(suite)
+
+
+def test_a_sample_has_a_scenario_of_every_group(suite_of):
+    suite = suite_of(**{"odd/one": 1, "odd/three": 3, "even/two": 2})
+    assert [scenario.name for scenario in sample(suite, ["even/*", "odd/one"])] == ["odd/one", "even/two"]
+    with pytest.raises(ComparisonError, match="add a scenario of even to"):
+        sample(suite, ["odd/*"])
+    with pytest.raises(ComparisonError, match="has no scenario odd/five"):
+        sample(suite, ["*", "odd/five"])
 
 
 def test_a_recording_is_refused_after_the_input_changed(suite_of):
