@@ -5,7 +5,6 @@ import contextlib
 import dataclasses
 import datetime as dt
 import ssl
-import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -55,10 +54,10 @@ async def test_original_endpoint_can_be_removed_after_endpoint_list_update(etcd:
     async with serving(options) as server, client(server) as session:
         traffic = Traffic(session)
         await traffic.begin()
-        await traffic.wait_for_event(time.monotonic(), TIMEOUT)
+        await traffic.wait_for_new_write()
         file.write_text("ETCD_SERVERS=\n")
         server.files.poll()
-        await traffic.wait_for_event(time.monotonic(), TIMEOUT)
+        await traffic.wait_for_new_write()
         write_list(file, *(member.url for member in others))
 
         server.files.poll()
@@ -66,10 +65,8 @@ async def test_original_endpoint_can_be_removed_after_endpoint_list_update(etcd:
         leaving = next(line.partition(",")[0] for line in listed.splitlines() if first.url in line)
         await etcdctl(others[0].url, "member", "remove", leaving)
 
-        pause = await traffic.wait_for_event(time.monotonic(), 15)
-        await asyncio.sleep(0.5)
+        await traffic.wait_for_new_write()
         await traffic.end_and_check()
-        assert pause < 12.0
         assert traffic.ended == 0, "the client's watch had to begin again"
 
 

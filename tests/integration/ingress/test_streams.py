@@ -50,7 +50,7 @@ def server_context(folder: Path) -> ssl.SSLContext:
 
 async def greeting_from(port: int, name: str = "") -> str:
     """Connect, with TLS SNI if `name` is given, and return the greeting. Empty if no backend serves it."""
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     try:
         reader, writer = await asyncio.open_connection(

@@ -204,7 +204,7 @@ async def running_node(
 
 def trusting() -> ssl.SSLContext:
     """Return a TLS context that accepts the kubelet's self-signed certificate."""
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # does not load the system's CAs, which is slow
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context

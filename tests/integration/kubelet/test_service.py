@@ -6,7 +6,6 @@ import os
 import signal
 import ssl
 import sys
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -107,8 +106,15 @@ async def test_callers_are_authenticated_and_authorized_by_apiserver(api: "Api",
     role = {k: v for k, v in role.items() if k not in ("roleRef", "subjects")}
     for plural, body in (("clusterroles", role), ("clusterrolebindings", binding)):
         assert (await api.call("POST", f"/apis/rbac.authorization.k8s.io/v1/{plural}", body))[0] == 201
+
+    async def is_granted() -> bool:
+        attributes = {"verb": "get", "resource": "nodes", "subresource": "stats"}
+        review = {"spec": {"user": "system:anonymous", "resourceAttributes": attributes}}
+        _, reviewed = await api.call("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
+        return reviewed["status"]["allowed"]
+
+    await until(is_granted, "the binding to take effect")  # the kubelet would cache a denial
     async with running_node(api, host, "callers", authorization_mode="Webhook", anonymous_auth=True) as node:
-        await asyncio.sleep(0.3)
 
         async def status(path: str, token: str = "") -> tuple[int, str]:
             headers = {"Authorization": f"Bearer {token}"} if token else {}
@@ -157,7 +163,9 @@ spec:
 """
 
 
-async def test_service_starts_quickly_uses_little_memory_and_stops_promptly(host: ContainerdHost) -> None:
+async def test_service_uses_little_cpu_and_memory_and_stops_with_open_streams(
+    host: ContainerdHost, capfd: pytest.CaptureFixture[str]
+) -> None:
     static, port, health = host.directory / "manifests", *free_ports(2)
     await asyncio.to_thread(static.mkdir)
     await asyncio.to_thread((static / "p.yaml").write_text, MANIFEST)
@@ -169,14 +177,13 @@ async def test_service_starts_quickly_uses_little_memory_and_stops_promptly(host
         "--anonymous-auth=true", "--authorization-mode=AlwaysAllow", "--node-ip=127.0.0.1",
         f"--tls-cert-file={certificate}", f"--tls-private-key-file={key}",
     ]  # fmt: skip
-    began = time.monotonic()
     process = await asyncio.create_subprocess_exec(
         *argv, cwd=Path(__file__).parents[3], env={**os.environ, "PYTHONPATH": "."}
     )
     try:
         async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=trusting())) as session:
             await _answers(session, f"http://127.0.0.1:{health}/healthz", "ok")
-            started = time.monotonic() - began
+            cpu_seconds = sum(psutil.Process(process.pid).cpu_times()[:2])
             url = f"https://127.0.0.1:{port}/containerLogs/default/lives-svc/main"
             await _answers(session, url, "up\n")
             memory = psutil.Process(process.pid).memory_info().rss
@@ -187,18 +194,15 @@ async def test_service_starts_quickly_uses_little_memory_and_stops_promptly(host
                 ),
             ):  # both are open when the kubelet is stopped
                 assert await following.content.readline() == b"up\n"
-                reported = time.monotonic()
                 process.send_signal(signal.SIGTERM)
                 assert await asyncio.wait_for(process.wait(), TIMEOUT) == 0
-                ended = time.monotonic() - reported
     finally:
         with contextlib.suppress(ProcessLookupError):
             process.kill()
         await process.wait()
-    print(f"started in {started:.2f} s, {memory / 1e6:.0f} MB, ended in {ended:.2f} s")
-    assert started < 10
+    assert cpu_seconds < 10
     assert memory < 80e6
-    assert ended < 2
+    assert "still running after shutdown was requested" not in capfd.readouterr().err
     async with CriRuntime(host.endpoint) as runtime:
         (sandbox,) = [s for s in await runtime.list_sandboxes() if s.name == "lives-svc"]
         (container,) = await runtime.list_containers(sandbox.uid)

@@ -3,11 +3,9 @@
 import asyncio
 from pathlib import Path
 
-import pytest
-
 from cluster.kubelet.pods.accessors import crash_key
 from tests.integration.kubelet.node import NodeUnderTest, is_running, state, waits_for
-from tests.waiting import TIMEOUT
+from tests.waiting import until
 
 
 async def test_directories_files_and_expressions_are_mounted(node: NodeUnderTest) -> None:
@@ -38,45 +36,26 @@ async def test_directories_files_and_expressions_are_mounted(node: NodeUnderTest
     file = pod_dir / "volumes/kubernetes.io~empty-dir/v/made/subs/x"
     assert await asyncio.to_thread(file.read_text) == "x\n"
     await node.delete("subs", gracePeriodSeconds=0)
-    await asyncio.to_thread(_wait_gone, pod_dir)
+    await until(lambda: not pod_dir.exists(), "the removal of the Pod's directory")
 
 
-def _wait_gone(path: Path) -> None:
-    import time
-
-    deadline = time.monotonic() + TIMEOUT
-    while path.exists():
-        assert time.monotonic() < deadline, f"{path} is still there"
-        time.sleep(0.1)
-
-
-@pytest.mark.parametrize(
-    ("made", "sub_path"),
-    [
-        ("ln -s / /v/out", "out"),
-        ("ln -s /etc /v/out", "out/cron.d"),
-        ("ln -s ../../../../../../../../../etc /v/out", "out"),
-        ("ln -s /etc/shadow /v/out", "out"),
-        ("mkdir /v/a; ln -s / /v/a/b", "a/b/new/dir"),
-    ],
-)
-async def test_a_link_out_of_the_volume_is_refused(node: NodeUnderTest, made: str, sub_path: str) -> None:
-    await node.create(
-        "escape",
-        f"""
-        volumes: [{{name: v, emptyDir: {{}}}}]
-        initContainers:
-        - name: fill
-          command: [sh, -c, "{made}"]
-          volumeMounts: [{{name: v, mountPath: /v}}]
-        containers:
-        - name: main
-          command: [sleep, "1000"]
-          volumeMounts: [{{name: v, mountPath: /got, subPath: {sub_path}}}]
-        """,
-    )
-    pod = await node.until("escape", waits_for("CreateContainerConfigError"))
-    assert "leads out of its volume" in state(pod)["waiting"]["message"]
+async def test_a_link_out_of_the_volume_is_refused(node: NodeUnderTest) -> None:
+    links = "ln -s / root; ln -s /etc etc; ln -s ../../../../../../../../../etc up; ln -s /etc/shadow file"
+    fill = {
+        "name": "fill",
+        "command": ["sh", "-c", f"cd /v; {links}; mkdir a; ln -s / a/b"],
+        "volumeMounts": [{"name": "v", "mountPath": "/v"}],
+    }
+    sub_paths = {"root": "root", "below": "etc/cron.d", "relative": "up", "file": "file", "missing": "a/b/new/dir"}
+    containers = [
+        {"name": name, "volumeMounts": [{"name": "v", "mountPath": "/got", "subPath": sub_path}]}
+        for name, sub_path in sub_paths.items()
+    ]
+    volumes = [{"name": "v", "emptyDir": {}}]
+    await node.create("escape", {"volumes": volumes, "initContainers": [fill], "containers": containers})
+    for name in sub_paths:
+        pod = await node.until("escape", waits_for("CreateContainerConfigError", name))
+        assert "leads out of its volume" in state(pod, name)["waiting"]["message"]
     assert not await asyncio.to_thread(Path("/new/dir").exists)
     await node.delete("escape", gracePeriodSeconds=0)
 

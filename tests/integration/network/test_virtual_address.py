@@ -5,6 +5,7 @@ The API virtual IP: two masters on one switch, each with its own apiserver, shar
 """
 
 import contextlib
+import errno
 import os
 import signal
 import socket
@@ -22,12 +23,14 @@ import pytest
 from tests.integration.conftest import TOKEN
 from tests.integration.network.api import KUBECONFIG, apiserver_argv, etcd
 from tests.integration.network.namespaces import Namespace, Relay, attach, lacking, namespaces, program, service
+from tests.long_runs import long_run
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
 ADDRESS = "192.0.2.100"
-FAILOVER = 8.0  # seconds: the promised maximum
+FAILOVER = 8.0
+"""The promised maximum in seconds. `make test` checks it in virtual time, in test_address_handover.py."""
 
 
 @dataclass
@@ -78,7 +81,14 @@ class Master:
         )
 
     def has_address(self) -> bool:
-        return ADDRESS in self.where.ip("-4 -br address show dev eth0")
+        with self.where.socket(socket.SOCK_DGRAM) as probe:
+            try:
+                probe.bind((ADDRESS, 0))
+            except OSError as error:
+                if error.errno != errno.EADDRNOTAVAIL:
+                    raise
+                return False
+        return True
 
     def is_ready(self, address: str) -> bool:
         return answers(self.where, address)
@@ -91,6 +101,7 @@ def answers(where: Namespace, address: str) -> bool:
         with where.socket() as plain:
             plain.settimeout(0.5)
             plain.connect((address, 6443))
+            plain.settimeout(5)  # the kernel accepts at once, but the apiserver may be busy
             with context.wrap_socket(plain) as client:
                 client.sendall(f"GET /readyz HTTP/1.0\r\nAuthorization: Bearer {TOKEN}\r\n\r\n".encode())
                 return b" 200 " in client.recv(4096).split(b"\r\n")[0]
@@ -109,6 +120,7 @@ class Lab:
     def settle(self) -> tuple[Master, Master]:
         """(holder, the other) once the address is served."""
         eventually(lambda: answers(self.client, ADDRESS), "the address is served")
+        eventually(lambda: [master.has_address() for master in self.masters].count(True) == 1, "a single holder")
         holder = self.holder()
         assert holder is not None
         return holder, next(master for master in self.masters if master is not holder)
@@ -192,15 +204,16 @@ def test_stopping_apiserver_serves_until_takeover(lab: Lab) -> None:
     assert has_passed
 
 
-def test_a_master_whose_apiserver_dies_hands_over_in_time(lab: Lab) -> None:
+def test_a_master_whose_apiserver_dies_hands_over(lab: Lab) -> None:
     holder, other = lab.settle()
     holder.kill_apiserver()
-    assert failover(lab, holder) < FAILOVER
-    assert not holder.has_address()
+    failover(lab, holder)
+    eventually(lambda: not holder.has_address(), "the old holder lets go")
     holder.start_apiserver()
     assert lab.holder() is other
 
 
+@long_run
 def test_a_master_whose_apiserver_hangs_hands_over_in_time(lab: Lab) -> None:
     holder, _ = lab.settle()
     assert holder.process is not None
@@ -213,6 +226,7 @@ def test_a_master_whose_apiserver_hangs_hands_over_in_time(lab: Lab) -> None:
     eventually(lambda: holder.is_ready("127.0.0.1"), "the apiserver resumes")
 
 
+@long_run
 def test_master_without_etcd_hands_over_in_time(lab: Lab) -> None:
     holder, _ = lab.settle()
     holder.cut_from_etcd()
@@ -224,7 +238,7 @@ def test_master_without_etcd_hands_over_in_time(lab: Lab) -> None:
     eventually(lambda: holder.is_ready("127.0.0.1"), "the apiserver finds its etcd again")
 
 
-def test_address_fails_over_in_time_after_power_loss(lab: Lab) -> None:
+def test_address_fails_over_after_power_loss(lab: Lab) -> None:
     """The master's link goes down and all its processes stop simultaneously."""
     holder, other = lab.settle()
     processes = holder.where.pids()
@@ -233,7 +247,7 @@ def test_address_fails_over_in_time_after_power_loss(lab: Lab) -> None:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGSTOP)
     try:
-        assert failover(lab, holder) < FAILOVER
+        failover(lab, holder)
     finally:
         for pid in processes:
             with contextlib.suppress(ProcessLookupError):

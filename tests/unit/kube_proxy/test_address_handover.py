@@ -1,6 +1,7 @@
 """A master releases the API virtual IP only if another master can take it, and then waits for that one."""
 
 import asyncio
+import dataclasses
 import ipaddress
 import json
 from pathlib import Path
@@ -13,9 +14,11 @@ from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressE
 from cluster.settings import CONTROL_PLANE_LABEL
 from tests.fakes import virtual_time
 from tests.fakes.memory_api import MemoryApi, MemoryClient
+from tests.waiting import cancel_and_wait
 
 WANTED = VirtualAddress(ipaddress.IPv4Interface("192.0.2.100/24"), "host0")
 SERVER = "https://127.0.0.1:1"
+FAILOVER = 8.0  # seconds: the promised maximum
 
 
 @pytest.fixture
@@ -126,6 +129,41 @@ def test_a_slow_master_keeps_the_address_only_while_it_is_alone(hanging, kubecon
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         assert not history[-1]
+
+    virtual_time.run(play())
+
+
+@pytest.mark.parametrize("hanging", ["readyz", "lease"])
+def test_another_master_takes_over_in_time(hanging, kubeconfig, monkeypatch) -> None:
+    holders = set()
+
+    def put(address: VirtualAddress) -> None:
+        assert holders <= {address}, "two masters hold the address"
+        holders.add(address)
+
+    def remove(address: VirtualAddress) -> bool:
+        was_held = address in holders
+        holders.discard(address)
+        return was_held
+
+    monkeypatch.setattr(virtual_address, "put", put)
+    monkeypatch.setattr(virtual_address, "remove", remove)
+    monkeypatch.setattr(virtual_address, "is_held", holders.__contains__)
+    monkeypatch.setattr(virtual_address, "announce", lambda _: None)
+
+    async def play() -> None:
+        api, on_second = MemoryApi(), dataclasses.replace(WANTED, interface="host1")
+        first, second, tasks = LocalApiserver(api), LocalApiserver(api), []
+        for name, address, client in (("first", WANTED, first), ("second", on_second, second)):
+            monkeypatch.setattr(virtual_address, "ApiClient", lambda *_, client=client, **__: client)
+            tasks.append(asyncio.create_task(virtual_address.hold_virtual_address(address, kubeconfig, SERVER, name)))
+            await asyncio.sleep(30)
+        assert holders == {WANTED}
+        first.hanging = hanging
+        await asyncio.sleep(FAILOVER)
+        assert holders == {on_second}
+        for task in tasks:
+            await cancel_and_wait(task)
 
     virtual_time.run(play())
 
