@@ -282,16 +282,6 @@ def _confirm_by_name(home: Home) -> None:
 
 @click.command()
 @click.argument("name", required=False)
-def kubeconfig(name: str | None) -> None:
-    """Print the administrator's kubeconfig."""
-    with report_errors(False):
-        home = homes.select_home(name)
-        home.require()
-        click.echo(home.kubeconfig.read_text(), nl=False)
-
-
-@click.command()
-@click.argument("name", required=False)
 @JSON
 def status(name: str | None, as_json: bool) -> None:
     """Show the status of member clusters, placements and DNS. Changes nothing."""

@@ -1,0 +1,16 @@
+"""`federate kubeconfig`. Scripts run it before each kubectl command, so it avoids importing the API client."""
+
+import click
+
+from federation.cli.frame import report_errors
+from federation.host.home import select_home
+
+
+@click.command()
+@click.argument("name", required=False)
+def kubeconfig(name: str | None) -> None:
+    """Print the administrator's kubeconfig."""
+    with report_errors(False):
+        home = select_home(name)
+        home.require()
+        click.echo(home.kubeconfig.read_text(), nl=False)
