@@ -7,6 +7,7 @@ All connections use loopback sockets, which deliver data before the clock can ad
 import asyncio
 import contextlib
 import shutil
+import ssl
 from collections.abc import AsyncIterator, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -19,6 +20,7 @@ from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.single_process import control_plane
 from cluster.store.embedded.writer import Writer
+from federation.apiserver.__main__ import federation_flags
 from federation.apiserver.profile import profile
 from federation.controller_manager import __main__ as manager
 from federation.membership.join import join, wait_ready
@@ -31,6 +33,7 @@ from tests.waiting import TIMEOUT
 
 TENANT = "tenant"
 _TOKENS = f'admin,admin,1,"system:masters"\n{TENANT},{TENANT},2\n'
+_NO_CHECK_TIME = 0x200000  # X509_V_FLAG_NO_CHECK_TIME
 
 
 @contextlib.contextmanager
@@ -44,14 +47,28 @@ def _store_takes_no_time() -> Iterator[None]:
         yield
 
 
-def _without_tls() -> contextlib.AbstractContextManager:
-    """Skip TLS at both ends of every connection. Handshakes for the watches would take most of the CPU time."""
+def _without_tls(except_ports: set[int]) -> contextlib.AbstractContextManager:
+    """Skip TLS at both ends of other connections. Handshakes for the watches would take most of the CPU time."""
     loop = asyncio.get_running_loop()
+    tls_transport = loop._make_ssl_transport
 
-    def plain_transport(sock, protocol, _context, waiter=None, *, extra=None, server=None, **_tls):
+    def transport(sock, protocol, context, waiter=None, *, extra=None, server=None, **tls):
+        if except_ports and (sock.getsockname() if tls.get("server_side") else sock.getpeername())[1] in except_ports:
+            return tls_transport(sock, protocol, context, waiter, extra=extra, server=server, **tls)
         return loop._make_socket_transport(sock, protocol, waiter, extra=extra, server=server)
 
-    return mock.patch.object(loop, "_make_ssl_transport", plain_transport)
+    return mock.patch.object(loop, "_make_ssl_transport", transport)
+
+
+def _without_certificate_dates() -> contextlib.AbstractContextManager:
+    """Keep OpenSSL from comparing the dates of certificates, which are in virtual time, with the real time."""
+    wrap_bio = ssl.SSLContext.wrap_bio
+
+    def wrap(context, *arguments, **keywords):
+        context.verify_flags |= _NO_CHECK_TIME
+        return wrap_bio(context, *arguments, **keywords)
+
+    return mock.patch.object(ssl.SSLContext, "wrap_bio", wrap)
 
 
 class Stack(FakeFleet):
@@ -64,19 +81,25 @@ class Stack(FakeFleet):
         self.config = ClientConfig(servers=(f"https://127.0.0.1:{self._port}",), token="admin", insecure=True)
         super().__init__(api=ApiClient(self.config))
         self.tenant = ApiClient(replace(self.config, token=TENANT))
+        self.tls_ports: set[int] = set()
+        self.store_flag = f"--etcd-servers=embedded://{home}/data/store.db?synchronous=normal"
         (home / "data").mkdir()
         (home / "tokens.csv").write_text(_TOKENS)
 
-    async def start_apiserver(self) -> None:
-        flags = [
-            f"--etcd-servers=embedded://{self._home}/data/store.db?synchronous=normal",
+    def apiserver_flags(self) -> list[str]:
+        return [
+            self.store_flag,
+            "--federation-name=prod",
             f"--secure-port={self._port}",
             "--bind-address=127.0.0.1",
             f"--cert-dir={self._home}/certs",
             f"--token-auth-file={self._home}/tokens.csv",
             "--authorization-mode=RBAC",
         ]
-        server = Apiserver(options.parse(flags, "federation"), profile("prod", self._member_timeout))
+
+    async def start_apiserver(self) -> None:
+        parsed = options.parse(self.apiserver_flags(), "federation", federation_flags())
+        server = Apiserver(parsed, profile(parsed.profile_flags["federation_name"], self._member_timeout))
         await self._apiserver.enter_async_context(own_task(server.run()))
 
     async def start_manager(self, *flags: str) -> None:
@@ -85,6 +108,13 @@ class Stack(FakeFleet):
         client = await self._manager.enter_async_context(ApiClient(self.config))
         settings = manager.parse(["--kubeconfig=unused", *self._manager_flags])
         await self._manager.enter_async_context(background(manager.run_controllers(client, settings, None)))
+
+    async def use_tls(self, server: ClientConfig) -> None:
+        """Use TLS for new connections to this server. The watches that are open by now need no handshake."""
+        port = int(server.servers[0].rpartition(":")[2])
+        if port not in self.tls_ports:
+            await asyncio.sleep(2)  # the clock advances only when no connection is half established
+            self.tls_ports.add(port)
 
     async def stop_manager(self) -> None:
         await self._manager.aclose()
@@ -123,11 +153,11 @@ class Stack(FakeFleet):
 
 
 @contextlib.asynccontextmanager
-async def background(work: Any) -> AsyncIterator[None]:
+async def background(work: Any) -> AsyncIterator[asyncio.Task]:
     """Run a coroutine during the block, and then raise its exception if it has failed."""
     task = asyncio.create_task(work)
     try:
-        yield
+        yield task
     finally:
         task.cancel()
         with contextlib.suppress(asyncio.CancelledError):
@@ -154,17 +184,21 @@ async def own_task(context: contextlib.AbstractAsyncContextManager) -> AsyncIter
 
 
 @contextlib.asynccontextmanager
-async def running_apiserver(home: Path, member_timeout: float | None = None) -> AsyncIterator[Stack]:
-    """Yield a federation without members, whose controller manager has not been started."""
-    with _store_takes_no_time(), _without_tls(), tracking():
+async def running(stack: Stack) -> AsyncIterator[Stack]:
+    """Start the stack's API server, and stop everything in the stack after the block."""
+    with _store_takes_no_time(), _without_tls(stack.tls_ports), _without_certificate_dates(), tracking():
         await asyncio.sleep(1)  # informers take the time 0 for "never"
-        stack = Stack(home, member_timeout)
         async with stack.exits, contextlib.AsyncExitStack() as exits:
             exits.push_async_callback(stack.stop)
             await stack.start_apiserver()
             for client in (stack.api, stack.tenant):
                 await exits.enter_async_context(client)
             yield stack
+
+
+def running_apiserver(home: Path, member_timeout: float | None = None) -> contextlib.AbstractAsyncContextManager[Stack]:
+    """Yield a federation without members, whose controller manager has not been started."""
+    return running(Stack(home, member_timeout))
 
 
 @contextlib.asynccontextmanager
@@ -193,6 +227,6 @@ async def running_stack(home: Path, names: tuple[str, ...]) -> AsyncIterator[Sta
 @contextlib.asynccontextmanager
 async def real_member(**settings: Any) -> AsyncIterator[ApiClient]:
     """Run a whole control plane with these `control_plane.Settings` next to a stack, and yield a client for it."""
-    running = control_plane.running(control_plane.Settings(secure_port=0, **settings), with_parts=True)
-    async with own_task(running) as plane, ApiClient.from_kubeconfig(plane.kubeconfig) as client:
+    starting = control_plane.running(control_plane.Settings(secure_port=0, **settings), with_parts=True)
+    async with own_task(starting) as plane, ApiClient.from_kubeconfig(plane.kubeconfig) as client:
         yield client

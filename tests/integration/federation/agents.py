@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import dataclasses
 import json
-import os
 import pathlib
 import subprocess
 import sys
@@ -25,6 +24,7 @@ from federation.api.resources import CLUSTERS
 from federation.host.home import FederationConfig, Home
 from federation.host.services import prepare, url
 from tests.integration.control_plane_processes import process
+from tests.integration.federation.command import federate
 from tests.ports import free_ports
 from tests.waiting import eventually
 
@@ -52,17 +52,8 @@ class Federation:
     kubeconfig: pathlib.Path
     folder: pathlib.Path
 
-    def run(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
-        """Run `federate` with JSON output."""
-        argv = [sys.executable, "-m", "federation", *arguments, "--json"]
-        environment = {**os.environ, "HANSE_HOME": str(self.home)}
-        return subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=60, check=False)
-
     def federate(self, *arguments: str, code: int = 0) -> Any:
-        """Run `federate`, check its exit code and return its JSON output."""
-        done = self.run(*arguments)
-        assert done.returncode == code, (arguments, done.stdout, done.stderr)
-        return json.loads(done.stdout.splitlines()[-1])
+        return federate(self.home, *arguments, code=code)
 
     def call(self, query: Callable[[ApiClient], Awaitable[T]]) -> T:
         """Run one API call as the administrator."""
@@ -71,8 +62,8 @@ class Federation:
     def cluster(self, name: str) -> dict[str, Any]:
         """Return a member's status, or an empty dict if it does not exist."""
         with contextlib.suppress(NotFound):
-            found = self.call(lambda client: client.get(CLUSTERS, name))
-            return {"name": name, **(found.get("status") or {})}
+            cluster = self.call(lambda client: client.get(CLUSTERS, name))
+            return {"name": name, **(cluster.get("status") or {})}
         return {}
 
 
@@ -88,7 +79,7 @@ def federation_with_managers(
     home: pathlib.Path, count: int, *flags: str
 ) -> "Iterator[tuple[Federation, list[tuple[subprocess.Popen[bytes], pathlib.Path]]]]":
     """Run an API server and several controller managers, each with its own log."""
-    made, argv = _prepared(home)
+    made, argv = prepared(home)
     with _apiserver(made, made.url, argv["apiserver"]), contextlib.ExitStack() as stack:
         logs = [made.folder / ("manager.log" if not number else f"manager-{number}.log") for number in range(count)]
         running = [stack.enter_context(process(log, *argv["controller-manager"], *flags)) for log in logs]
@@ -106,7 +97,7 @@ class Server:
 @contextlib.contextmanager
 def federation_of_servers(home: pathlib.Path, etcd: str, count: int) -> Iterator[tuple[Federation, list[Server]]]:
     """Run several API servers on one etcd and one controller manager. The kubeconfig lists all servers."""
-    made, argv = _prepared(home)
+    made, argv = prepared(home)
     urls = [made.url, *(f"https://127.0.0.1:{port}" for port in free_ports(count - 1))]
     config = json.loads(made.kubeconfig.read_text())
     extension = {"name": SERVERS_EXTENSION, "extension": {"servers": urls}}
@@ -122,7 +113,7 @@ def federation_of_servers(home: pathlib.Path, etcd: str, count: int) -> Iterator
         yield made, servers
 
 
-def _prepared(home: pathlib.Path) -> tuple[Federation, Mapping[str, Sequence[str]]]:
+def prepared(home: pathlib.Path) -> tuple[Federation, Mapping[str, Sequence[str]]]:
     """Create the federation's files and return the arguments of each service."""
     [port] = free_ports(1)
     with pytest.MonkeyPatch.context() as patch:

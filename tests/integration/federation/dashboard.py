@@ -2,18 +2,22 @@
 
 import json
 import pathlib
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
 
+from cluster.apiserver.app import Apiserver
+from cluster.apiserver.flags import options
 from cluster.client.rest import ApiClient
 from federation.api.kinds import VERSION
 from federation.api.resources import CLUSTERS, PLACEMENTS
-from tests.integration.control_plane_processes import TOKEN
+from federation.apiserver.profile import profile
+from tests.federations.simulated.stack import own_task
+from tests.integration.control_plane_processes import KUBECONFIG, TOKEN
 from tests.integration.federation import chromium
 from tests.integration.federation.chromium import Page
-from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.integration.federation.processes import Endpoint
 from tests.integration.web_page import browser as browser
 
 HOSTILE = '<img src=x onerror="window.ran=1"><script>window.ran=1</script>"\'&\u202e'
@@ -22,19 +26,31 @@ LIVE = "document.getElementById('live').textContent === 'Live'"
 
 
 @pytest.fixture
-async def page(browser: str) -> AsyncIterator[Page]:
-    async with chromium.page(browser) as found:
-        await found.size(1440, 900)
-        yield found
-        assert found.complaints == []
+async def federation(tmp_path: pathlib.Path) -> AsyncIterator[Endpoint]:
+    """An empty API server in this process."""
+    (tmp_path / "tokens.csv").write_text(f'{TOKEN},admin,1,"system:masters"\n{VIEWER},viewer,2\n')
+    flags = [
+        f"--etcd-servers=embedded://{tmp_path}/store.db?synchronous=normal",
+        "--secure-port=0",
+        "--bind-address=127.0.0.1",
+        f"--cert-dir={tmp_path}/certs",
+        f"--token-auth-file={tmp_path}/tokens.csv",
+        "--authorization-mode=RBAC",
+    ]
+    server = Apiserver(options.parse(flags, "federation"), profile("demo", None))
+    async with own_task(server.run()):
+        kubeconfig = tmp_path / "kubeconfig"
+        kubeconfig.write_text(KUBECONFIG.format(port=server.port, ca=server.serving[0], token=TOKEN))
+        yield Endpoint(tmp_path, f"https://127.0.0.1:{server.port}", kubeconfig)
 
 
 @pytest.fixture
-def federation(tmp_path: pathlib.Path) -> Iterator[Endpoint]:
-    tokens = tmp_path / "all-tokens.csv"
-    tokens.write_text(f'{TOKEN},admin,1,"system:masters"\n{VIEWER},viewer,2\n')
-    with federation_apiserver(tmp_path, f"--token-auth-file={tokens}", "--federation-name=demo") as running:
-        yield running
+async def page(browser: str, federation: Endpoint) -> AsyncIterator[Page]:
+    """The tab closes before the server stops, so that it reports no lost connections."""
+    async with chromium.page(browser) as tab:
+        await tab.size(1440, 900)
+        yield tab
+        assert tab.complaints == []
 
 
 @pytest.fixture
@@ -84,5 +100,4 @@ async def sign_in(page: Page, url: str, token: str = TOKEN) -> None:
 
 
 async def text(page: Page, selector: str) -> str:
-    found: str = await page.run(f"document.querySelector({json.dumps(selector)}).innerText")
-    return found
+    return await page.run(f"document.querySelector({json.dumps(selector)}).innerText")

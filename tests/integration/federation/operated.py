@@ -2,13 +2,10 @@
 
 import contextlib
 import json
-import os
 import pathlib
 import subprocess
 import sys
 from dataclasses import dataclass
-from pathlib import Path
-from typing import Any
 
 import yaml
 
@@ -18,6 +15,7 @@ from cluster.machinery.status_errors import NotFound
 from federation.api.kinds import VERSION
 from federation.api.resources import PROPAGATION_POLICIES
 from tests.integration.federation.agents import call
+from tests.integration.federation.command import run_federate
 from tests.packages import outside
 from tests.ports import free_ports
 
@@ -77,9 +75,12 @@ class Operator:
         return Api(self.folder / "kubeconfig")
 
     def run(self, *arguments, code=0):
-        argv, environment = [self.python, "-P", "-m", "federation", *map(str, arguments)], outside()
-        environment["HANSE_HOME"] = str(self.home)
-        done = subprocess.run(argv, env=environment, capture_output=True, text=True, check=False)
+        if self.python == sys.executable:
+            done = run_federate(self.home, *map(str, arguments))
+        else:
+            argv = [self.python, "-P", "-m", "federation", *map(str, arguments)]
+            environment = {**outside(), "HANSE_HOME": str(self.home)}
+            done = subprocess.run(argv, env=environment, capture_output=True, text=True, check=False)
         assert done.returncode == code, (arguments, done.stdout, done.stderr)
         return done.stdout + done.stderr
 
@@ -104,16 +105,3 @@ def operated(home, name="prod", python=sys.executable):
     finally:
         if operator.folder.exists():
             Operator(home, name).run("stop", name)
-
-
-def federate(home: Path, *arguments: str, code: int = 0) -> Any:
-    environment = {**os.environ, "HANSE_HOME": str(home)}
-    argv = [sys.executable, "-m", "federation", *arguments, "--json"]
-    done = subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=90, check=False)
-    assert done.returncode == code, (arguments, done.stdout, done.stderr)
-    return json.loads(done.stdout.splitlines()[-1])
-
-
-def cluster(home: Path, name: str) -> dict[str, Any]:
-    found = federate(home, "status", "world")["clusters"]
-    return next((one for one in found if one["name"] == name), {})

@@ -71,23 +71,23 @@ def has(member: Endpoint, name: str) -> bool:
     return f"service/{name}" in found.split()
 
 
+def endpoint_slice(name: str, *, ready: bool = True) -> dict[str, Any]:
+    """Return an EndpointSlice with one endpoint for the Service."""
+    return obj(
+        "discovery.k8s.io/v1",
+        "EndpointSlice",
+        f"{name}-x",
+        "shop",
+        metadata={"labels": {**MANAGED, "kubernetes.io/service-name": name}},
+        addressType="IPv4",
+        ports=[{"port": 80}],
+        endpoints=[{"addresses": ["10.0.0.7"], "conditions": {"ready": ready}}],
+    )
+
+
 def serve(world: World, member: str, name: str, *, ready: bool = True) -> None:
     """Create one endpoint for the Service in a member."""
-    labels = {**MANAGED, "kubernetes.io/service-name": name}
-    endpoints = [{"addresses": ["10.0.0.7"], "conditions": {"ready": ready}}]
-    apply(
-        world.members[member],
-        obj(
-            "discovery.k8s.io/v1",
-            "EndpointSlice",
-            f"{name}-x",
-            "shop",
-            metadata={"labels": labels},
-            addressType="IPv4",
-            ports=[{"port": 80}],
-            endpoints=endpoints,
-        ),
-    )
+    apply(world.members[member], endpoint_slice(name, ready=ready))
 
 
 def balance(world: World, member: str, name: str, *addresses: str) -> None:

@@ -1,4 +1,4 @@
-"""Charts that are shaped like popular public ones work at a federation without any policy."""
+"""kubectl, Helm and charts that are shaped like popular public ones work at a federation without any policy."""
 
 import asyncio
 import contextlib
@@ -14,16 +14,17 @@ import pytest
 
 from cluster.client.rest import ApiClient
 from cluster.testing import control_plane
-from tests.helm_programs import helm_program
+from tests.helm_programs import PINS, helm_program
 from tests.integration.federation.members import controllers, join_members
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
 from tests.integration.network.namespaces import lacking, private_loopback
 from tests.long_runs import long_run
-from tests.waiting import eventually
+from tests.waiting import TIMEOUT, eventually
 
 pytestmark = [NEEDS_KUBECTL, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
 CHARTS = Path(__file__).parents[2] / "charts" / "federated"
+WAIT = f"--timeout={TIMEOUT:g}s"
 EVERYWHERE = {"east", "west"}
 VOLUME = """
 apiVersion: v1
@@ -55,11 +56,15 @@ class Release:
     chart: Path
 
     def run(self, *arguments: str) -> None:
+        self.helm_output(*arguments, "--timeout=60s")
+
+    def helm_output(self, *arguments: str) -> str:
         endpoint = self.site.federation
         environment = {"HOME": str(endpoint.home), "KUBECONFIG": str(endpoint.kubeconfig), "PATH": os.environ["PATH"]}
-        argv = [self.helm, *arguments, f"--namespace={self.name}", "--timeout=60s"]
+        argv = [self.helm, *arguments, f"--namespace={self.name}"]
         done = subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=150, check=False)
         assert done.returncode == 0, (arguments, done.stdout, done.stderr)
+        return done.stdout
 
     def clusters_with(self, kind: str, name: str) -> set[str]:
         name = name if "." in name else f"{self.name}-{name}"
@@ -68,13 +73,13 @@ class Release:
 
     def images(self) -> set[str]:
         get = ("get", "deployments", f"--namespace={self.name}", "-ojson")
-        found = (one for member in self.site.members.values() for one in json.loads(member.did(*get))["items"])
-        return {one["spec"]["template"]["spec"]["containers"][0]["image"].rpartition(":")[2] for one in found}
+        copies = (copy for member in self.site.members.values() for copy in json.loads(member.did(*get))["items"])
+        return {copy["spec"]["template"]["spec"]["containers"][0]["image"].rpartition(":")[2] for copy in copies}
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    programs = {version: helm_program(version) for version in ("3.17", "4.3")}
+    programs = {version: helm_program(version) for version in PINS}
     with contextlib.ExitStack() as stack:
         # The members call the charts' Services, whose simulated addresses must not be reachable.
         stack.enter_context(private_loopback())
@@ -82,9 +87,9 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         planes = {name: stack.enter_context(control_plane(hollow_nodes=1, job_seconds=0)) for name in EVERYWHERE}
         federation = stack.enter_context(federation_apiserver(home))
         stack.enter_context(controllers(federation))
-        asyncio.run(_join(federation, {name: one.kubeconfig for name, one in planes.items()}))
+        asyncio.run(_join(federation, {name: plane.kubeconfig for name, plane in planes.items()}))
         yield Site(
-            federation, {name: Endpoint(home, one.url, one.kubeconfig) for name, one in planes.items()}, programs
+            federation, {name: Endpoint(home, plane.url, plane.kubeconfig) for name, plane in planes.items()}, programs
         )
 
 
@@ -135,8 +140,14 @@ CHECKS = {
 }
 
 
-@pytest.mark.parametrize("chart", CHECKS)
-@pytest.mark.parametrize("version", [pytest.param("3.17", marks=long_run), "4.3"])
+@pytest.mark.parametrize(
+    ("version", "chart"),
+    [
+        pytest.param(version, chart, marks=() if (version, chart) == ("4.3", "web") else long_run)
+        for version in PINS
+        for chart in CHECKS
+    ],
+)
 def test_chart_life_cycle(site: Site, version: str, chart: str, tmp_path: Path) -> None:
     release = Release(site, site.programs[version], f"{chart}{version[0]}", tmp_path / chart)
     shutil.copytree(CHARTS / chart, release.chart)
@@ -156,3 +167,27 @@ def test_chart_life_cycle(site: Site, version: str, chart: str, tmp_path: Path) 
     assert release.clusters_with("secret", f"sh.helm.release.v1.{release.name}.v1") == set()
     release.run("uninstall", release.name, "--wait")
     eventually(lambda: not release.images(), "the Deployments to be deleted in the members")
+
+
+def test_rollout_status_wait_and_delete_complete(site: Site) -> None:
+    endpoint = site.federation
+    endpoint.did("create", "deployment", "web", "--image=registry.test/web:1", "--replicas=4")
+    assert "successfully rolled out" in endpoint.did("rollout", "status", "deployment/web", WAIT)
+    endpoint.did("wait", "deployment/web", "--for=condition=Available", WAIT)
+    assert "4/4" in endpoint.did("get", "deployment", "web")
+    endpoint.did("set", "image", "deployment/web", "web=registry.test/web:2")
+    endpoint.did("rollout", "status", "deployment/web", WAIT)
+    pods = json.loads(endpoint.did("get", "pods", "-l", "app=web", "-o", "json"))["items"]
+    staying = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+    assert [pod["spec"]["containers"][0]["image"] for pod in staying] == ["registry.test/web:2"] * 4
+    endpoint.did("create", "job", "once", "--image=registry.test/once:1")
+    endpoint.did("delete", "deployment", "web", WAIT)
+    endpoint.did("wait", "placement/deployment.apps-web", "--for=delete", WAIT)
+
+
+@pytest.mark.parametrize("version", ["3.17", pytest.param("4.3", marks=long_run)])
+def test_helm_wait_completes(site: Site, version: str) -> None:
+    release = Release(site, site.programs[version], "shop", CHARTS.with_name("shop"))
+    release.run("install", "shop", str(release.chart), "--set=jobs=false", "--create-namespace", "--wait")
+    assert "deployed" in release.helm_output("status", "shop")
+    release.run("uninstall", "shop", "--wait")

@@ -8,11 +8,12 @@ import re
 
 import aiohttp
 
-from cluster.api.resources import NAMESPACES
+from cluster.api.resources import NAMESPACES, SERVICES
 from cluster.client.rest import ApiClient
 from cluster.machinery.timestamps import format_time
-from federation.api.kinds import VERSION
-from federation.api.resources import CLUSTERS, DNS_RECORD_SETS
+from federation.api.kinds import GROUP, VERSION
+from federation.api.resources import CLUSTERS, DNS_POLICIES, DNS_RECORD_SETS, PLACEMENTS
+from tests.federations.simulated.objects import Objects
 from tests.integration.control_plane_processes import TOKEN
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
 from tests.integration.federation.dashboard import (
@@ -91,11 +92,11 @@ async def test_dashboard_shows_placement_and_health(page: Page, federation: Endp
     }
     record_set = {"apiVersion": VERSION, "kind": "DNSRecordSet", "metadata": {"name": "web", "namespace": "shop"}}
     await api.create(DNS_RECORD_SETS, {**record_set, "spec": {"records": [record]}})
-    federation.did("create", "service", "clusterip", "web", "--tcp=80", "-n", "shop")
+    await api.create(SERVICES, {"metadata": {"name": "web"}, "spec": {"ports": [{"port": 80}]}}, namespace="shop")
     weights = [{"cluster": "east", "weight": 3}, {"cluster": "west", "weight": 1}]
     weighted = {"serviceNames": ["web"], "strategy": "Weighted", "weights": weights}
     policy = {"apiVersion": VERSION, "kind": "DNSPolicy", "metadata": {"name": "by-weight", "namespace": "shop"}}
-    federation.did("create", "-f", "-", stdin=json.dumps({**policy, "spec": weighted}))
+    await api.create(DNS_POLICIES, {**policy, "spec": weighted})
 
     page.expected = ("401",)
     await sign_in(page, federation.url, "wrong")
@@ -110,7 +111,7 @@ async def test_dashboard_shows_placement_and_health(page: Page, federation: Endp
     assert "east, Ready, region us-east-1, v1.36.2 · 2/3 nodes · 1 zone, CPU 85 percent requested of 8, " in "\n".join(
         tiles
     )
-    assert any(one.startswith("fra, Unreachable, region eu-central-1") for one in tiles)
+    assert any(tile.startswith("fra, Unreachable, region eu-central-1") for tile in tiles)
     totals = await text(page, "#totals")
     assert "✕ 1 Unreachable" in totals
     assert "1 failing" in totals
@@ -201,9 +202,9 @@ async def test_pods_are_shown_with_their_last_error(page: Page, federation: Endp
         const [web, other] = ["web", "we"].map((name) => pods.isOf({{ kind: "Deployment", name }}, pod));
         return [web, other, pods.podRecords([pod])[0]];
     }})"""
-    is_web, is_other, found = await page.run(script)
+    is_web, is_other, record = await page.run(script)
     assert (is_web, is_other) == (True, False)
-    assert found == {
+    assert record == {
         "name": "web-5d4-x",
         "cluster": "east",
         "ready": False,
@@ -217,7 +218,7 @@ async def test_dashboard_follows_changes_and_reconnects_after_a_server_restart(
     page: Page, tmp_path: pathlib.Path
 ) -> None:
     [port] = free_ports(1)
-    with federation_apiserver(tmp_path, port=port) as federation:
+    with federation_apiserver(tmp_path / "restarted", port=port) as federation:
         async with ApiClient.from_kubeconfig(federation.kubeconfig) as api:
             await add_cluster(api, "east", "us-east-1")
             await add_cluster(api, "west", "us-west-1")
@@ -238,7 +239,7 @@ async def test_dashboard_follows_changes_and_reconnects_after_a_server_restart(
             await api.delete(CLUSTERS, "west")
             await page.until("document.querySelectorAll('.tile').length === 1")
     await page.until("document.getElementById('live').textContent === 'Reconnecting'")
-    with federation_apiserver(tmp_path, port=port) as federation:
+    with federation_apiserver(tmp_path / "restarted", port=port) as federation:
         async with ApiClient.from_kubeconfig(federation.kubeconfig) as api:
             await add_cluster(api, "north", "eu-north-1")
             await page.until(LIVE)
@@ -275,16 +276,11 @@ async def test_user_limited_to_one_namespace_sees_that_namespace(
     for namespace in ("shop", "billing"):
         await add_namespace(api, namespace)
         await place(api, namespace, f"{namespace}-web", {"east": {"state": "Applied"}})
-    federation.did(
-        "create",
-        "role",
-        "viewer",
-        "-n",
-        "shop",
-        "--verb=get,list,watch",
-        "--resource=placements.federation.hanse.io,dnsrecordsets.federation.hanse.io",
-    )
-    federation.did("create", "rolebinding", "viewer", "-n", "shop", "--role=viewer", "--user=viewer")
+    rule = {"apiGroups": [GROUP], "resources": ["placements", "dnsrecordsets"], "verbs": ["get", "list", "watch"]}
+    viewer = {"apiVersion": "rbac.authorization.k8s.io/v1", "metadata": {"name": "viewer"}}
+    binding = {"roleRef": {"kind": "Role", "name": "viewer"}, "subjects": [{"kind": "User", "name": "viewer"}]}
+    shop = Objects(api, "shop")
+    await shop.put({**viewer, "kind": "Role", "rules": [rule]}, {**viewer, "kind": "RoleBinding", **binding})
     page.expected = ("403",)
     await sign_in(page, federation.url, VIEWER)
     for kind in ("placements", "clusters"):
@@ -336,3 +332,27 @@ async def test_keyboard_navigation_with_hundreds_of_objects_and_100_clusters(
     await page.type("app-2 c0")
     await page.until("/^[0-9]+ of 300 objects$/.test(document.getElementById('count').textContent)")
     assert len(await names_read_aloud(page, "option")) > 10
+
+
+async def test_dashboard_follows_a_rollout(page: Page, federation: Endpoint, api: ApiClient) -> None:
+    for name in ("east", "west"):
+        await add_cluster(api, name, name)
+    clusters = [
+        {"name": "east", "stage": "remaining", "state": "Waiting", "revision": "a"},
+        {"name": "west", "stage": "canary", "state": "Updated", "revision": "b", "trafficPercent": 10},
+    ]
+    rollout = {"phase": "Soaking", "message": "it soaks", "target": "b", "stages": ["canary", "remaining"]}
+    applied = {name: {"state": "Applied", "status": {"readyReplicas": 1}} for name in ("east", "west")}
+    await place(api, "default", "web", applied, rollout={**rollout, "clusters": clusters})
+    await sign_in(page, federation.url)
+    await page.until(LIVE)
+    await page.until("document.querySelector('.row')?.innerText.includes('Rolling out')")
+    await page.run("document.querySelector('.row').click()")
+    shown = " ".join((await text(page, "#details")).split())
+    assert "1 of 2 clusters updated; it soaks" in shown
+    assert "west canary ✓ Updated new 10 % east remaining … Waiting previous as usual" in shown
+
+    halted = {"spec": {"rollout": {"phase": "Halted", "message": HOSTILE}}}
+    await api.patch(PLACEMENTS, "web", halted, namespace="default", patch_type="merge")
+    await page.until("document.body.innerText.includes('The rollout of Deployment default/web is halted: <img')")
+    assert await page.run("window.ran ?? 0") == 0

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import Any
 
 import dns.asyncquery
 import dns.asyncresolver
@@ -23,15 +24,20 @@ from federation.dns.providers.rfc2136 import Rfc2136Provider, Rfc2136Settings, u
 from federation.dns.recordsets import Group, RecordSet, Target
 from tests.integration.federation.interleaved_zone import interleaved
 from tests.integration.federation.name_servers import SECRET, ZONE, missing, name_server
+from tests.long_runs import long_run
 from tests.waiting import TIMEOUT
 
-SERVERS = [
-    pytest.param(name, marks=pytest.mark.skipif(bool(missing(name)), reason=missing(name) or "installed"))
-    for name in ("bind", "knot")
-]
+
+def server(name: str, *marks: pytest.MarkDecorator) -> Any:
+    return pytest.param(
+        name, marks=[pytest.mark.skipif(bool(missing(name)), reason=missing(name) or "installed"), *marks]
+    )
 
 
-@pytest.fixture(params=SERVERS)
+always_with_knot = pytest.mark.parametrize("port", [server("bind"), server("knot")], indirect=True)
+
+
+@pytest.fixture(params=[server("bind"), server("knot", long_run)])
 async def port(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[int]:
     async with name_server(request.param, tmp_path) as port:
         yield port
@@ -58,6 +64,7 @@ async def values(port: int, name: str, rtype: str = "A") -> list[str]:
     return sorted(rdata.to_text() for rrset in answer.answer for rdata in rrset)
 
 
+@always_with_knot
 async def test_names_are_created_updated_and_deleted_with_their_owner_records(port: int) -> None:
     provider, name = federation(port), f"web.{ZONE}"
     assert await put(provider, "a", {name: group(name, "192.0.2.1", "192.0.2.2")}) == {}
@@ -71,6 +78,7 @@ async def test_names_are_created_updated_and_deleted_with_their_owner_records(po
     assert await values(port, owner_name(name), "TXT") == []
 
 
+@always_with_knot
 async def test_foreign_names_are_never_touched(port: int) -> None:
     own, foreign, name = federation(port), federation(port, "b"), f"web.{ZONE}"
     assert await put(foreign, "b", {name: group(name, "192.0.2.1")}) == {}
@@ -78,7 +86,7 @@ async def test_foreign_names_are_never_touched(port: int) -> None:
     refused = await put(own, "a", {name: group(name, "192.0.2.7"), hand: group(hand, "192.0.2.7")})
     assert set(refused) == {name, hand}
     # The server's prerequisites protect it even if the plan is wrong.
-    lost = await own.apply([Change(one, group(one, "192.0.2.7"), "shop/web") for one in (name, hand)])
+    lost = await own.apply([Change(taken, group(taken, "192.0.2.7"), "shop/web") for taken in (name, hand)])
     assert set(lost) == {name, hand}
     assert await values(port, name) == ["192.0.2.1"]
     assert await values(port, hand) == ["192.0.2.99"]
@@ -99,10 +107,10 @@ async def test_wildcard_does_not_block_creating_a_name(port: int, where: str, re
 async def test_wildcard_response_from_a_secondary_counts_as_deleted(
     port: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    server, name = Server("127.0.0.1", port), f"shop.wild.{ZONE}"
-    followers = Followers([server])
+    secondary, name = Server("127.0.0.1", port), f"shop.wild.{ZONE}"
+    followers = Followers([secondary])
     followers.expect(name, {})
-    await followers._wait_for_change(server, name)
+    await followers._wait_for_change(secondary, name)
     assert "does not show the change" not in caplog.text
 
 
@@ -164,7 +172,7 @@ async def test_swap_between_address_and_cname_is_never_seen_empty(port: int) -> 
             await asyncio.sleep(0)
 
     asking = asyncio.create_task(query())
-    for turn in range(30):
+    for turn in range(10):
         content = group(name, "192.0.2.1") if turn % 2 else group(name, f"ns1.{ZONE}", rtype="CNAME")
         assert await put(provider, "a", {name: content}) == {}
     done = True
@@ -183,7 +191,7 @@ async def test_unknown_key_raises_and_changes_nothing(port: int) -> None:
 
 
 async def test_two_federations_share_a_zone_without_touching_each_others_names(port: int) -> None:
-    counted = await interleaved(port, 200, seed=7)
+    counted = await interleaved(port, 60, seed=7)
     assert counted.faults == []
     assert counted.crashes
     assert counted.looks

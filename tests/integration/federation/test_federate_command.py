@@ -9,7 +9,6 @@ import socket
 import ssl
 import stat
 import subprocess
-import sys
 import time
 import urllib.error
 import urllib.request
@@ -28,7 +27,7 @@ import yaml
 
 from cluster.cli_support.grafana.render import FEDERATION_DASHBOARDS
 from federation.dns.key_files import read_key_file
-from tests.integration.control_plane_processes import ROOT
+from tests.integration.federation.command import federate, run_federate
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT
@@ -43,20 +42,10 @@ class Operator:
         return self.home / "federations" / "prod"
 
     def run(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
-        return subprocess.run(
-            [sys.executable, "-m", "federation", *arguments],
-            env={**os.environ, "HANSE_HOME": str(self.home), "PYTHONPATH": str(ROOT)},
-            capture_output=True,
-            text=True,
-            timeout=90,
-            check=False,
-        )
+        return run_federate(self.home, *arguments)
 
     def json(self, *arguments: str) -> dict[str, Any]:
-        done = self.run(*arguments, "--json")
-        assert done.returncode == 0, (arguments, done.stdout, done.stderr)
-        found: dict[str, Any] = json.loads(done.stdout)
-        return found
+        return federate(self.home, *arguments)
 
     def pid(self) -> int:
         return int(json.loads((self.folder / "run" / "apiserver.pid").read_text())["pid"])
@@ -64,11 +53,11 @@ class Operator:
 
 @pytest.fixture
 def operator(tmp_path: pathlib.Path) -> Iterator[Operator]:
-    found = Operator(tmp_path / "hanse")
+    operator = Operator(tmp_path / "hanse")
     try:
-        yield found
+        yield operator
     finally:
-        found.run("stop", "prod")
+        operator.run("stop", "prod")
 
 
 def init(operator: Operator, *more: str) -> dict[str, Any]:
@@ -85,9 +74,9 @@ def metrics_of(operator: Operator, port: int, token: str) -> tuple[int, str]:
     while True:
         try:
             with urllib.request.urlopen(request, timeout=10, context=context) as response:
-                found = response.status, response.read().decode()
-            if "federation_tombstones" in found[1] or time.monotonic() > deadline:
-                return found
+                reply = response.status, response.read().decode()
+            if "federation_tombstones" in reply[1] or time.monotonic() > deadline:
+                return reply
         except urllib.error.HTTPError as rejected:
             with rejected:
                 return rejected.code, rejected.read().decode()
@@ -104,9 +93,9 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     assert stat.S_IMODE((operator.folder / "kubeconfig").stat().st_mode) == 0o600
     assert stat.S_IMODE((operator.folder / "pki" / "ca.key").stat().st_mode) == 0o600
     assert 'current-context": "hanse-federation-prod' in operator.run("kubeconfig").stdout
-    found = operator.json("status")
-    assert (found["clusters"], found["placements"]["total"], found["dnsZone"]) == ([], 0, "fed.example.com")
-    assert found["services"]["apiserver"] == operator.pid()
+    status = operator.json("status")
+    assert (status["clusters"], status["placements"]["total"], status["dnsZone"]) == ([], 0, "fed.example.com")
+    assert status["services"]["apiserver"] == operator.pid()
 
     described = json.loads((operator.folder / "federation.json").read_text())
     token = json.loads((operator.folder / "kubeconfig").read_text())["users"][0]["user"]["token"]
@@ -114,7 +103,7 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     assert metrics_of(operator, described["metrics_port"], "wrong")[0] in (401, 403)
 
     # Stop the controllers, which would delete records that have no Service.
-    os.kill(found["services"]["controller-manager"], signal.SIGKILL)
+    os.kill(status["services"]["controller-manager"], signal.SIGKILL)
     record = {"name": "web.shop.prod.svc.fed.example.com", "type": "A", "ttl": 5, "stale": True}
     record_set = {
         "apiVersion": "federation.hanse.io/v1beta1",
@@ -179,27 +168,21 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     assert "federation prod not found" in gone.stderr
 
 
-def test_destroy_keeps_other_files_in_the_data_directory(operator: Operator, tmp_path: pathlib.Path) -> None:
+def test_port_in_use_can_be_changed_and_destroy_keeps_other_files(operator: Operator, tmp_path: pathlib.Path) -> None:
     data = tmp_path / "data"
     data.mkdir()
     (data / "notes").write_text("mine")
     port, dns = free_ports(2)
-    init(operator, f"--data-dir={data}", f"--secure-port={port}", f"--dns-port={dns}")
-    assert (data / "store.db").exists()
-    operator.json("destroy", "prod")
-    assert [path.name for path in data.iterdir()] == ["notes"]
-
-
-def test_port_in_use_is_reported_and_can_be_changed(operator: Operator) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
-        number = taken.getsockname()[1]
-        failed = operator.run("init", "prod", "--dns-zone=fed.example.com", f"--secure-port={number}")
+        flags = (f"--data-dir={data}", f"--secure-port={taken.getsockname()[1]}", f"--dns-port={dns}")
+        failed = operator.run("init", "prod", "--dns-zone=fed.example.com", *flags)
         assert failed.returncode == 3
         assert "address already in use" in failed.stderr
         assert "--secure-port" in failed.stderr
-        [other] = free_ports(1)
-        assert "apiserver" in operator.json("init", "prod", f"--secure-port={other}")["started"]
+        assert "apiserver" in operator.json("init", "prod", f"--secure-port={port}")["started"]
+    assert (data / "store.db").exists()
     operator.json("destroy", "prod")
+    assert [path.name for path in data.iterdir()] == ["notes"]
 
 
 def test_transfer_key_is_generated_for_secondaries_and_kept_private(operator: Operator) -> None:
@@ -231,7 +214,7 @@ def test_transfer_key_is_generated_for_secondaries_and_kept_private(operator: Op
         except (OSError, dns.exception.DNSException):
             assert time.monotonic() < deadline
             time.sleep(0.2)
-    assert {str(one) for one in zone.find_rdataset("@", "NS")} == {"ns1", "ns2"}
+    assert {str(record) for record in zone.find_rdataset("@", "NS")} == {"ns1", "ns2"}
     assert operator.json("init", "prod")["started"] == []
     assert operator.json("init", "prod", "--dns-secondary=")["started"] == ["dns-server"]
     with pytest.raises((OSError, dns.exception.DNSException)):

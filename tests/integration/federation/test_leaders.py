@@ -18,6 +18,7 @@ from tests.integration.control_plane_processes import process
 from tests.integration.federation.agents import LEASE, LEASES
 from tests.integration.federation.members import get
 from tests.integration.federation.processes import federation_apiserver
+from tests.long_runs import long_run
 from tests.waiting import until, until_passes
 
 BRIEF = ("--leader-elect-lease-duration=6s", "--leader-elect-renew-deadline=5s", "--leader-elect-retry-period=0.5s")
@@ -30,6 +31,7 @@ async def federation(tmp_path: Path) -> AsyncIterator[ApiClient]:
             yield client
 
 
+@long_run  # test_zone_leaders.py also kills a leader
 async def test_standby_takes_over_when_the_leader_is_killed(federation: ApiClient, tmp_path: Path) -> None:
     async def is_placed(name: str) -> bool:
         key = placement_key(config_map_ref(name))

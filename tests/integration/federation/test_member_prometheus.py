@@ -19,10 +19,10 @@ from cluster.client.rest import ApiClient
 from cluster.pki.service_account_key import make_service_account_key
 from federation.placement.not_propagated import LOCAL
 from tests.federations.proxy import PASS, REFUSE, Proxy
+from tests.federations.world import register
 from tests.integration.conftest import release_program
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
-from tests.integration.federation.views import Federated
 from tests.long_runs import long_run
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT, until_passes
@@ -97,10 +97,9 @@ async def test_members_are_queried_together_and_a_partition_leaves_no_gap(tmp_pa
         federation_apiserver(tmp_path / "federation", *accounts) as api,
     ):
         async with Proxy(west) as link:
-            federated = Federated(api, {})
-            federated.join("east", f"http://127.0.0.1:{east}")
-            federated.join("north", f"http://127.0.0.1:{north}")
-            federated.join("west", f"http://127.0.0.1:{link.port}")
+            async with ApiClient.from_kubeconfig(api.kubeconfig) as client:
+                for name, port in zip(MEMBERS, (east, north, link.port), strict=True):
+                    await register(client, name, f"http://127.0.0.1:{port}", {})
 
             async def ask(page: str, query: str = "", **more: Any) -> Any:
                 return await asyncio.to_thread(query_prometheus, api, page, query, **more)

@@ -1,25 +1,36 @@
-"""Members of a single-host federation through the command line: join, health, facts, failure and leave."""
+"""Members of a single-host federation through the command line: join, facts, DNS, failure and leave."""
 
 import contextlib
 import json
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from cluster.testing import control_plane
-from tests.integration.federation.operated import cluster, federate
+from tests.integration.federation.command import federate
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
-from tests.ports import free_ports
+from tests.integration.federation.published_services import World, balance, serve, template
+from tests.ports import free_port
 from tests.waiting import eventually
 
 
+def cluster(home: Path, name: str) -> dict[str, Any]:
+    return next((member for member in federate(home, "status")["clusters"] if member["name"] == name), {})
+
+
 @pytest.fixture(scope="module")
-def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
+def dns_port() -> int:
+    return free_port()
+
+
+@pytest.fixture(scope="module")
+def host(tmp_path_factory: pytest.TempPathFactory, dns_port: int) -> Iterator[Endpoint]:
     home = tmp_path_factory.mktemp("home")
-    api, dns = free_ports(2)
+    api = free_port()
     endpoint = Endpoint(home, f"https://127.0.0.1:{api}", home / "federations" / "world" / "kubeconfig")
-    ports = (f"--secure-port={api}", f"--dns-port={dns}")
+    ports = (f"--secure-port={api}", f"--dns-port={dns_port}")
     assert federate(home, "init", "world", "--dns-zone=world.example", *ports)["federation"] == "world"
     try:
         yield endpoint
@@ -28,7 +39,7 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
 
 
 @NEEDS_KUBECTL
-def test_member_joins_is_viewed_fails_and_leaves(host: Endpoint) -> None:
+def test_member_joins_is_viewed_fails_and_leaves(host: Endpoint, dns_port: int) -> None:
     with contextlib.ExitStack() as running:
         member = running.enter_context(control_plane(hollow_nodes=2))
         joined = federate(host.home, "join", "one", f"--kubeconfig={member.kubeconfig}")
@@ -42,12 +53,28 @@ def test_member_joins_is_viewed_fails_and_leaves(host: Endpoint) -> None:
         nodes = host.did("get", "nodes", "-o", "name").split()
         assert len(nodes) == 2
         spare(host)
+        publish(World(host, dns_port, {"one": Endpoint(host.home, member.url, member.kubeconfig)}))
     eventually(lambda: cluster(host.home, "one").get("phase") == "Unreachable", "the member is given up")
     offline = '{.status.conditions[?(@.type=="Offline")].status}'
     assert host.did("get", "cluster", "one", "-o", f"jsonpath={offline}") == "True"
     assert federate(host.home, "leave", "one", code=4)["event"] == "error"
     assert federate(host.home, "leave", "one", "--force")["left"]
     assert cluster(host.home, "one") == {}
+
+
+def publish(world: World) -> None:
+    """The name server's process serves a Service, and the maintenance commands find nothing to change."""
+    template(world, "web", "LoadBalancer")
+    balance(world, "one", "web", "192.0.2.1")
+    serve(world, "one", "web")
+    world.answers(["192.0.2.1"])
+    home = world.host.home
+    assert federate(home, "dns", "plan") == {"steps": []}
+    assert federate(home, "retained", "list")["retained"] == []
+    assert federate(home, "retained", "delete", "--all", "--cluster=one") == {"deleted": []}
+    [rebalanced] = federate(home, "rebalance", "service/web", "--namespace=shop")["objects"]
+    assert (rebalanced["before"], rebalanced["after"]) == ("one", "one")
+    assert federate(home, "upgrade")["restarted"] == []
 
 
 def spare(host: Endpoint) -> None:
@@ -57,8 +84,8 @@ def spare(host: Endpoint) -> None:
         "night:NoSchedule",
         "gpu=no:NoSchedule",
     ]
-    found = cluster(host.home, "one")
-    assert (found["cordoned"], found["taints"]) == (True, ["night:NoSchedule", "gpu=no:NoSchedule"])
+    spared = cluster(host.home, "one")
+    assert (spared["cordoned"], spared["taints"]) == (True, ["night:NoSchedule", "gpu=no:NoSchedule"])
     assert federate(host.home, "taint", "one", "night-", "gpu-")["taints"] == []
     assert federate(host.home, "taint", "one", "night-", code=2)["what"] == "cluster one has no such taint"
     assert federate(host.home, "uncordon", "one")["changed"] is True

@@ -13,8 +13,9 @@ from cluster.testing import ControlPlane
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership import agents
 from tests.integration.federation.agents import Federation, Server, agent, federation_of_servers
-from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL
+from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
 from tests.integration.federation.working_member import LINES, working_member
+from tests.long_runs import long_run
 from tests.waiting import eventually
 
 pytestmark = NEEDS_KUBECTL
@@ -23,7 +24,7 @@ LEASES = resources.named("leases.coordination.k8s.io")
 PROXY = "/apis/federation/v1beta1/clusters/edge/proxy"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
     with working_member(tmp_path_factory.mktemp("member")) as plane:
         yield plane
@@ -31,8 +32,7 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
 
 def kubectl(world: Federation, server: Server, *arguments: str) -> "subprocess.CompletedProcess[str]":
     """Run kubectl against this server only."""
-    argv = [str(KUBECTL), f"--kubeconfig={world.kubeconfig}", f"--server={server.url}", *arguments]
-    return subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
+    return Endpoint(world.home, server.url, world.kubeconfig).kubectl(f"--server={server.url}", *arguments)
 
 
 def shows(world: Federation, server: Server) -> bool:
@@ -46,10 +46,11 @@ def last_heartbeat(world: Federation) -> str:
     return str(lease["spec"]["renewTime"])
 
 
+@pytest.mark.parametrize("count", [2, pytest.param(3, marks=long_run)])
 def test_every_server_reaches_the_member_and_survives_the_loss_of_other_servers(
-    etcd_url: str, member: ControlPlane, tmp_path: Path
+    etcd_url: str, member: ControlPlane, tmp_path: Path, count: int
 ) -> None:
-    with federation_of_servers(tmp_path, etcd_url, 3) as (world, servers):
+    with federation_of_servers(tmp_path, etcd_url, count) as (world, servers):
         invited = world.federate("join", "edge", "--pull")
         with agent(tmp_path / "agent.log", member.kubeconfig, invited["arguments"]):
             eventually(lambda: world.cluster("edge").get("phase") == "Ready", "the member is ready")
@@ -59,9 +60,9 @@ def test_every_server_reaches_the_member_and_survives_the_loss_of_other_servers(
                 whole = kubectl(world, server, "get", "--raw", f"{PROXY}/version")
                 assert json.loads(whole.stdout)["major"] == "1", whole.stderr
             # the agent joined through the first
-            for lost, left in ((servers[0], servers[1:]), (servers[1], servers[2:])):
+            for number, lost in enumerate(servers[:-1], 1):
                 lost.process.kill()
-                for server in left:
+                for server in servers[number:]:
                     eventually(functools.partial(shows, world, server), f"they are still seen at {server.url}")
             # Heartbeats continue too. If the member became Suspect while it switched servers, it recovers quickly.
             before = last_heartbeat(world)

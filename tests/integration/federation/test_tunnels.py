@@ -2,13 +2,13 @@
 
 import contextlib
 import dataclasses
+import datetime as dt
 import json
 import socket
 import ssl
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -16,13 +16,13 @@ from cluster.api import resources
 from cluster.client.kubeconfig import ClientConfig, load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.client.tls import TlsFiles
-from cluster.machinery.status_errors import ApiError
-from cluster.testing import ControlPlane, control_plane
+from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.testing import ControlPlane
 from federation.agent.credentials import load
-from federation.api.resources import DNS_RECORD_SETS
-from federation.multicluster.kinds import EXPORTS
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.membership.agents import lease_name
 from tests.integration.federation.agents import Federation, agent, call, federation
-from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL
+from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
 from tests.integration.federation.working_member import LINES, working_member
 from tests.waiting import TIMEOUT, eventually
 
@@ -44,22 +44,60 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]:
         yield running
 
 
+class Agent(contextlib.ExitStack):
+    """The process of the member's agent. `close` stops it."""
+
+    def __init__(self, world: Federation, member: ControlPlane, arguments: list[str]) -> None:
+        super().__init__()
+        self._world, self._member, self._arguments = world, member, arguments
+
+    def start(self) -> None:
+        log = self._world.folder / "agent.log"
+        self.callback(self._check, log)
+        self.process = self.enter_context(agent(log, self._member.kubeconfig, self._arguments))
+        wait_for_new_agent(self._world, "edge")
+        eventually(lambda: "web" in kubectl(self._world, "get", "pods").stdout, "its Pods are seen")
+
+    @staticmethod
+    def _check(log: Path) -> None:
+        assert "Traceback" not in log.read_text(), log.read_text()
+
+
+def wait_for_new_agent(world: Federation, name: str) -> None:
+    """Wait for a new heartbeat. The phase alone may still be Ready because of an earlier agent."""
+    started = dt.datetime.now(dt.UTC)
+
+    def is_renewed() -> bool:
+        with contextlib.suppress(NotFound):
+            lease = world.call(lambda it: it.get(resources.LEASES, lease_name(name), namespace=SYSTEM_NAMESPACE))
+            return dt.datetime.fromisoformat(lease["spec"]["renewTime"]) > started
+        return False
+
+    eventually(is_renewed, "a heartbeat of the new agent")
+    eventually(lambda: world.cluster(name).get("phase") == "Ready", "the member is ready")
+
+
 @pytest.fixture(scope="module")
-def edge(world: Federation, member: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]:
+def running_agent(world: Federation, member: ControlPlane) -> Iterator[Agent]:
+    invited = world.federate("join", "edge", "--pull", f"--kubeconfig={member.kubeconfig}", "--image=")
+    assert invited["applied"]
+    assert Path(invited["tokenFile"]).read_text().strip() not in str(invited)
+    with Agent(world, member, invited["arguments"]) as running:
+        running.start()
+        yield running
+        assert world.federate("leave", "edge")["remains"] == []
+        assert running.process.wait(TIMEOUT) == 0
+    assert refused(load_kubeconfig(world.kubeconfig), f"{PROXY}/version") == 404
+
+
+@pytest.fixture
+def edge(world: Federation, running_agent: Agent) -> Federation:
     """The federation with the member joined and its agent's tunnel open."""
-    invited = world.federate("join", "edge", "--pull")
-    message = tmp_path_factory.mktemp("agent") / "log"
-    with agent(message, member.kubeconfig, invited["arguments"]):
-        eventually(lambda: world.cluster("edge").get("phase") == "Ready", "the member is ready")
-        eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "its Pods are seen")
-        yield world
-    log = message.read_text()
-    assert "Traceback" not in log, log
+    return world
 
 
 def kubectl(world: Federation, *arguments: str) -> "subprocess.CompletedProcess[str]":
-    argv = [str(KUBECTL), f"--kubeconfig={world.kubeconfig}", *arguments]
-    return subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
+    return Endpoint(world.home, world.url, world.kubeconfig).kubectl(*arguments)
 
 
 def refused(login: ClientConfig, path: str, method: str = "GET", **headers: str) -> int:
@@ -76,21 +114,17 @@ def refused(login: ClientConfig, path: str, method: str = "GET", **headers: str)
 
 
 def test_member_without_a_tunnel_is_omitted_with_a_warning_until_it_reconnects(
-    world: Federation, member: ControlPlane, tmp_path: Path
+    edge: Federation, running_agent: Agent
 ) -> None:
-    """This test must run first: the others share an agent that keeps running."""
-    invited = world.federate("join", "edge", "--pull")
-    with agent(tmp_path / "first.log", member.kubeconfig, invited["arguments"]):
-        eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "its Pods are seen")
-    left = kubectl(world, "get", "pods")
-    assert "web" not in left.stdout
-    assert "cluster edge is omitted" in left.stderr
-    assert refused(load_kubeconfig(world.kubeconfig), f"{PROXY}/version") == 503
-    with agent(tmp_path / "second.log", member.kubeconfig, invited["arguments"]):
-        eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "they are seen again")
-        assert json.loads(kubectl(world, "get", "--raw", f"{PROXY}/version").stdout)["major"] == "1"
-        world.federate("leave", "edge")
-    assert refused(load_kubeconfig(world.kubeconfig), f"{PROXY}/version") == 404
+    running_agent.close()
+    try:
+        left = kubectl(edge, "get", "pods")
+        assert "web" not in left.stdout
+        assert "cluster edge is omitted" in left.stderr
+        assert refused(load_kubeconfig(edge.kubeconfig), f"{PROXY}/version") == 503
+    finally:
+        running_agent.start()
+    assert json.loads(kubectl(edge, "get", "--raw", f"{PROXY}/version").stdout)["major"] == "1"
 
 
 def test_pods_and_logs_are_visible_through_the_tunnel(edge: Federation) -> None:
@@ -156,7 +190,7 @@ def test_proxy_serves_the_full_api_of_a_member(edge: Federation, member: Control
         lambda it: it.get(resources.CONFIG_MAPS, "by-proxy", namespace="default"),
     )
     assert got["data"] == {"color": "blue"}
-    assert json.loads(edge.run("get", "configmaps").stdout)["items"]
+    assert edge.federate("get", "configmaps")["items"]
     assert kubectl(edge, server, "delete", "configmap", "by-proxy").returncode == 0
     login = load_kubeconfig(edge.kubeconfig)
     assert refused(login, "/apis/federation/v1beta1/clusters/missing/proxy/api") == 404
@@ -193,7 +227,7 @@ def test_only_a_members_agent_opens_its_tunnel_and_agents_cannot_use_the_proxy(
     held = call(load_kubeconfig(member.kubeconfig), lambda it: load(it, "edge"))
     assert held is not None
     own = held.config(edge.url)
-    edge.federate("join", "other", "--pull")
+    assert edge.federate("join", "other", "--pull")["applied"] is False
     websocket = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
     assert refused(administrator, tunnel.format("edge"), **websocket) == 403
     assert refused(own, tunnel.format("other"), **websocket) == 403
@@ -204,13 +238,13 @@ def test_only_a_members_agent_opens_its_tunnel_and_agents_cannot_use_the_proxy(
 
 def test_tokens_are_listed_with_their_usage_and_rejected_after_revocation(edge: Federation) -> None:
     def tokens() -> list[dict[str, str]]:
-        return [one for one in edge.federate("token", "list")["tokens"] if one["cluster"] == "edge"]
+        return [token for token in edge.federate("token", "list")["tokens"] if token["cluster"] == "edge"]
 
     before = tokens()
-    assert {one["state"] for one in before} == {"valid"}
+    assert {token["state"] for token in before} == {"valid"}
     made = edge.federate("token", "create", "edge", "--hours", "2")
     text = Path(made["tokenFile"]).read_text().strip()
-    [new] = [one for one in tokens() if one not in before]
+    [new] = [token for token in tokens() if token not in before]
     assert (new["used"], text.startswith(new["id"])) == ("", True)
     assert text.partition(".")[2] not in json.dumps([made, new])
     visitor = dataclasses.replace(load_kubeconfig(edge.kubeconfig), token=text, cert_data=b"", key_data=b"")
@@ -221,45 +255,3 @@ def test_tokens_are_listed_with_their_usage_and_rejected_after_revocation(edge: 
     assert new not in tokens()
     edge.federate("token", "revoke", "nobody", code=2)
     edge.federate("token", "create", "missing", code=2)
-
-
-def test_dns_names_and_imports_follow_a_pull_mode_member(edge: Federation, member: ControlPlane) -> None:
-    """The member's endpoints produce federation DNS names, and other members import its exports."""
-    port = {"name": "http", "protocol": "TCP", "port": 80, "targetPort": 8080}
-    service = {"metadata": {"name": "shop"}, "spec": {"type": "LoadBalancer", "selector": {"a": "b"}, "ports": [port]}}
-    labels = {"kubernetes.io/service-name": "shop", "federation.hanse.io/managed": "true"}
-    slices: dict[str, Any] = {
-        "metadata": {"name": "shop-1", "labels": labels},
-        "addressType": "IPv4",
-        "ports": [{"name": "http", "protocol": "TCP", "port": 8080}],
-        "endpoints": [{"addresses": ["10.9.8.7"], "conditions": {"ready": True}}],
-    }
-    local = load_kubeconfig(member.kubeconfig)
-    edge.call(lambda it: it.create(resources.NAMESPACES, {"metadata": {"name": "mall"}}))
-    edge.call(lambda it: it.create(resources.SERVICES, service, namespace="mall"))
-    eventually(
-        lambda: [
-            one
-            for one in call(local, lambda it: it.list(resources.SERVICES, namespace="mall"))["items"]
-            if one["metadata"]["name"] == "shop"
-        ],
-        "it is placed",
-    )
-    status = {"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.77"}]}}}
-    call(local, lambda it: it.patch(resources.SERVICES, "shop", status, namespace="mall", subresource="status"))
-    call(local, lambda it: it.create(resources.ENDPOINT_SLICES, slices, namespace="mall"))
-    eventually(lambda: "192.0.2.77" in json.dumps(edge.call(lambda it: it.list(DNS_RECORD_SETS))), "it is named")
-    with control_plane() as other:
-        edge.federate("join", "hub", f"--kubeconfig={other.kubeconfig}")
-        hub = load_kubeconfig(other.kubeconfig)
-        eventually(lambda: edge.cluster("hub").get("phase") == "Ready", "the other member is ready")
-        made = {"metadata": {"name": "shop"}, "apiVersion": EXPORTS.api_version, "kind": EXPORTS.kind}
-        call(local, lambda it: it.create(EXPORTS, made, namespace="mall"))
-
-        def imported() -> str:
-            with contextlib.suppress(ApiError):
-                return json.dumps(call(hub, lambda it: it.list(resources.ENDPOINT_SLICES, namespace="mall")))
-            return ""
-
-        eventually(lambda: "192.0.2.77" in imported(), "what leads into it is imported")
-        edge.federate("leave", "hub")

@@ -16,8 +16,8 @@ import pytest
 
 from cluster.testing import control_plane
 from federation.controllers.dns.record_sets import FINALIZER
+from tests.integration.federation.command import federate
 from tests.integration.federation.name_servers import SECRET, ZONE, key_file, missing, name_server
-from tests.integration.federation.operated import federate
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
 from tests.integration.federation.published_services import World, apply, balance, obj, serve, template
 from tests.long_runs import long_run
@@ -86,7 +86,7 @@ async def test_names_stay_in_the_zone_from_init_until_their_service_is_deleted(p
         )
         assert (home / "federations" / "far" / "dns.key").stat().st_mode & 0o077 == 0
         host = Endpoint(home, f"https://127.0.0.1:{api}", home / "federations" / "far" / "kubeconfig")
-        with control_plane() as plane:
+        with control_plane(controllers="", scheduler=False) as plane:
             member = Endpoint(home, plane.url, plane.kubeconfig)
             federate(home, "join", "one", f"--kubeconfig={plane.kubeconfig}")
             eventually(lambda: federate(home, "status")["clusters"][0]["phase"] == "Ready", "the member is ready")

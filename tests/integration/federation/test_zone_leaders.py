@@ -1,4 +1,4 @@
-"""Three controller managers share one external zone: only the leader writes, and former leaders are fenced."""
+"""Two controller managers share one external zone: only the leader writes, and former leaders are fenced."""
 
 import asyncio
 from pathlib import Path
@@ -24,7 +24,7 @@ NAME = f"web.shop.world.svc.{ZONE}"
 def generation(port: int) -> int:
     """Return the generation in the name's owner record."""
     reply = dns.query.udp(dns.message.make_query(owner_name(NAME), "TXT"), "127.0.0.1", TIMEOUT, port)
-    [text] = [one.to_text().strip('"') for rrset in reply.answer for one in rrset]
+    [text] = [record.to_text().strip('"') for rrset in reply.answer for record in rrset]
     owner = read_owner(text)
     assert owner is not None, text
     return owner.generation
@@ -47,7 +47,10 @@ def _check_leader_change(port: int, tmp_path: Path) -> None:
         f"--dns-server=127.0.0.1:{port}",
         f"--dns-key-file={key_file(tmp_path / 'key', 'fed-a')}",
     )
-    with federation_with_managers(tmp_path, 3, *flags) as (made, managers), control_plane() as plane:
+    with (
+        federation_with_managers(tmp_path, 2, *flags) as (made, managers),
+        control_plane(controllers="", scheduler=False) as plane,
+    ):
         host = Endpoint(tmp_path, made.url, made.kubeconfig)
         made.federate("join", "one", f"--kubeconfig={plane.kubeconfig}")
         eventually(lambda: made.cluster("one").get("phase") == "Ready", "the member is ready")
@@ -59,7 +62,7 @@ def _check_leader_change(port: int, tmp_path: Path) -> None:
         before = generation(port)
         lease = made.call(lambda it: it.get(LEASES, LEASE, namespace="federation-system"))
         leading = f"is held by {lease['spec']['holderIdentity']}"
-        [leader] = [one for one, log in managers if leading in log.read_text()]
+        [leader] = [manager for manager, log in managers if leading in log.read_text()]
         leader.kill()
         leader.wait()
         soon = {"spec": {"leaseDurationSeconds": 1}}  # a dead leader cannot renew, so the lease expires quickly

@@ -70,7 +70,7 @@ def working_member(folder: Path) -> Iterator[ControlPlane]:
         account = resources.SERVICE_ACCOUNTS
         eventually(lambda: call(login, lambda it: it.list(account, namespace="default"))["items"], "an account")
         call(login, lambda it: it.create(resources.PODS, POD, namespace="default"))
-        call(login, _measure)
+        call(login, lambda it: serve_metrics(it, pod="web", node="real"))
         try:
             yield plane
         finally:
@@ -78,17 +78,18 @@ def working_member(folder: Path) -> Iterator[ControlPlane]:
             serving.join()
 
 
-async def _measure(member: ApiClient) -> None:
+async def serve_metrics(member: ApiClient, *, pod: str, node: str, pod_cpu: str = "250m") -> None:
     """Store metrics-server responses as custom resources of the metrics API's kinds."""
     approved = {"api-approved.kubernetes.io": "unapproved, for tests"}
     definitions = resources.named("customresourcedefinitions.apiextensions.k8s.io")
-    for one in metrics.definitions():
-        wanted = {**one, "metadata": {"name": one["metadata"]["name"], "annotations": approved}}
+    for definition in metrics.definitions():
+        wanted = {**definition, "metadata": {"name": definition["metadata"]["name"], "annotations": approved}}
         await member.create(definitions, {key: value for key, value in wanted.items() if key != "status"})
-    usage = {"cpu": "250m", "memory": "64Mi"}
-    pod = {**MEASURED, "metadata": {"name": "web"}, "containers": [{"name": "web", "usage": usage}]}
-    node = {**MEASURED, "metadata": {"name": "real"}, "usage": {"cpu": "1250m", "memory": "2Gi"}}
-    for kind, namespace, obj in (("PodMetrics", "default", pod), ("NodeMetrics", "", node)):
+    usage = {"cpu": pod_cpu, "memory": "64Mi"}
+    labels = {"app": "web"}
+    of_pod = {**MEASURED, "metadata": {"name": pod, "labels": labels}, "containers": [{"name": "web", "usage": usage}]}
+    of_node = {**MEASURED, "metadata": {"name": node}, "usage": {"cpu": "1250m", "memory": "2Gi"}}
+    for kind, namespace, obj in (("PodMetrics", "default", of_pod), ("NodeMetrics", "", of_node)):
         plural = "pods" if namespace else "nodes"
         resource = resources.Resource(metrics.GROUP, "v1beta1", plural, kind, bool(namespace))
         await _create_once_served(

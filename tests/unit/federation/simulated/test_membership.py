@@ -1,21 +1,20 @@
-"""Clusters join and leave a federation over real sockets."""
+"""Clusters join and leave a federation."""
 
 import asyncio
 import base64
 import contextlib
 import json
-from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import pytest_asyncio
 
 from cluster.api import resources
-from cluster.client.kubeconfig import ClientConfig, load_kubeconfig, parse_kubeconfig
+from cluster.client.kubeconfig import ClientConfig, parse_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.dns.federations import read_config_map
 from cluster.machinery.status_errors import AlreadyExists, NotFound
-from cluster.testing import ControlPlane, control_plane
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.controllers.watch_members import ClusterStatusController
@@ -28,33 +27,36 @@ from federation.membership.member_dns import configure
 from federation.membership.probe import probe
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.proxy_server import ProxyServer
+from tests.federations.simulated.objects import Objects
+from tests.federations.simulated.stack import real_member, running_apiserver
 from tests.federations.world import register
-from tests.integration.federation.processes import Endpoint, federation_apiserver
 from tests.waiting import until, until_passes
 
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
-@pytest.fixture(scope="module")
-def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
-    with federation_apiserver(tmp_path_factory.mktemp("federation")) as running:
-        yield running
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def shared_stack(tmp_path_factory):
+    async with running_apiserver(tmp_path_factory.mktemp("federation")) as stack:
+        yield stack
 
 
 @pytest.fixture
-async def federation(endpoint: Endpoint) -> AsyncIterator[ApiClient]:
-    async with ApiClient.from_kubeconfig(endpoint.kubeconfig) as client:
+def federation(shared_stack) -> ApiClient:
+    return shared_stack.api
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def member(shared_stack):
+    async with real_member(hollow_nodes=2) as client:
+        await shared_stack.use_tls(client.config)  # a client behind a proxy always does
         yield client
 
 
-@pytest.fixture(scope="module")
-def member() -> Iterator[ControlPlane]:
-    with control_plane(hollow_nodes=2) as plane:
-        yield plane
-
-
 async def test_join_is_repeatable_under_one_name_and_rejected_under_another(
-    federation: ApiClient, member: ControlPlane
+    federation: ApiClient, member: ApiClient
 ) -> None:
-    config = load_kubeconfig(member.kubeconfig)
+    config = member.config
     for _ in range(2):
         cluster = await join(federation, "one", config, labels={"tier": "gold"})
     assert cluster["metadata"]["labels"] == {"tier": "gold"}
@@ -75,9 +77,9 @@ async def test_join_is_repeatable_under_one_name_and_rejected_under_another(
         await federation.get(resources.SECRETS, "cluster-one", namespace="federation-system")
 
 
-async def test_new_member_api_servers_are_discovered(federation: ApiClient, member: ControlPlane) -> None:
+async def test_new_member_api_servers_are_discovered(federation: ApiClient, member: ApiClient) -> None:
     """The addresses are fictitious. A proxy forwards to the only real server."""
-    existing, known, another = load_kubeconfig(member.kubeconfig), "https://192.0.2.1:6443", "https://192.0.2.2:6443"
+    existing, known, another = member.config, "https://192.0.2.1:6443", "https://192.0.2.2:6443"
     async with ProxyServer(existing.servers[0].removeprefix("https://")) as proxy, ApiClient(existing) as user:
         config = replace(existing, servers=(known,), proxy_url=proxy.url(), tls_server_name="127.0.0.1")
         cluster = await join(federation, "growing", config)
@@ -99,7 +101,7 @@ async def test_new_member_api_servers_are_discovered(federation: ApiClient, memb
         assert {known, another} <= set(kept.servers)
         assert kept.token == member_config(cluster, before).token
         spec = (await federation.get(CLUSTERS, "growing"))["spec"]
-        assert another in [one["serverAddress"] for one in spec["serverAddressByClientCIDRs"]]
+        assert another in [address["serverAddress"] for address in spec["serverAddressByClientCIDRs"]]
         async with ApiClient(kept) as own:
             await follow_masters(federation, "growing", own, changed)
         again = await federation.get(resources.SECRETS, "cluster-growing", namespace="federation-system")
@@ -108,38 +110,30 @@ async def test_new_member_api_servers_are_discovered(federation: ApiClient, memb
 
 
 async def test_member_behind_a_proxy_is_reached_through_it_including_views(
-    federation: ApiClient, endpoint: Endpoint, member: ControlPlane
+    federation: ApiClient, member: ApiClient
 ) -> None:
     """All servers in its kubeconfig are recorded too."""
-    existing = load_kubeconfig(member.kubeconfig)
+    existing = member.config
     servers = ("https://one.example:6443", "https://two.example:6443")
     async with ProxyServer(existing.servers[0].removeprefix("https://")) as proxy:
         config = replace(existing, servers=servers, proxy_url=proxy.url(), tls_server_name="127.0.0.1")
         cluster = await join(federation, "hidden", config)
-        assert [one["serverAddress"] for one in cluster["spec"]["serverAddressByClientCIDRs"]] == list(servers)
+        assert [address["serverAddress"] for address in cluster["spec"]["serverAddressByClientCIDRs"]] == list(servers)
         secret = await federation.get(resources.SECRETS, "cluster-hidden", namespace="federation-system")
         kept = member_config(cluster, secret)
         assert (kept.servers, kept.proxy_url) == (servers, proxy.url())
         requested = len(proxy.asked)
         path = f"{CLUSTERS.path('', 'hidden', 'proxy')}/api/v1/namespaces/kube-system"
-        whole = await asyncio.to_thread(endpoint.kubectl, "get", "--raw", path)
-        assert json.loads(whole.stdout)["metadata"]["uid"] == cluster["spec"]["uid"]
+        whole = await federation.request("GET", path)
+        assert json.loads(whole)["metadata"]["uid"] == cluster["spec"]["uid"]
         assert proxy.asked[requested:] == ["one.example:6443"]
         assert await leave(federation, "hidden") == []
 
 
-async def test_member_dns_is_configured_and_reverted_on_leave(federation: ApiClient) -> None:
+async def test_member_dns_is_configured_and_reverted_on_leave(federation: ApiClient, member: ApiClient) -> None:
     names = MemberDnsSettings("prod", "fed.example.com", (("192.0.2.1", 10053),))
-    with control_plane() as plane:
-        config = load_kubeconfig(plane.kubeconfig)
-        await join(federation, "told", config)
-        await check_dns_is_configured_and_reverted(federation, config, names)
-
-
-async def check_dns_is_configured_and_reverted(
-    federation: ApiClient, config: ClientConfig, names: MemberDnsSettings
-) -> None:
-    async with ApiClient(config) as user:
+    await join(federation, "told", member.config)
+    async with ApiClient(member.config) as user:
         for _ in range(2):
             assert await configure(user, names) == "kube-system/kube-dns"
         made = await user.get(resources.CONFIG_MAPS, "kube-dns", namespace="kube-system")
@@ -164,9 +158,9 @@ async def check_dns_is_configured_and_reverted(
 
 
 async def test_join_with_insufficient_permissions_leaves_nothing_behind(
-    federation: ApiClient, member: ControlPlane
+    federation: ApiClient, member: ApiClient
 ) -> None:
-    config = load_kubeconfig(member.kubeconfig)
+    config = member.config
     nobody = ClientConfig(servers=config.servers, ca_data=config.ca_data, token="wrong")
     with pytest.raises(JoinError, match="cluster three is unreachable"):
         await join(federation, "three", nobody)
@@ -177,13 +171,15 @@ async def test_join_with_insufficient_permissions_leaves_nothing_behind(
 async def _create_system_namespace(user: ApiClient, **metadata: object) -> None:
     """The member may still be deleting the Namespace of the previous test."""
     namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": SYSTEM_NAMESPACE, **metadata}}
-    await until(lambda: user.create(resources.NAMESPACES, namespace), "a new Namespace", ignore=(AlreadyExists,))
+    await until(
+        lambda: user.create(resources.NAMESPACES, namespace), "a new Namespace", interval=0.5, ignore=(AlreadyExists,)
+    )
 
 
 async def test_rejoin_waits_for_the_old_namespace_to_be_deleted(
-    federation: ApiClient, member: ControlPlane, monkeypatch: pytest.MonkeyPatch
+    federation: ApiClient, member: ApiClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    config = load_kubeconfig(member.kubeconfig)
+    config = member.config
     async with ApiClient(config) as user:
         await _create_system_namespace(user, finalizers=["example.com/held"])
         await user.delete(resources.NAMESPACES, "federation-system")
@@ -201,11 +197,9 @@ async def test_rejoin_waits_for_the_old_namespace_to_be_deleted(
 
 
 @pytest.mark.parametrize("ours", [True, False], ids=["its Namespace too", "a Namespace that was there"])
-async def test_leave_removes_all_federation_permissions(
-    federation: ApiClient, member: ControlPlane, ours: bool
-) -> None:
+async def test_leave_removes_all_federation_permissions(federation: ApiClient, member: ApiClient, ours: bool) -> None:
     """This holds even if a dead APIService blocks Namespace deletion and garbage collection."""
-    config = load_kubeconfig(member.kubeconfig)
+    config = member.config
     services, rbac = resources.named("apiservices.apiregistration.k8s.io"), "rbac.authorization.k8s.io"
     dead = {
         "apiVersion": services.api_version,
@@ -228,12 +222,10 @@ async def test_leave_removes_all_federation_permissions(
             left = await leave(federation, "clean")
             assert [line.split()[0] for line in left] == ([] if ours else ["Namespace"])
             for plural in ("clusterroles", "clusterrolebindings"):
-                found = await user.list(resources.named(f"{plural}.{rbac}"))
-                assert [
-                    one["metadata"]["name"] for one in found["items"] if "federation" in one["metadata"]["name"]
-                ] == []
+                names = await Objects(user).names(resources.named(f"{plural}.{rbac}"))
+                assert [name for name in names if "federation" in name] == []
             accounts = await user.list(resources.SERVICE_ACCOUNTS, namespace="federation-system")
-            assert "federation-controller" not in [one["metadata"]["name"] for one in accounts["items"]]
+            assert "federation-controller" not in [account["metadata"]["name"] for account in accounts["items"]]
         finally:
             await user.delete(services, dead["metadata"]["name"])
             if not ours:
@@ -241,8 +233,8 @@ async def test_leave_removes_all_federation_permissions(
 
 
 async def test_dead_member_can_only_leave_with_force(federation: ApiClient) -> None:
-    with control_plane() as plane:
-        await join(federation, "dead", load_kubeconfig(plane.kubeconfig))
+    async with FakeMember() as dead:
+        await join(federation, "dead", dead.config)
     with pytest.raises(LeaveError, match=r"[^.]\. Use --force to unregister it"):
         await leave(federation, "dead")
     assert (await federation.get(CLUSTERS, "dead")).get("status", {}).get("phase") != "Leaving"

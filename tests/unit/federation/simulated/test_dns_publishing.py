@@ -3,10 +3,8 @@
 import asyncio
 import contextlib
 import dataclasses
-import sys
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 import dns.asyncquery
@@ -31,9 +29,9 @@ from federation.controllers.dns.record_set_publisher import (
 )
 from federation.dns.addresses import ServiceFacts
 from federation.dns.routes import record_key
-from tests.integration.control_plane_processes import process
+from federation.dns_server.service import DnsServerSettings, serve
+from tests.federations.simulated.stack import background
 from tests.integration.federation.name_servers import until_resolves
-from tests.integration.federation.processes import federation_apiserver
 from tests.ports import free_port
 
 WEB = "web.shop.fed.svc.example.com"
@@ -74,7 +72,7 @@ class Members:
 async def publishing(client: ApiClient, members: Members) -> AsyncIterator[None]:
     kinds = (resources.SERVICES, PLACEMENTS, CLUSTERS, POLICIES, CLUSTER_POLICIES, DNS_RECORD_SETS, INGRESSES)
     routes = ServedKinds(client, (HTTP_ROUTES,), lambda route: publish.route_changed(route))
-    sources = Sources(*(Informer(client, one) for one in kinds), routes)
+    sources = Sources(*(Informer(client, resource) for resource in kinds), routes)
     publish = RecordSetPublisher(PublishSettings("fed", "uid-1", "example.com"), client, sources, members)
     tasks = [asyncio.create_task(each.run()) for each in (*sources.informers, routes, publish)]
     try:
@@ -116,49 +114,37 @@ async def create_ingress(client: ApiClient, clusters: list[str]) -> None:
     await client.create(PLACEMENTS, {**kind, "metadata": about, "spec": placed})
 
 
-async def test_service_resolves_to_serving_members_until_it_is_deleted(tmp_path: Path) -> None:
-    port, members = free_port(), Members()
-    with contextlib.ExitStack() as stack:
-        api = stack.enter_context(federation_apiserver(tmp_path / "home"))
-        stack.enter_context(
-            process(
-                tmp_path / "dns.log",
-                sys.executable,
-                "-m",
-                "federation.dns_server",
-                f"--kubeconfig={api.kubeconfig}",
-                "--zone=example.com",
-                f"--port={port}",
-            )
-        )
-        async with ApiClient.from_kubeconfig(str(api.kubeconfig)) as client, publishing(client, members):
-            await create_service(client, ["a", "b"])
-            members.set_facts("a", 1, "192.0.2.1")
-            members.set_facts("b", 2, "192.0.2.2")
-            await until_resolves(port, WEB, ["192.0.2.1", "192.0.2.2"])
-            await until_resolves(port, "web.shop.fed.svc.z0.r0.example.com", ["192.0.2.1"])
-            await create_ingress(client, ["a", "b"])
-            await until_resolves(port, "www.example.com", ["192.0.2.1", "192.0.2.2"])
-            members.set_facts("a", 0, "192.0.2.1")
-            await until_resolves(port, WEB, ["192.0.2.2"])
-            # A zone without endpoints falls back to one that has some.
-            await until_resolves(port, "web.shop.fed.svc.z0.r0.example.com", ["192.0.2.2"])
-            members.set_facts("a", 1, "192.0.2.1")
-            await until_resolves(port, WEB, ["192.0.2.1", "192.0.2.2"])
-            # A ClusterRemedy stops its traffic.
-            remedy = {"name": "names", "since": "2026-01-02T03:04:05Z", "traffic": "Stop"}
-            await client.patch(CLUSTERS, "a", {"status": {"remedies": [remedy]}}, subresource="status")
-            await until_resolves(port, WEB, ["192.0.2.2"])
-            await client.patch(CLUSTERS, "a", {"status": {"remedies": []}}, subresource="status")
-            cluster = await client.get(CLUSTERS, "b")
-            lost = {**cluster, "status": {**cluster["status"], "phase": "Unreachable"}}
-            await client.update(CLUSTERS, lost, subresource="status")
-            await until_resolves(port, WEB, ["192.0.2.1"])
-            members.set_facts("a", 0, "192.0.2.1")
-            members.set_facts("a", 1, "192.0.2.1")
-            await until_resolves(port, WEB, ["192.0.2.1"])
-            await client.delete(INGRESSES, "web", namespace="shop")
-            await until_resolves(port, "www.example.com", [], dns.rcode.NXDOMAIN)
-            await client.delete(resources.SERVICES, "web", namespace="shop")
-            await until_resolves(port, WEB, [], dns.rcode.NXDOMAIN)
-            assert not (await client.list(DNS_RECORD_SETS))["items"]
+async def test_service_resolves_to_serving_members_until_it_is_deleted(stack) -> None:
+    client, port, members = stack.api, free_port(), Members()
+    settings = DnsServerSettings("127.0.0.1", port, "example.com", {"ns1.example.com": ["127.0.0.1"]}, rate_limit=0)
+    async with background(serve(settings, client)), publishing(client, members):
+        await create_service(client, ["a", "b"])
+        members.set_facts("a", 1, "192.0.2.1")
+        members.set_facts("b", 2, "192.0.2.2")
+        await until_resolves(port, WEB, ["192.0.2.1", "192.0.2.2"])
+        await until_resolves(port, "web.shop.fed.svc.z0.r0.example.com", ["192.0.2.1"])
+        await create_ingress(client, ["a", "b"])
+        await until_resolves(port, "www.example.com", ["192.0.2.1", "192.0.2.2"])
+        members.set_facts("a", 0, "192.0.2.1")
+        await until_resolves(port, WEB, ["192.0.2.2"])
+        # A zone without endpoints falls back to one that has some.
+        await until_resolves(port, "web.shop.fed.svc.z0.r0.example.com", ["192.0.2.2"])
+        members.set_facts("a", 1, "192.0.2.1")
+        await until_resolves(port, WEB, ["192.0.2.1", "192.0.2.2"])
+        # A ClusterRemedy stops its traffic.
+        remedy = {"name": "names", "since": "2026-01-02T03:04:05Z", "traffic": "Stop"}
+        await client.patch(CLUSTERS, "a", {"status": {"remedies": [remedy]}}, subresource="status")
+        await until_resolves(port, WEB, ["192.0.2.2"])
+        await client.patch(CLUSTERS, "a", {"status": {"remedies": []}}, subresource="status")
+        cluster = await client.get(CLUSTERS, "b")
+        lost = {**cluster, "status": {**cluster["status"], "phase": "Unreachable"}}
+        await client.update(CLUSTERS, lost, subresource="status")
+        await until_resolves(port, WEB, ["192.0.2.1"])
+        members.set_facts("a", 0, "192.0.2.1")
+        members.set_facts("a", 1, "192.0.2.1")
+        await until_resolves(port, WEB, ["192.0.2.1"])
+        await client.delete(INGRESSES, "web", namespace="shop")
+        await until_resolves(port, "www.example.com", [], dns.rcode.NXDOMAIN)
+        await client.delete(resources.SERVICES, "web", namespace="shop")
+        await until_resolves(port, WEB, [], dns.rcode.NXDOMAIN)
+        assert not (await client.list(DNS_RECORD_SETS))["items"]

@@ -1,64 +1,32 @@
 """A Service that one member exports is imported by the others, with its endpoints, until the export is deleted."""
 
 import asyncio
-import contextlib
-import sys
 import uuid
-from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import pytest
+import pytest_asyncio
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ApiError, NotFound
-from cluster.testing import control_plane
-from federation.membership.join import join
+from cluster.machinery.status_errors import NotFound
 from federation.membership.leave import leave
 from federation.multicluster.kinds import EXPORTS, IMPORTS, SERVICE_LABEL
-from tests.integration.control_plane_processes import process
-from tests.integration.federation.processes import Endpoint, federation_apiserver
-from tests.waiting import until, until_equal
+from tests.federations.simulated.stack import Stack, real_member, running_apiserver
+from tests.waiting import until, until_equal, until_passes
 
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 PORT = {"name": "http", "protocol": "TCP", "port": 80, "targetPort": 8080}
 
 
-@dataclass(frozen=True)
-class Started:
-    api: Endpoint
-    kubeconfigs: dict[str, Path]
-    lose_a: Callable[[], None]
-
-
-@contextlib.contextmanager
-def start(home: Path) -> Iterator[Started]:
-    with contextlib.ExitStack() as stack:
-        api = stack.enter_context(federation_apiserver(home))
-        a = stack.enter_context(contextlib.ExitStack())
-        planes = {"a": a.enter_context(control_plane()), "b": stack.enter_context(control_plane())}
-        stack.enter_context(
-            process(
-                home / "manager.log",
-                sys.executable,
-                "-m",
-                "federation.controller_manager",
-                f"--kubeconfig={api.kubeconfig}",
-                "--leader-elect=false",
-            )
-        )
-        yield Started(api, {name: Path(plane.kubeconfig) for name, plane in planes.items()}, a.close)
-
-
-@pytest.fixture(scope="module")
-def started(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Started]:
-    with start(tmp_path_factory.mktemp("imports")) as running:
-        yield running
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def federation(tmp_path_factory):
+    async with running_apiserver(tmp_path_factory.mktemp("imports")) as stack:
+        yield stack, await stack.add_real_members("a", "b", scheduler=False)
 
 
 @dataclass(frozen=True)
@@ -101,50 +69,34 @@ class Member:
         page = await self.client.list(
             resources.ENDPOINT_SLICES, namespace=self.namespace, label_selector=f"{SERVICE_LABEL}={name}"
         )
-        found = [one for each in page["items"] for one in each.get("endpoints") or ()]
-        return sorted(address for one in found for address in one["addresses"])
+        endpoints = [endpoint for each in page["items"] for endpoint in each.get("endpoints") or ()]
+        return sorted(address for endpoint in endpoints for address in endpoint["addresses"])
 
     async def condition(self, name: str, kind: str) -> tuple[str, str]:
         export = await self.client.get(EXPORTS, name, namespace=self.namespace)
         conditions = (export.get("status") or {}).get("conditions") or ()
-        return next(((one["status"], one["reason"]) for one in conditions if one["type"] == kind), ("", ""))
+        return next(((entry["status"], entry["reason"]) for entry in conditions if entry["type"] == kind), ("", ""))
 
 
 @dataclass(frozen=True)
 class Lab:
-    federation: ApiClient
+    stack: Stack
     a: Member
     b: Member
 
 
-@pytest.fixture
-async def lab(started: Started) -> AsyncIterator[Lab]:
-    async with joined(started) as made:
-        yield made
+async def with_namespace(client: ApiClient, cluster: str, namespace: str) -> Member:
+    await client.create(resources.NAMESPACES, {"metadata": {"name": namespace}})
+    await until_passes(lambda: client.list(EXPORTS), "ServiceExports to be served")
+    return Member(client, cluster, namespace)
 
 
-@contextlib.asynccontextmanager
-async def joined(started: Started) -> AsyncIterator[Lab]:
+@pytest_asyncio.fixture(loop_scope="module")
+async def lab(federation) -> Lab:
+    """Both members with a new namespace."""
+    stack, clients = federation
     namespace = f"shop-{uuid.uuid4().hex[:8]}"
-    async with contextlib.AsyncExitStack() as stack:
-        federation = await stack.enter_async_context(ApiClient.from_kubeconfig(started.api.kubeconfig))
-        members = {}
-        for name, path in started.kubeconfigs.items():
-            await join(federation, name, load_kubeconfig(path))
-            client = await stack.enter_async_context(ApiClient.from_kubeconfig(path))
-            body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}
-            await client.create(resources.NAMESPACES, body)
-            members[name] = Member(client, name, namespace)
-            await until_equal(partial(answers, client, EXPORTS), True)
-        yield Lab(federation, **members)
-
-
-async def answers(client: ApiClient, resource: Resource) -> bool:
-    try:
-        await client.list(resource, limit=1)
-    except ApiError:
-        return False
-    return True
+    return Lab(stack, *[await with_namespace(client, name, namespace) for name, client in clients.items()])
 
 
 async def test_exported_service_is_imported_by_members_with_the_namespace(lab: Lab) -> None:
@@ -155,15 +107,15 @@ async def test_exported_service_is_imported_by_members_with_the_namespace(lab: L
     for member in (lab.a, lab.b):
         await until_equal(partial(member.addresses, "web"), ["10.1.0.1"])
         await until_equal(partial(named, member, "web"), ["a"])
-        found = await member.imported("web")
-        assert found is not None
+        imported = await member.imported("web")
+        assert imported is not None
         service = (
             await member.client.list(
                 resources.SERVICES, namespace=member.namespace, label_selector="federation.hanse.io/imported=web"
             )
         )["items"]
-        assert found["spec"]["ips"] == service[0]["spec"]["clusterIPs"]
-        assert found["spec"]["ports"] == [{"name": "http", "protocol": "TCP", "port": 80}]
+        assert imported["spec"]["ips"] == service[0]["spec"]["clusterIPs"]
+        assert imported["spec"]["ports"] == [{"name": "http", "protocol": "TCP", "port": 80}]
     await until_equal(lambda: lab.a.condition("web", "Ready"), ("True", "Exported"))
     await lab.b.serve("web", "10.2.0.1")
     await until_equal(lambda: lab.a.addresses("web"), ["10.1.0.1", "10.2.0.1"])
@@ -179,8 +131,8 @@ async def test_exported_service_is_imported_by_members_with_the_namespace(lab: L
 
 async def named(member: Member, service: str) -> list[str]:
     """Return the clusters in the import's status."""
-    found = await member.imported(service)
-    return [one["cluster"] for one in ((found or {}).get("status") or {}).get("clusters") or ()]
+    imported = await member.imported(service)
+    return [entry["cluster"] for entry in ((imported or {}).get("status") or {}).get("clusters") or ()]
 
 
 async def test_conflicts_are_reported_on_both_exports_and_the_older_wins(lab: Lab) -> None:
@@ -189,18 +141,18 @@ async def test_conflicts_are_reported_on_both_exports_and_the_older_wins(lab: La
     await lab.b.serve("db", "10.2.0.2")
     for member in (lab.a, lab.b):
         await until_equal(partial(member.condition, "db", "Conflict"), ("True", "TypeConflict"))
-        found = await until(partial(member.imported, "db"), "the import")
-        assert (found["spec"]["type"], "ips" in found["spec"]) == ("Headless", False)
+        imported = await until(partial(member.imported, "db"), "the import")
+        assert (imported["spec"]["type"], "ips" in imported["spec"]) == ("Headless", False)
         await until_equal(partial(member.addresses, "db"), ["10.1.0.2"])
     await lab.a.client.delete(EXPORTS, "db", namespace=lab.a.namespace)
     await until_equal(lambda: lab.a.addresses("db"), ["10.2.0.2"])
-    found = await lab.a.imported("db")
-    assert found is not None
-    assert found["spec"]["type"] == "ClusterSetIP"
-    assert found["spec"]["ips"]
+    imported = await lab.a.imported("db")
+    assert imported is not None
+    assert imported["spec"]["type"] == "ClusterSetIP"
+    assert imported["spec"]["ips"]
 
 
-async def test_endpoints_are_updated_and_removed_when_a_cluster_leaves(lab: Lab, started: Started) -> None:
+async def test_endpoints_are_updated_and_removed_when_a_cluster_leaves(lab: Lab) -> None:
     await lab.a.serve("api", "10.1.0.3")
     await lab.b.serve("api", "10.2.0.3")
     await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3", "10.2.0.3"])
@@ -216,27 +168,28 @@ async def test_endpoints_are_updated_and_removed_when_a_cluster_leaves(lab: Lab,
     left = await until(partial(lab.b.imported, "api"), "the import")
     # The member's garbage collector deletes it with its owner.
     assert [owner["name"] for owner in left["metadata"]["ownerReferences"]] == ["federation-system"]
-    await leave(lab.federation, "b")
+    await leave(lab.stack.api, "b")
     await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3"])
     await lab.b.client.delete(EXPORTS, "api", namespace=lab.b.namespace)
-    await join(lab.federation, "b", load_kubeconfig(started.kubeconfigs["b"]))  # it imports the earlier exports
+    await lab.stack.join({"b": lab.b.client})  # it imports the earlier exports
     await until_equal(lambda: lab.b.addresses("api"), ["10.1.0.3"])
 
 
-async def test_lost_member_is_removed_and_member_without_namespace_imports_nothing(tmp_path: Path) -> None:
-    with start(tmp_path) as mortal:
-        async with joined(mortal) as lab:
-            await lab.a.serve("cart", "10.1.0.9")
-            await lab.b.serve("cart", "10.2.0.9")
-            await until_equal(lambda: lab.b.addresses("cart"), ["10.1.0.9", "10.2.0.9"])
-            body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "only-b"}}
-            await lab.b.client.create(resources.NAMESPACES, body)
-            alone = Member(lab.b.client, "b", "only-b")
-            await alone.serve("cart", "10.2.0.10")
-            await until_equal(partial(alone.condition, "cart", "Ready"), ("True", "Exported"))
-            await until_equal(partial(alone.addresses, "cart"), ["10.2.0.10"])
-            assert await Member(lab.a.client, "a", "only-b").imported("cart") is None
-            await lab.a.client.create(resources.NAMESPACES, body)
-            await until_equal(partial(Member(lab.a.client, "a", "only-b").addresses, "cart"), ["10.2.0.10"])
-            await asyncio.to_thread(mortal.lose_a)
-            await until_equal(lambda: lab.b.addresses("cart"), ["10.2.0.9"])
+async def test_member_without_the_namespace_imports_nothing(lab: Lab) -> None:
+    alone = await with_namespace(lab.b.client, "b", "only-b")
+    await alone.serve("cart", "10.2.0.10")
+    await until_equal(partial(alone.condition, "cart", "Ready"), ("True", "Exported"))
+    await until_equal(partial(alone.addresses, "cart"), ["10.2.0.10"])
+    assert await Member(lab.a.client, "a", "only-b").imported("cart") is None
+    late = await with_namespace(lab.a.client, "a", "only-b")
+    await until_equal(partial(late.addresses, "cart"), ["10.2.0.10"])
+
+
+async def test_endpoints_of_a_lost_member_are_removed(lab: Lab) -> None:
+    await lab.b.serve("cart", "10.2.0.9")
+    async with real_member(controllers="", scheduler=False) as client:
+        await lab.stack.join({"lost": client})
+        await (await with_namespace(client, "lost", lab.b.namespace)).serve("cart", "10.1.0.9")
+        await until_equal(lambda: lab.b.addresses("cart"), ["10.1.0.9", "10.2.0.9"])
+    await until_equal(lambda: lab.b.addresses("cart"), ["10.2.0.9"])
+    await leave(lab.stack.api, "lost", force=True)

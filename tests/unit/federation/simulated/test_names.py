@@ -1,0 +1,99 @@
+"""DNS names and Service imports follow the endpoints of two real members. `one` is in pull mode."""
+
+import pytest
+import pytest_asyncio
+
+from cluster.api.resources import ENDPOINT_SLICES, NODES, SERVICES
+from federation.dns_server.service import DnsServerSettings, serve
+from federation.multicluster.kinds import EXPORTS, SERVICE_LABEL
+from tests.federations.names import Names
+from tests.federations.simulated.installed import agent, installed_apiserver
+from tests.federations.simulated.objects import Objects
+from tests.federations.simulated.stack import background, real_member
+from tests.integration.federation.published_services import ZONE, endpoint_slice, obj
+from tests.ports import free_port
+from tests.waiting import until, until_equal, until_passes
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+
+class Shop:
+    """The namespace `shop` in the federation and in its members."""
+
+    def __init__(self, names, api, members):
+        self.names, self.api, self.members = names, api, members
+
+    async def create_service(self, name, service_type):
+        await self.api.put(obj("v1", "Service", name, spec={"type": service_type, "ports": [{"port": 80}]}))
+        for member in self.members.values():
+            await until(lambda member=member: member.get(SERVICES, name), f"the copy of {name}")
+
+    async def serve(self, member, name, *, ready=True):
+        await self.members[member].put(endpoint_slice(name, ready=ready))
+
+    async def balance(self, member, name, address):
+        status = {"status": {"loadBalancer": {"ingress": [{"ip": address}]}}}
+        await self.members[member].patch(SERVICES, name, status, subresource="status")
+
+    async def resolves(self, name, *expected):
+        await until_equal(lambda: self.names.ask(f"{name}.shop.world.svc.{ZONE}"), list(expected))
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def shop(tmp_path_factory):
+    dns = DnsServerSettings("127.0.0.1", free_port(), ZONE, {f"ns1.{ZONE}": ["127.0.0.1"]}, rate_limit=0)
+    settings = {"hollow_nodes": 1, "controllers": "", "scheduler": False}
+    async with installed_apiserver(tmp_path_factory.mktemp("home")) as stack:
+        clients = {"one": await stack.exits.enter_async_context(real_member(**settings))}
+        clients |= await stack.add_real_members("two", **settings)
+        invited = await stack.invite("one")
+        async with agent(clients["one"].config, invited.arguments), background(serve(dns, stack.api)):
+            await stack.wait_phase(*clients)
+            api, members = Objects(stack.api, "shop"), {name: Objects(clients[name], "shop") for name in clients}
+            await api.put(obj("v1", "Namespace", "shop"))
+            yield Shop(Names(stack, dns.port), api, members)
+
+
+async def test_service_resolves_to_both_clusters_until_its_endpoints_are_removed(shop):
+    await shop.create_service("web", "LoadBalancer")
+    for member, address in (("one", "192.0.2.1"), ("two", "192.0.2.2")):
+        await shop.balance(member, "web", address)
+        await shop.serve(member, "web")
+    await shop.resolves("web", "192.0.2.1", "192.0.2.2")
+    await shop.serve("one", "web", ready=False)
+    await shop.resolves("web", "192.0.2.2")
+    await shop.serve("two", "web", ready=False)
+    await shop.resolves("web", "NXDOMAIN")
+    await shop.serve("two", "web")
+    await shop.resolves("web", "192.0.2.2")
+    await shop.api.delete(SERVICES, "web")
+    await shop.resolves("web", "NXDOMAIN")
+
+
+async def test_node_addresses_are_used_without_a_load_balancer(shop):
+    for member, address in (("one", "198.51.100.1"), ("two", "198.51.100.2")):
+        status = {"status": {"addresses": [{"type": "InternalIP", "address": address}]}}
+        await shop.members[member].patch(NODES, "node-1", status, subresource="status")
+    for service_type in ("NodePort", "LoadBalancer"):
+        name = f"by-{service_type.lower()}"
+        await shop.create_service(name, service_type)
+        for member in shop.members:
+            await shop.serve(member, name)
+        await shop.resolves(name, "198.51.100.1", "198.51.100.2")
+    # A load balancer that appears later takes precedence over the nodes.
+    await shop.balance("one", "by-loadbalancer", "192.0.2.7")
+    await shop.resolves("by-loadbalancer", "192.0.2.7", "198.51.100.2")
+
+
+async def test_export_of_a_pull_mode_member_is_imported_with_its_load_balancer(shop):
+    await shop.create_service("cart", "LoadBalancer")
+    await shop.balance("one", "cart", "192.0.2.77")
+    await shop.serve("one", "cart")
+    export = obj(EXPORTS.api_version, EXPORTS.kind, "cart", "shop")
+    await until_passes(lambda: shop.members["one"].client.create(EXPORTS, export), "ServiceExports to be served")
+
+    async def imported():
+        slices = await shop.members["two"].items(ENDPOINT_SLICES, f"{SERVICE_LABEL}=cart")
+        return [endpoint["addresses"] for each in slices for endpoint in each.get("endpoints") or ()]
+
+    await until_equal(imported, [["192.0.2.77"]])
