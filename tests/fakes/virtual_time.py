@@ -18,6 +18,11 @@ from cluster.machinery.timestamps import format_time
 T = TypeVar("T")
 
 
+def _advancing(delay: float) -> float:
+    """Let every positive delay advance the clock. Otherwise a wait for a rounding error would repeat forever."""
+    return max(delay, 1e-6) if delay > 0 else delay
+
+
 class _Leaping(selectors.DefaultSelector):
     """A selector that advances the clock instead of waiting."""
 
@@ -47,8 +52,12 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         started = (start or time.time()) // 60 * 60.0  # a full minute, so that schedules fire at the same offsets
         self._clocks = mock.patch.multiple(time, time=lambda: started + self.time(), monotonic=self.time)
         self._clocks.start()
+        timeout = asyncio.timeout
+        self._timeouts = mock.patch.object(asyncio, "timeout", lambda delay: timeout(delay and _advancing(delay)))
+        self._timeouts.start()
 
     def close(self) -> None:
+        self._timeouts.stop()
         self._clocks.stop()
         super().close()
 
@@ -56,8 +65,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         return self._leaping.now
 
     def call_later(self, delay: float, callback: Any, *args: Any, context: Any = None) -> asyncio.TimerHandle:
-        """Let every positive delay advance the clock. Otherwise a wait for a rounding error would repeat forever."""
-        return super().call_later(max(delay, 1e-6) if delay > 0 else delay, callback, *args, context=context)
+        return super().call_later(_advancing(delay), callback, *args, context=context)
 
     def stop_clock_until(self, future: "asyncio.Future[T]") -> "asyncio.Future[T]":
         """Let no virtual time pass until another thread has completed the future. Return the future."""
