@@ -30,3 +30,10 @@ def verifying_context(
     )
     context.verify_flags = context.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
+
+
+def unverified_context() -> ssl.SSLContext:
+    """A context that accepts any server. It does not load the system's CAs, which is slow."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context

@@ -21,6 +21,7 @@ from cluster.apiserver.subresources.kubelet_proxy import KubeletProxy
 from cluster.apiserver.verbs import Verbs
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, BadRequest, ServiceUnavailable
+from cluster.net.server_verification import unverified_context
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +108,7 @@ class HttpProxy:
             return web.Response(status=301, headers=moved)
         prefix = raw_path.removesuffix(rest)
         if scheme == "https" and tls is None:
-            tls = _unverified_context()
+            tls = unverified_context()  # the CAs of Pods' certificates are unknown
         outer = request.headers.get("Host", "")
         target = Target(scheme, host, port, (rest or "/") + query_suffix, tls, host_header=outer)
         onward = headers.onward(request.headers, request.remote or "")
@@ -159,13 +160,6 @@ def _after(raw_path: str, segments: int) -> str:
             return ""
         at = end
     return raw_path[at:]
-
-
-def _unverified_context() -> ssl.SSLContext:
-    """Return a TLS context without verification, because the CAs of Pods' certificates are unknown."""
-    context = ssl.create_default_context()
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context
 
 
 def _unreachable(target: Target, cause: str) -> ApiError:

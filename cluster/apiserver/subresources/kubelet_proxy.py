@@ -21,7 +21,7 @@ from cluster.apiserver.verbs import Verbs
 from cluster.machinery.go_compat.url_query import Query
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, BadRequest, InternalError, not_found
-from cluster.net.server_verification import verifying_context
+from cluster.net.server_verification import unverified_context, verifying_context
 
 _DEFAULT_PORT = 10250
 
@@ -39,9 +39,8 @@ class KubeletProxy:
         return self._tls
 
     def _new_context(self, *, verifying: bool) -> ssl.SSLContext:
-        context = verifying_context(cafile=self._options.kubelet_certificate_authority)
-        if not verifying:
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        authority = self._options.kubelet_certificate_authority
+        context = verifying_context(cafile=authority) if verifying else unverified_context()
         if self._options.kubelet_client_certificate:
             context.load_cert_chain(self._options.kubelet_client_certificate, self._options.kubelet_client_key)
         return context
