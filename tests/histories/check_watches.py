@@ -22,6 +22,11 @@ ExpectedEvent = tuple[int, str, str, str]
 """revision, type, name, mark"""
 
 
+def last_revision(timeline: Timeline, color: str) -> int:
+    """Return the revision of the last event that a watch for one color must deliver."""
+    return max((event[0] for event in _expected_events(timeline, color)), default=0)
+
+
 def _expected_events(timeline: Timeline, color: str) -> Iterator[ExpectedEvent]:
     """Yield all events that a watch for one color must deliver, from the first revision."""
 

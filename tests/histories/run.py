@@ -17,17 +17,18 @@ from tests.histories.servers import HEADERS, PREFIX, Servers, running
 from tests.histories.store_log import read_log
 from tests.histories.timeline import Timeline
 from tests.histories.watchers import Watcher
-from tests.waiting import until
+from tests.waiting import TIMEOUT, until
 
 LAST_OPERATIONS = 30
 """Operations after the faults have ended, whose changes the last sessions must deliver."""
-QUIET_SECONDS = 2.0
-"""Seconds allowed for watches to deliver the last changes."""
+MIN_FAULTS = 2
+_KEYS = f"{PREFIX}/configmaps/{NAMESPACE}/"
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
     operations: int = 4000
+    """They are repeated until a fifth of this number have succeeded, and MIN_FAULTS faults have been injected."""
     clients: int = 16
     watchers: int = 9
     apiservers: int = 3
@@ -58,13 +59,13 @@ async def run(settings: Settings) -> tuple[History, list[str]]:
             await until(lambda: all(watcher.is_connected for watcher in watchers), "every watcher has a session")
             last_client = Client(settings.clients, servers, settings.keys, history.operations, settings.seed)
             await last_client.run(LAST_OPERATIONS)
-            await asyncio.sleep(QUIET_SECONDS)
+            await _wait_for_last_changes(servers, watchers)
             for watcher in watchers:
                 watcher.mark_live()
             for task in watching:
                 task.cancel()
         findings = await _contests(servers, settings)
-        history.log = await read_log(servers.etcd.url, f"{PREFIX}/configmaps/{NAMESPACE}/")
+        history.log = await read_log(servers.etcd.url, _KEYS)
     return history, [*findings, *check_history(history)]
 
 
@@ -81,9 +82,27 @@ def check_history(history: History) -> list[str]:
 async def _work(servers: Servers, settings: Settings, history: History) -> None:
     share = settings.operations // settings.clients
     clients = [Client(at, servers, settings.keys, history.operations, settings.seed) for at in range(settings.clients)]
-    async with asyncio.TaskGroup() as tasks:
-        for client in clients:
-            tasks.create_task(client.run(share))
+    while _successes(history) < share * settings.clients // 5 or (
+        settings.trouble and len(history.trouble) < MIN_FAULTS
+    ):
+        async with asyncio.TaskGroup() as tasks:
+            for client in clients:
+                tasks.create_task(client.run(share))
+
+
+def _successes(history: History) -> int:
+    return sum(operation.status in (200, 201) for operation in history.operations)
+
+
+async def _wait_for_last_changes(servers: Servers, watchers: list[Watcher]) -> None:
+    """Wait until each watcher has the last change that etcd stored. After a timeout, the checkers report the rest."""
+    timeline = Timeline(await read_log(servers.etcd.url, _KEYS))
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(TIMEOUT):
+            for watcher in watchers:
+                last = check_watches.last_revision(timeline, watcher.color)
+                while watcher.reached < last:  # noqa: ASYNC110
+                    await asyncio.sleep(0.02)
 
 
 @contextlib.asynccontextmanager

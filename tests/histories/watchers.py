@@ -21,8 +21,9 @@ class Watcher:
         self._servers = servers
         self._sessions = sessions
         self._random = random.Random(f"watch {seed}/{number}")
-        self._color = ("", *COLORS)[number % 3]
-        self._reached = 0
+        self.color = ("", *COLORS)[number % 3]
+        self.reached = 0
+        """The revision up to which it has received all events."""
         self._current: WatchSession | None = None
         self._has_initial_state = False
         """Whether the current session has delivered its initial state."""
@@ -56,13 +57,13 @@ class Watcher:
     async def _watch(self, session: aiohttp.ClientSession) -> None:
         at = self._random.randrange(len(self._servers.apiservers))
         server = self._servers.apiservers[at]
-        again = self._reached and self._random.random() < 0.8
-        watch = WatchSession(self._number, at, self._reached if again else 0, self._color, time.monotonic())
+        again = self.reached and self._random.random() < 0.8
+        watch = WatchSession(self._number, at, self.reached if again else 0, self.color, time.monotonic())
         query = f"?watch=true&allowWatchBookmarks=true&resourceVersion={watch.since or ''}"
         if not watch.since:
             query += "&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
-        if self._color:
-            query += f"&labelSelector=color%3D{self._color}"
+        if self.color:
+            query += f"&labelSelector=color%3D{self.color}"
         context = self._servers.context(server)
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=3)
         async with session.get(f"{server.url}{COLLECTION}{query}", ssl=context, timeout=timeout) as response:
@@ -80,7 +81,7 @@ class Watcher:
         now = time.monotonic()
         if kind == "ERROR":
             session.events.append(Event(kind, None, int(obj["code"]), now))
-            self._reached = 0
+            self.reached = 0
             return
         revision = int(obj["metadata"]["resourceVersion"])
         initial = (obj["metadata"].get("annotations") or {}).get("k8s.io/initial-events-end") == "true"
@@ -88,4 +89,4 @@ class Watcher:
         session.events.append(Event(kind, reported, revision, now, initial))
         self._has_initial_state = self._has_initial_state or initial
         if self._has_initial_state:
-            self._reached = revision
+            self.reached = revision
