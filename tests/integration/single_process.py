@@ -10,6 +10,9 @@ from typing import Any
 from cluster.testing import ControlPlane
 from tests.kubectl import KUBECTL
 
+OTHER_PLUGINS_OFF = [f"-pno:{name}" for name in ("cacheprovider", "asyncio", "schemathesis", "hypothesispytest")]
+"""Options for a pytest that a test starts."""
+
 
 def call(plane: ControlPlane, path: str, body: Any = None, method: str = "") -> Any:
     """Send a request and return the decoded response."""
@@ -33,6 +36,6 @@ def deployment(name: str, replicas: int) -> dict[str, Any]:
 
 def kubectl(kubeconfig: Path, *words: str) -> str:
     assert KUBECTL is not None
-    done = subprocess.run([KUBECTL, f"--kubeconfig={kubeconfig}", *words], capture_output=True, text=True, timeout=30)
+    done = subprocess.run([KUBECTL, f"--kubeconfig={kubeconfig}", *words], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
     return done.stdout

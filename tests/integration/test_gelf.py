@@ -18,11 +18,12 @@ from cluster.log_shipper.outputs.gelf import GelfOutput
 from cluster.log_shipper.outputs.http import HttpOutput
 from cluster.log_shipper.record import Record, Source
 from cluster.machinery.log_receiver import read_receiver
+from tests.long_runs import LONG
 from tests.waiting import TIMEOUT, eventually
 
 TSHARK = shutil.which("tshark")
 pytestmark = pytest.mark.skipif(TSHARK is None, reason="tshark is not installed: apt-get install tshark")
-MESSAGES = 1000
+MESSAGES = 1000 if LONG else 70
 POD = Source(cluster="prod", node="n1", namespace="shop", pod="web", uid="u1", container="main", image="web:1")
 ODD = (
     "",

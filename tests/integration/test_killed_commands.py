@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.kill_points.stubbed import StubbedSite
+from tests.long_runs import LONG
 
 SEED = int(os.environ.get("HANSE_KILL_SEED", "1"))
 COMMANDS = (
@@ -22,7 +23,7 @@ COMMANDS = (
     "provision os-update c",
     "provision etcd restore c",
 )
-POINTS_EACH = 2
+POINTS_EACH = 2 if LONG else 1
 
 
 @pytest.fixture(scope="module")

@@ -5,7 +5,6 @@ import json
 import os
 import pathlib
 import subprocess
-import sys
 from collections.abc import Iterator
 
 import pytest
@@ -25,10 +24,11 @@ from tests.integration.web_page import (
     sign_in,
     text_problems,
 )
+from tests.kubectl import KUBECTL
+from tests.long_runs import LONG
 
 pytestmark = NEEDS_CHROMIUM
 HERE = pathlib.Path(__file__).parent
-KUBECTL = pathlib.Path(sys.executable).with_name("kubectl")
 HOSTILE = "<img src=x onerror=window.ran=1>"
 CERTIFICATE = {
     "apiVersion": "hanse.test/v1",
@@ -37,6 +37,7 @@ CERTIFICATE = {
     "spec": {"host": "shop.example.com"},
     "status": {"conditions": [{"type": "Ready", "status": "False", "message": HOSTILE}, None, "odd"]},
 }
+WIDTHS = (1400, 870, 1250, 375)
 OBJECTS = (
     "deployments/shop/web",
     "deployments/shop/greedy",
@@ -56,7 +57,7 @@ OBJECTS = (
 )
 
 
-def run_program(plane: ControlPlane, program: pathlib.Path, *words: str | pathlib.Path, stdin: str = "") -> str:
+def run_program(plane: ControlPlane, program: str | pathlib.Path, *words: str | pathlib.Path, stdin: str = "") -> str:
     home = pathlib.Path(plane.kubeconfig).parent
     env = {"PATH": os.environ["PATH"], "HOME": str(home), "KUBECONFIG": str(plane.kubeconfig)}
     argv = [program, *words, "-n", "shop"]
@@ -95,7 +96,7 @@ async def admin(page: Page, plane: ControlPlane) -> Page:
 async def has_row(page: Page, *words: str) -> None:
     """Wait for a table or list row that contains all of the strings."""
     rows = "[...document.querySelectorAll('.grid-row, #page li, .gauge')]"
-    await page.until(f"{rows}.some((one) => {json.dumps(words)}.every((word) => one.innerText.includes(word)))")
+    await page.until(f"{rows}.some((row) => {json.dumps(words)}.every((word) => row.innerText.includes(word)))")
 
 
 async def copied(page: Page, button: str) -> str:
@@ -135,7 +136,7 @@ async def test_search_by_label_image_and_name(admin: Page, words: str, name: str
     await admin.press("/")
     await admin.type(words)
     rows = "[...document.querySelectorAll('.grid-row')]"
-    await admin.until(f"{rows}.length && {rows}.every((one) => one.innerText.startsWith('{name}'))")
+    await admin.until(f"{rows}.length && {rows}.every((element) => element.innerText.startsWith('{name}'))")
 
 
 async def test_access_page_shows_subjects_and_their_roles(admin: Page) -> None:
@@ -237,7 +238,7 @@ async def test_edit_survives_a_status_update_but_conflicts_with_a_spec_update(ad
 async def test_edit_preserves_other_fields(admin: Page, plane: ControlPlane) -> None:
     await look_at(admin, "configmaps/shop/settings/yaml")
     await shows(admin, "app.toml: |\n    [server]\n    port: 8080\n")
-    assert "port" not in await admin.run("[...document.querySelectorAll('.key')].map((one) => one.textContent)")
+    assert "port" not in await admin.run("[...document.querySelectorAll('.key')].map((element) => element.textContent)")
     await edit(admin, "colour: red", "colour: blue")
     await press_button(admin, "Preview")
     await press_button(admin, "Apply")
@@ -266,11 +267,13 @@ async def test_every_page_fits_in_every_language(admin: Page, plane: ControlPlan
     await admin.run(f"localStorage['hanse-ui-language'] = '{language}'; localStorage['hanse-ui-theme'] = '{theme}'")
     await admin.open(f"{plane.url}/ui/?{language}")
     problems = {}
-    for address in (*PLACES, *OBJECTS):
+    # Unless all combinations run, each page gets another width in each language, and one of the themes.
+    for turn, address in enumerate((*PLACES, *OBJECTS), start=language == "zh"):
         await look_at(admin, address)
         await admin.until("!/Loading …|加载中…/.test(document.getElementById('page').innerText)")
-        for width in (1400, 1250, 870, 375):
+        for width in WIDTHS if LONG else [WIDTHS[turn % len(WIDTHS)]]:
             await admin.size(width, 812)
             problems[f"{address} {width}"] = await text_problems(admin)
-        problems[address] = await accessibility_problems(admin)
+        if LONG or turn % 2:
+            problems[address] = await accessibility_problems(admin)
     assert {address: reported for address, reported in problems.items() if reported} == {}

@@ -8,6 +8,8 @@ import sys
 
 import pytest
 
+from tests.integration.single_process import OTHER_PLUGINS_OFF
+
 ROOT = pathlib.Path(__file__).parents[2]
 POINTS = "[pytest11]\nhanse = cluster.testing\n"
 
@@ -24,7 +26,7 @@ def test_the_example_passes_in_a_suite_of_its_own(tmp_path: pathlib.Path) -> Non
     path = os.pathsep.join([str(pathlib.Path(sys.executable).parent), os.environ.get("PATH", "")])
     python_path = os.pathsep.join([str(tmp_path / "site"), str(ROOT)])
     done = subprocess.run(
-        [sys.executable, "-P", "-m", "pytest", "-q", "-p", "no:asyncio", "-p", "no:cacheprovider", "test_example.py"],
+        [sys.executable, "-P", "-m", "pytest", "-q", *OTHER_PLUGINS_OFF, "test_example.py"],
         cwd=tmp_path, env={**os.environ, "PATH": path, "PYTHONPATH": python_path},
         capture_output=True, text=True, timeout=100,
     )  # fmt: skip

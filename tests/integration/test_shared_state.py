@@ -2,6 +2,7 @@
 
 import dataclasses
 import datetime as dt
+import functools
 import os
 import pathlib
 import re
@@ -22,7 +23,7 @@ from provisioner.cli import provision
 from provisioner.errors import ProvisionError
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.progress import PlainProgress
-from provisioner.sharing.archive import read_files
+from provisioner.sharing.archive import StateKey, read_files
 from provisioner.sharing.bucket import StateObject
 from provisioner.sharing.link import read_link, write_link
 from provisioner.state import ClusterHome, ClusterRecord, LockedError
@@ -81,6 +82,13 @@ def passphrase(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> pathl
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     monkeypatch.setenv("AWS_DEFAULT_REGION", "us-east-1")
     return path
+
+
+@pytest.fixture(autouse=True)
+def keys_derived_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Derive the key for a passphrase and salt only once, because scrypt is slow by design."""
+    derive = functools.cache(StateKey.derive)
+    monkeypatch.setattr(StateKey, "derive", lambda passphrase, salt=b"": derive(passphrase, salt or os.urandom(16)))
 
 
 @pytest.fixture

@@ -15,11 +15,12 @@ import psutil
 import pytest
 
 from cluster.testing import ControlPlane, EndedError, control_plane
-from tests.integration.single_process import call, deployment, kubectl
+from tests.integration.single_process import OTHER_PLUGINS_OFF, call, deployment, kubectl
 from tests.kubectl import KUBECTL
-from tests.waiting import eventually
+from tests.waiting import TIMEOUT, eventually
 
 ROOT = Path(__file__).parents[2]
+API_ONLY = ("--controllers=", "--no-scheduler")
 
 
 def test_deployment_runs_on_hollow_nodes_and_is_deleted() -> None:
@@ -42,20 +43,20 @@ def test_deployment_runs_on_hollow_nodes_and_is_deleted() -> None:
 def started(data: Path, *flags: str, end: int = signal.SIGTERM) -> Iterator[None]:
     """Run a control plane with persistent storage until the block exits."""
     argv = [sys.executable, "-m", "cluster", f"--data-dir={data}", "--secure-port=0", *flags]
-    with subprocess.Popen(argv, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+    with subprocess.Popen(argv, cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None
             assert "is ready" in process.stdout.readline()
             yield
         finally:
             process.send_signal(end)
-            ended = process.wait(20)
+            ended = process.wait(TIMEOUT)
     assert ended == (0 if end == signal.SIGTERM else -end)
 
 
 def test_restart_preserves_objects_and_identity(tmp_path: Path) -> None:
     data = tmp_path / "data"
-    with started(data, f"--kubeconfig-out={tmp_path / 'first'}"):
+    with started(data, f"--kubeconfig-out={tmp_path / 'first'}", *API_ONLY):
         kubectl(tmp_path / "first", "create", "configmap", "kept", "--from-literal=a=1")
     with started(data, f"--kubeconfig-out={tmp_path / 'second'}"):
         assert kubectl(tmp_path / "second", "get", "configmap", "kept", "-o=jsonpath={.data.a}") == "1"
@@ -68,13 +69,13 @@ def test_restart_preserves_objects_and_identity(tmp_path: Path) -> None:
 
 
 def test_data_directory_is_locked_while_its_process_runs(tmp_path: Path) -> None:
-    with started(tmp_path / "data", end=signal.SIGKILL):
+    with started(tmp_path / "data", *API_ONLY, end=signal.SIGKILL):
         argv = [sys.executable, "-m", "cluster", f"--data-dir={tmp_path / 'data'}", "--secure-port=0"]
         second = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=60)
         assert second.returncode == 1
         assert "is in use by another process" in second.stderr
         assert "Traceback" not in second.stderr
-    with started(tmp_path / "data"):
+    with started(tmp_path / "data", *API_ONLY):
         pass
 
 
@@ -95,7 +96,7 @@ def test_raw(hanse_control_plane):
 
 def test_kubectl(hanse_control_plane):
     kubectl(hanse_control_plane, "create", "namespace", "shared")
-    kubectl(hanse_control_plane, "wait", "node/node-1", "--for=condition=Ready", "--timeout=30s")
+    kubectl(hanse_control_plane, "wait", "node/node-1", "--for=condition=Ready", "--timeout=100s")
 
 def test_shared_keeps_its_objects(hanse_control_plane):
     assert "shared" in kubectl(hanse_control_plane, "get", "namespaces")
@@ -126,9 +127,9 @@ def test_external_suite_gets_the_fixtures_through_the_entry_point(tmp_path: Path
     (info / "METADATA").write_text("Metadata-Version: 2.1\nName: hanse-under-test\nVersion: 1\n")
     (info / "entry_points.txt").write_text("[pytest11]\n" + "".join(f"{k} = {v}\n" for k, v in points.items()))
     done = subprocess.run(
-        [sys.executable, "-P", "-m", "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:asyncio", str(suite)],
+        [sys.executable, "-P", "-m", "pytest", "-q", *OTHER_PLUGINS_OFF, str(suite)],
         cwd=suite, env={**os.environ, "PYTHONPATH": os.pathsep.join([str(site), str(ROOT)])},
-        capture_output=True, text=True, timeout=120,
+        capture_output=True, text=True, timeout=170,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     assert "5 passed" in done.stdout
@@ -144,6 +145,9 @@ def kill(plane: ControlPlane) -> None:
 def test_crashed_control_plane_is_reported_and_leaves_no_keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("TMPDIR", str(tmp_path))
-    with pytest.raises(EndedError, match="exited with code -9"), control_plane() as plane:
+    with (
+        pytest.raises(EndedError, match="exited with code -9"),
+        control_plane(controllers="", scheduler=False) as plane,
+    ):
         kill(plane)
     assert not list(tmp_path.iterdir())

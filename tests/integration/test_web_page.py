@@ -24,6 +24,7 @@ from tests.integration.web_page import (
     shows,
     sign_in,
 )
+from tests.long_runs import long_run
 
 pytestmark = NEEDS_CHROMIUM
 HOSTILE = '<img src=x onerror="window.ran=1"><script>window.ran=1</script>'
@@ -212,9 +213,19 @@ async def test_namespaced_viewer_sees_no_other_namespaces(page: Page, plane: Con
         assert "ServiceAccount" not in await page.run("document.getElementById('page').innerText"), address
 
 
-@pytest.mark.parametrize("theme", ["light", "dark"])
-async def test_every_page_is_accessible(page: Page, plane: ControlPlane, api: ApiClient, theme: str) -> None:
-    space = f"for-all-{theme}"
+@pytest.mark.parametrize(
+    ("theme", "width"),
+    [
+        ("light", 1400),
+        ("dark", 375),
+        pytest.param("light", 375, marks=long_run),
+        pytest.param("dark", 1400, marks=long_run),
+    ],
+)
+async def test_every_page_is_accessible(
+    page: Page, plane: ControlPlane, api: ApiClient, theme: str, width: int
+) -> None:
+    space = f"for-all-{theme}-{width}"
     await add_namespace(api, space)
     await add_deployment(api, space, "web")
     await add_deployment(api, space, "greedy", cpu="5k")
@@ -226,11 +237,10 @@ async def test_every_page_is_accessible(page: Page, plane: ControlPlane, api: Ap
     problems = {"sign-in": await accessibility_problems(page)}
     await sign_in(page, plane.url, plane.token)
     tabs = [f"deployments/{space}/web{tab}" for tab in ("", "/logs", "/events", "/yaml")]
-    for width in (1400, 375):
-        await page.size(width, 812)
-        for address in (*PLACES, *tabs, f"deployments/{space}/greedy", "nodes/-/node-1", "pods/default/none"):
-            await look_at(page, address)
-            problems[f"{address} {width}"] = await accessibility_problems(page)
-        await page.run("document.getElementById('menu').open = true")
-        problems[f"menu {width}"] = await accessibility_problems(page)
+    await page.size(width, 812)
+    for address in (*PLACES, *tabs, f"deployments/{space}/greedy", "nodes/-/node-1", "pods/default/none"):
+        await look_at(page, address)
+        problems[address] = await accessibility_problems(page)
+    await page.run("document.getElementById('menu').open = true")
+    problems["menu"] = await accessibility_problems(page)
     assert {address: reported for address, reported in problems.items() if reported} == {}

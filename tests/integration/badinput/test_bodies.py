@@ -1,11 +1,14 @@
 """Every endpoint that reads a body rejects hostile bodies with a well-formed response."""
 
+import itertools
 import json
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from tests.integration.badinput.conftest import ServerUnderTest, check_rejection
 from tests.integration.badinput.hostile_bodies import Body, all_bodies, json_bodies, yaml_bodies
 from tests.integration.badinput.raw_http import HEAD, Response, exchange
+from tests.long_runs import LONG
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 
@@ -17,7 +20,16 @@ def send(under_test: ServerUnderTest, method: str, path: str, content_type: str,
 
 def check(response: Response, body: Body, what: str) -> None:
     """Check a rejection, allowing more time for bodies near the size limit."""
-    check_rejection(response, what, within=5 if len(body.data) > 1 << 20 else 1)
+    check_rejection(response, what, within=5 if is_large(body) else 1)
+
+
+def combined(targets: Sequence[Any], bodies: Iterable[Body]) -> Iterator[tuple[Any, Body]]:
+    """Pair the bodies with the targets in turn. `make soak` sends each body to every target."""
+    return itertools.product(targets, bodies) if LONG else zip(itertools.cycle(targets), bodies)
+
+
+def is_large(body: Body) -> bool:
+    return len(body.data) > 1 << 20
 
 
 def stored_map(under_test: ServerUnderTest, name: str, **data: str) -> str:
@@ -48,12 +60,11 @@ def test_hostile_bodies_as_patches(under_test: ServerUnderTest) -> None:
     path = stored_map(under_test, "patched", a="b")
     media = ("json-patch+json", "merge-patch+json", "strategic-merge-patch+json")
     with under_test.stays_healthy():
-        for kind in media:
-            for body in json_bodies():
-                response = send(under_test, "PATCH", f"{path}?dryRun=All", f"application/{kind}", body.data)
-                check(response, body, f"{body.name} as {kind}")
-                assert response.status in (200, 400, 409, 413, 422), f"{body.name} as {kind}: {response}"
-        for body in yaml_bodies():
+        for kind, body in combined(media, json_bodies()):
+            response = send(under_test, "PATCH", f"{path}?dryRun=All", f"application/{kind}", body.data)
+            check(response, body, f"{body.name} as {kind}")
+            assert response.status in (200, 400, 409, 413, 422), f"{body.name} as {kind}: {response}"
+        for body in yaml_bodies() if LONG else itertools.filterfalse(is_large, yaml_bodies()):
             target = f"{path}?dryRun=All&fieldManager=fire"
             response = send(under_test, "PATCH", target, "application/apply-patch+yaml", body.data)
             check(response, body, f"{body.name} applied")
@@ -73,13 +84,11 @@ def test_hostile_bodies_as_options_reviews_and_scales(under_test: ServerUnderTes
         ("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions?dryRun=All"),
     ]
     with under_test.stays_healthy():
-        for method, path in targets:
-            for body in json_bodies():
-                if len(body.data) > 1 << 20:
-                    continue  # the size limit is the same everywhere, and these are slow
-                response = send(under_test, method, path, body.content_type, body.data)
-                check(response, body, f"{body.name} to {path}")
-                assert response.status < 500, f"{body.name} to {path}: {response}"
+        # The size limit is the same everywhere, and large bodies are slow.
+        for (method, path), body in combined(targets, itertools.filterfalse(is_large, json_bodies())):
+            response = send(under_test, method, path, body.content_type, body.data)
+            check(response, body, f"{body.name} to {path}")
+            assert response.status < 500, f"{body.name} to {path}: {response}"
 
 
 def test_delete_options_are_type_checked(under_test: ServerUnderTest) -> None:

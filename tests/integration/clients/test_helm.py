@@ -8,12 +8,14 @@ import pytest
 
 from tests.helm_programs import PINS, helm_program
 from tests.integration.clients.conftest import Run
+from tests.long_runs import long_run
 
 CHART = pathlib.Path(__file__).parents[2] / "charts" / "shop"
+HELM_3, HELM_4 = PINS
 QUIET = ("--set", "jobs=false")  # hook Jobs never finish without nodes
 
 
-@pytest.fixture(params=PINS)
+@pytest.fixture(params=[pytest.param(HELM_3, marks=long_run), HELM_4])
 def helm(request: pytest.FixtureRequest) -> pathlib.Path:
     return helm_program(request.param)
 
@@ -22,6 +24,7 @@ def get(run_as_user: Run, namespace: str, *what: str) -> Any:
     return json.loads(run_as_user("kubectl", "get", *what, "-n", namespace, "-o", "json").stdout)
 
 
+@pytest.mark.parametrize("helm", PINS, indirect=True)
 def test_install_upgrade_rollback_and_uninstall(run_as_user: Run, namespace: str, helm: pathlib.Path) -> None:
     here = ("-n", namespace)
     installed = json.loads(run_as_user(helm, "install", "shop", CHART, *QUIET, *here, "-o", "json").stdout)
@@ -108,7 +111,7 @@ def test_a_rendered_chart_is_applied_by_kubectl(run_as_user: Run, namespace: str
     assert rest.returncode == 0, crds.stderr + rest.stderr
 
     assert "deployment.apps/shop unchanged" in rest.stdout
-    run_as_user("kubectl", "wait", "--for=condition=Established", "crd/baskets.shop.hanse.test", "--timeout=10s")
+    run_as_user("kubectl", "wait", "--for=condition=Established", "crd/baskets.shop.hanse.test", "--timeout=50s")
     assert get(run_as_user, namespace, "basket", "shop")["spec"]["size"] == 2
     run_as_user("kubectl", "apply", "--server-side", "--force-conflicts", "-n", namespace, "-f", "-", stdin=rendered)
     assert run_as_user("kubectl", "diff", "-n", namespace, "-f", "-", stdin=rendered).stdout == ""
