@@ -20,6 +20,7 @@ from cluster.api import resources
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, NotFound
+from tests.long_runs import long_run
 from tests.ports import free_port
 from tests.waiting import until
 
@@ -144,7 +145,7 @@ def deployment(namespace: str, replicas: int) -> dict[str, object]:
     }
 
 
-@pytest.mark.parametrize("kind", [pytest.param("etcd", marks=needs_etcd), "embedded"])
+@pytest.mark.parametrize("kind", [pytest.param("etcd", marks=needs_etcd), pytest.param("embedded", marks=long_run)])
 async def test_deployment_is_spread_over_nodes_and_fully_deleted(tmp_path: pathlib.Path, kind: str) -> None:
     async with control_plane(tmp_path, kind) as client:
         for number in range(3):

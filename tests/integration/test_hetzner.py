@@ -35,7 +35,7 @@ from provisioner.machines.hetzner import session
 from provisioner.progress import PlainProgress
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
 from tests.clouds.commands import Commands, documented
-from tests.clouds.faults import DESTROY, FAULTS, fail_at_every_write, fail_at_single_calls
+from tests.clouds.faults import DESTROY, fail_at_every_write, fail_at_single_calls
 from tests.hetzner_server import SCARCE, SCARCE_LATER, Project, hetzner_server
 from tests.killed_runs import Reach, kill_everywhere
 from tests.long_runs import LONG, long_run
@@ -335,7 +335,7 @@ def test_stalled_connection_ends_with_an_error(monkeypatch: pytest.MonkeyPatch) 
             client.servers.get_all()
 
 
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("fault", ["outage", *(pytest.param(fault, marks=long_run) for fault in ("rejected", "lost"))])
 def test_rerun_converges_after_a_fault_at_any_call(commands: Commands, project: Project, fault: str) -> None:
     fail_at_single_calls(commands, OPEN, project.faults.schedule, project.made, fault=fault)
 

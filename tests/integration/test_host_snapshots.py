@@ -14,6 +14,7 @@ from cluster.snapshots.keep import file_name, snapshots_in
 from cluster.snapshots.seal import label_of, make_key, opened, public_key
 from cluster.snapshots.take import UNFINISHED
 from tests.integration.conftest import etcd_program
+from tests.long_runs import LONG
 
 PRIVATE = make_key()
 KEYS = 20
@@ -105,7 +106,7 @@ def test_killed_run_leaves_no_partial_snapshot(filled: str, tmp_path: Path) -> N
     assert taken(filled, folder).returncode == 0
     whole = time.monotonic() - began
     chance = random.Random(5)
-    for _ in range(6):
+    for _ in range(6 if LONG else 2):
         process = subprocess.Popen(argv(filled, folder), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         time.sleep(chance.uniform(0.2, 1) * whole)
         process.kill()

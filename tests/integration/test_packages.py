@@ -11,6 +11,7 @@ import zipfile
 
 import pytest
 
+from tests.long_runs import long_run
 from tests.packages import ROOT, UV, call, cloned, installed, outside
 
 pytestmark = pytest.mark.timeout(600)
@@ -75,6 +76,7 @@ def test_wheel_and_sdist_contain_all_source_and_generated_files(source: pathlib.
     assert {name for name in carried if "/generated/" in name} == generated
 
 
+@long_run
 def test_the_sdist_builds_the_same_wheel_as_the_clone(
     source: pathlib.Path, built: pathlib.Path, tmp_path: pathlib.Path
 ) -> None:
