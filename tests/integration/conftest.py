@@ -27,7 +27,6 @@ from yarl import URL
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags import options
 from tests.allowed_skips import NEEDS_SHARED_STORE
-from tests.long_runs import long_run
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT
 
@@ -179,8 +178,8 @@ def store_url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
     return f"embedded://{tmp_path}/store.db"
 
 
-BOTH_STORES = pytest.mark.parametrize("store_url", ["etcd", pytest.param("embedded", marks=long_run)], indirect=True)
-"""A pytestmark that runs each test on etcd, and in `make soak` also on the embedded store."""
+BOTH_STORES = pytest.mark.parametrize("store_url", ["etcd", "embedded"], indirect=True)
+"""A pytestmark that runs each test on both etcd and the embedded store."""
 
 
 @pytest.fixture
