@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
 
-from cluster.api.resources import Resource
+from cluster.api.resources import NAMESPACES, Resource
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
@@ -31,6 +31,7 @@ from federation.membership.health import READY
 from federation.membership.member_dns import configure
 from federation.membership.ownership.claim import NO_CLAIM, Claim, give_up
 from federation.membership.ownership.mark import federation_id, is_behind, read_mark
+from federation.membership.tokens import wait_for_namespace_deletion
 
 GIVE_UP_SECONDS = 5.0
 CHECK_WAIT = 5.0
@@ -191,6 +192,8 @@ async def _apply(name: str, config: ClientConfig, objects: Sequence[tuple[Resour
     async with ApiClient(config, user_agent=joining.USER_AGENT) as member:
         try:
             for resource, obj in objects:
+                if resource == NAMESPACES:
+                    await wait_for_namespace_deletion(member, obj["metadata"]["name"])
                 await member.apply(resource, obj, field_manager="federate")
         except ApiError as error:
             raise FederateError(

@@ -102,7 +102,7 @@ async def create_credentials(client: ApiClient) -> list[tuple[resources.Resource
                 # otherwise delete the objects that grant its own access.
                 wanted["metadata"]["ownerReferences"] = owner
             if resource == resources.NAMESPACES:
-                await _wait_until_deleted(client, wanted["metadata"]["name"])
+                await wait_for_namespace_deletion(client, wanted["metadata"]["name"])
             try:
                 created = await client.create(resource, wanted)
             except AlreadyExists:
@@ -123,7 +123,7 @@ async def create_credentials(client: ApiClient) -> list[tuple[resources.Resource
     return created_objects
 
 
-async def _wait_until_deleted(client: ApiClient, name: str) -> None:
+async def wait_for_namespace_deletion(client: ApiClient, name: str) -> None:
     """Wait for a terminating Namespace from an earlier membership to disappear. Raises ApiError."""
     namespace: Object = {}
     try:
