@@ -23,14 +23,6 @@ ENVIRONMENT = {
 }
 XDIST = ("-p", "xdist.plugin", "-n1")
 WITH_AND_WITHOUT_XDIST = pytest.mark.parametrize("options", [(), XDIST], ids=["one-process", "xdist"])
-TIMING = '@pytest.mark.timing_sensitive(reason="measures a delay")\n'
-FAILS_ONCE = """\
-def test_fails_once():
-    seen = Path("seen")
-    is_retry = seen.exists()
-    seen.touch()
-    assert is_retry
-"""
 WAITS = """
 @pytest.fixture
 def resource():
@@ -46,7 +38,7 @@ def test_waits(resource):
 
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
-    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --strict-markers -p tests.gate\nmarkers = story\n")
+    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --strict-markers -p tests.gate\n")
     (tmp_path / "tests").mkdir()
     plant(tmp_path, "good", "def test_good(): pass")
     return tmp_path
@@ -87,7 +79,6 @@ def test_a_failure_that_depends_on_test_order_fails_the_run(project: Path) -> No
 
     assert code == 1
     assert "1 failed, 2 passed" in output
-    assert "RETRIED" not in output
     assert run(project, "tests/test_2_checks.py")[0] == 0, "alone, the planted test passes"
 
 
@@ -124,67 +115,6 @@ def test_any_skip_passes_outside_ci(project: Path) -> None:
     assert run(project, CI="")[0] == 0
 
 
-@WITH_AND_WITHOUT_XDIST
-def test_a_timing_sensitive_test_is_retried_alone_and_listed(project: Path, options: tuple[str, ...]) -> None:
-    plant(project, "once", f"{TIMING}{FAILS_ONCE}\ndef test_neighbor(): pass")
-
-    code, output = run(project, *options, HANSE_RETRY_LOG=str(project / "log"))
-
-    assert code == 0, output
-    *_, totals, listed = output.splitlines()
-    assert totals.startswith("1 passed in ")
-    assert listed == "RETRIED, passed: tests/test_once.py::test_fails_once (measures a delay)"
-    assert (project / "log").read_text() == f"{listed}\n"
-
-
-def test_a_timing_sensitive_test_that_fails_twice_fails_the_run(project: Path) -> None:
-    plant(project, "always", f"{TIMING}def test_it(): assert False")
-
-    code, output = run(project)
-
-    assert code == 1
-    assert "RETRIED, failed again: tests/test_always.py::test_it" in output
-
-
-@pytest.mark.parametrize(
-    ("other", "options"),
-    [
-        ("def test_it(): assert False", ()),
-        ("def test_it(): pytest.skip('no etcd')", ()),
-        ("import no_such_module", XDIST),
-        ("def test_it(): os._exit(1)", XDIST),
-        ("def test_it(): assert False", ("-x",)),
-    ],
-    ids=["failure", "skip", "collection-error", "worker-crash", "stopped-early"],
-)
-def test_a_retry_does_not_hide_another_problem(project: Path, other: str, options: tuple[str, ...]) -> None:
-    plant(project, "once", TIMING + FAILS_ONCE)
-    plant(project, "other", other)
-
-    code, output = run(project, *options)
-
-    assert code != 0
-    assert "RETRIED" not in output
-
-
-@pytest.mark.parametrize(
-    ("markers", "message"),
-    [
-        ("@pytest.mark.timing_sensitive\n", "requires reason"),
-        (f"@pytest.mark.story\n{TIMING}", "a test of the cluster story cannot be timing_sensitive"),
-    ],
-    ids=["no-reason", "story"],
-)
-def test_a_misused_marker_fails_the_run(project: Path, markers: str, message: str) -> None:
-    plant(project, "marked", f"{markers}def test_it(): pass")
-
-    code, output = run(project)
-
-    assert code == 1
-    assert message in output
-    assert "RETRIED" not in output
-
-
 def test_leftover_processes_are_killed(project: Path) -> None:
     plant(project, "daemon", "def test_it(): subprocess.Popen(['sleep', '7654'], start_new_session=True)")
 
@@ -201,9 +131,8 @@ def test_an_interrupted_run_tears_down_its_fixtures(project: Path, number: signa
     with subprocess.Popen(RUNNER, env=ENVIRONMENT, cwd=project, stdout=subprocess.PIPE, text=True) as running:
         eventually(lambda: sleep_processes(project), "the planted test runs")
         running.send_signal(number)
-        output = running.communicate(timeout=TIMEOUT)[0]
+        running.communicate(timeout=TIMEOUT)
 
     assert running.returncode == 2
-    assert "RETRIED" not in output
     assert (project / "deleted").exists()
     assert sleep_processes(project) == []
