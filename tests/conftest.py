@@ -5,6 +5,7 @@ Deterministic cases make every failure reproducible. `make soak` searches with r
 """
 
 import contextlib
+import gc
 import os
 import signal
 import sys
@@ -13,8 +14,12 @@ import time
 import psutil
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 from tests.event_loop import LeakCheckingLoop
+
+# Failed assertions in shared helpers show their values too.
+pytest.register_assert_rewrite("tests.federations", "tests.integration", "tests.machines", "tests.unit")
 
 IS_WORKER = "PYTEST_XDIST_WORKER" in os.environ
 TEARDOWN_SECONDS = 60.0  # seconds; xdist itself would kill its workers after ten
@@ -24,6 +29,8 @@ settings.register_profile(
 )
 settings.register_profile("searching", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile(os.environ.get("HANSE_HYPOTHESIS", "steady"))
+# Hypothesis would draw constants from the modules imported so far, which depend on the files that a worker ran before.
+providers._get_local_constants = providers.Constants
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -31,6 +38,10 @@ def _new_aws_session() -> None:
     """boto3's default session keeps the first credentials that it finds, which would be those of another test file."""
     if boto3 := sys.modules.get("boto3"):
         boto3.DEFAULT_SESSION = None
+
+
+def pytest_collection_finish() -> None:
+    gc.freeze()  # otherwise every full collection scans all test modules
 
 
 def pytest_asyncio_loop_factories() -> dict[str, type[LeakCheckingLoop]]:

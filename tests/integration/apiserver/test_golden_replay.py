@@ -19,12 +19,17 @@ from tests.waiting import TIMEOUT
 
 RECORDING = Path(__file__).parents[2] / "scenarios/apiserver/answers_over_http.json.xz"
 REQUESTS = 518
-MAX_MISMATCHES = 11
+DIFFERENT = {
+    *("discovery/0", "discovery/1", "discovery/2", "discovery/4"),
+    *("delete/9", "jsonpatch/5", "jsonpatch/9", "mergepatch/6", "reviews/3"),
+}
 """
-Nine responses always differ: build information and the server address, messages that contain the recording's
+These responses always differ: build information and the server address, messages that contain the recording's
 resourceVersions, a role that is not among upstream's defaults, and two API group lists, which include the metrics API
-here. Two more depend on timing.
+here.
 """
+RACING = {"kind-FlowSchema/1", "kind-FlowSchema/2", "crd/2"}
+"""These requests directly follow the creation of an object that a controller then updates."""
 
 
 def recorded_flags(directory: Path) -> list[str]:
@@ -55,7 +60,7 @@ async def check_answers(port: int, ca_file: str, connections: int = 1, *, comple
     sent = [exchange for exchange in recording if complete or not waits(exchange)]
     mismatches = await asyncio.to_thread(replay, sent, port, ca_file, TOKEN, connections)
     assert len(recording) == REQUESTS
-    assert len(mismatches) <= MAX_MISMATCHES, "\n".join(
+    assert mismatches.keys() <= DIFFERENT | RACING, "\n".join(
         f"{name}: {differences[:4]}" for name, differences in mismatches.items()
     )
 
