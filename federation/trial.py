@@ -43,7 +43,7 @@ APPLICATION: tuple[dict[str, Any], ...] = (
                             # Lets users make a Pod unready: `kubectl exec … -- touch /tmp/unwell`.
                             "readinessProbe": {
                                 "exec": {"command": ["test", "!", "-e", "/tmp/unwell"]},  # noqa: S108
-                                "periodSeconds": 1,
+                                "periodSeconds": 3,  # each probe starts runc, which is expensive
                                 # All hosts share one machine. When it is busy, the command can take seconds to start.
                                 "timeoutSeconds": 20,
                                 "failureThreshold": 1,
