@@ -16,7 +16,7 @@ APT_PACKAGES := python3-venv iproute2 nftables libnftables1 openssh-client opens
 TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static catatonit bind9 knot chromium tshark
 # What the long tests need to build and boot a virtual machine.
 SOAK_PACKAGES := qemu-system-x86 e2fsprogs qemu-user
-# pytest, with cleanup of leftover processes and a retry for tests marked timing_sensitive.
+# pytest, with cleanup of leftover processes.
 RUN_TESTS := $(BIN)/python -m tests.run
 # Worker counts for two cores: unit tests are CPU-bound, integration tests mostly wait. Each file runs in one worker.
 UNIT_WORKERS := -n2 --dist=loadfile --no-loadscope-reorder
@@ -27,6 +27,7 @@ export HANSE_TEST_HOME ?= /var/tmp/hanse-test-home
 RECORDED_TESTS := $(addprefix tests/integration/,apiserver/test_golden_replay.py apiserver/test_upstream_answers.py \
 	compare/test_api.py compare/test_controllers.py)
 SMOKE_TESTS := $(addprefix tests/machines/,test_1_first_cluster.py test_1_quickstart.py test_9_destroy.py)
+FEDERATED_TESTS := $(addprefix tests/machines/,test_6_federation.py test_8_federation_hosts.py)
 WITH_ETCD := HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)"
 NAME ?= dev
 ROUNDS ?= 1
@@ -36,7 +37,7 @@ UPGRADE ?= --upgrade
 # Always cache bytecode: every process that a test starts imports hundreds of modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup apt apt-tests fmt lint type unit programs integration machines story others recorded smoke check test all cluster federation bundle release bench compare soak soak-parts lock clean
+.PHONY: help setup apt apt-tests fmt lint type unit programs integration machines story others federated recorded smoke check test all cluster federation bundle release bench compare soak soak-parts lock clean
 
 help:  ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -95,14 +96,17 @@ integration: programs apt-tests  ## Test against real etcd, containerd, nftables
 	$(WITH_ETCD) $(RUN_TESTS) tests/integration -q --timeout=180 --durations=25 $(INTEGRATION_WORKERS)
 
 machines: setup  ## Create, use, break and destroy clusters on local machines (as root)
-	@# The ordered story of one cluster runs concurrently with the tests that create their own hosts.
-	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target story others
+	@# Two groups run at a time: the ordered story of one cluster, and the tests that create their own hosts.
+	@$(BIN)/python -m tests.machines.commands $(MAKE) --no-print-directory --jobs=2 --output-sync=target story others federated
 
 story:
 	@$(RUN_TESTS) tests/machines -mstory -q --timeout=1200 --durations=25
 
 others:
-	@$(RUN_TESTS) tests/machines "-m not story" -q --timeout=1200 --durations=25
+	@$(RUN_TESTS) tests/machines "-m not story" $(addprefix --ignore=,$(FEDERATED_TESTS)) -q --timeout=1200 --durations=25
+
+federated:
+	@$(RUN_TESTS) $(FEDERATED_TESTS) -q --timeout=1200 --durations=25
 
 recorded: programs
 	$(WITH_ETCD) $(RUN_TESTS) $(RECORDED_TESTS) -q --timeout=180 $(UNIT_WORKERS)
@@ -112,17 +116,14 @@ smoke: setup
 
 # Skips outside tests/allowed_skips.py fail, as in CI. `make test CI=false` allows them.
 check test: export CI ?= true
-check test: export HANSE_RETRY_LOG := $(abspath $(VENV)/retried-tests)
 check: setup  ## Run the quick checks: linters, types, unit tests, recorded responses and one cluster (as root)
-	@: > "$$HANSE_RETRY_LOG"
 	@HANSE_HOME="$$HANSE_TEST_HOME" $(MAKE) --no-print-directory --jobs=4 --output-sync=target lint type bundle
-	@$(MAKE) --no-print-directory unit recorded smoke; status=$$?; cat "$$HANSE_RETRY_LOG"; exit $$status
+	@$(MAKE) --no-print-directory unit recorded smoke
 
 test: setup  ## Run all checks and tests, as CI does (as root)
-	@: > "$$HANSE_RETRY_LOG"
 	@# Each of these uses one core or waits for downloads, so they run concurrently. The later targets need the bundle.
 	@HANSE_HOME="$$HANSE_TEST_HOME" $(MAKE) --no-print-directory --jobs=4 --output-sync=target lint type bundle apt-tests
-	@$(MAKE) --no-print-directory unit integration machines; status=$$?; cat "$$HANSE_RETRY_LOG"; exit $$status
+	@$(MAKE) --no-print-directory unit integration machines
 
 all: test
 

@@ -43,7 +43,7 @@ class Site:
         return {
             "HANSE_HOME": str(self.home),
             "KUBECONFIG": str(self.home / "merged-kubeconfig"),
-            "PYTHONPATH": str(ROOT),
+            "PYTHONPATH": os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH")))),
             "PATH": f"{programs}{os.pathsep}{os.environ['PATH']}",
         }
 

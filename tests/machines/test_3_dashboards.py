@@ -30,6 +30,13 @@ def test_every_dashboard_panel_has_data(cluster: Operator, equipped: None, autos
     assert empty() == []
 
 
+def test_grafana_gets_a_data_source_and_the_dashboards(cluster: Operator, equipped: None, tmp_path) -> None:
+    done = cluster.provision("grafana", NAME, f"--output={tmp_path / 'grafana'}")
+
+    assert done.code == 0, done.err
+    assert len(list(tmp_path.rglob("*.json"))) == len(render.CLUSTER_DASHBOARDS)
+
+
 def test_monitoring_can_be_disabled(cluster: Operator, equipped: None, autoscaled: str) -> None:
     cluster.kubectl("delete", "namespace", autoscaled, "--wait=false")
     done = cluster.provision("cluster", NAME, "--no-monitoring")

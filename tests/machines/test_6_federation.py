@@ -2,7 +2,7 @@
 Two clusters in two regions form a federation whose control plane runs on three hosts and tolerates a host failure.
 
 An application is created once, runs in both clusters, and its DNS name resolves to both. A failed cluster is removed
-from DNS and its replicas move; after recovery it returns without flapping. Uses six additional machines, or eight in
+from DNS and its replicas move; after recovery it returns without flapping. Uses five additional machines, or eight in
 long runs.
 """
 
@@ -24,11 +24,29 @@ import pytest
 from federation.trial import NODE_PORT, REGIONS, REPLICAS, Region, Trial, TrialError
 from tests.helm_programs import helm_program
 from tests.long_runs import LONG
-from tests.machines.conftest import KEEP, Operator, run
+from tests.machines.conftest import KEEP, WEB, Kubectl, Operator, run
 from tests.waiting import eventually
 
 CHART = pathlib.Path(__file__).parents[1] / "charts" / "shop"
-EAST, WEST = REGIONS if LONG else (Region("east", 2), Region("west", 1))
+EAST, WEST = REGIONS if LONG else (Region("east", 1), Region("west", 1))
+WIKI = f"""
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {{name: pages}}
+spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Mi}}}}}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {{name: wiki}}
+spec:
+  selector: {{matchLabels: {{app: wiki}}}}
+  template:
+    metadata: {{labels: {{app: wiki}}}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{{name: web, image: "{WEB}", volumeMounts: [{{name: pages, mountPath: /data}}]}}]
+      volumes: [{{name: pages, persistentVolumeClaim: {{claimName: pages}}}}]
+"""
 QUICK_FAILOVER = {
     "apiVersion": "federation.hanse.io/v1beta1",
     "kind": "PropagationPolicy",
@@ -156,6 +174,78 @@ def test_kubectl_and_helm_see_one_application(trial: Trial) -> None:
     assert done.code == 0, done.err + done.out
 
 
+def federate(trial: Trial, *arguments: str) -> str:
+    return trial.federate(*arguments, f"--federation={trial.name}")
+
+
+def member(trial: Trial, region: Region) -> Kubectl:
+    return Kubectl(trial.home / "clusters" / trial.cluster(region) / "kubeconfig")
+
+
+def test_commands_show_the_federation(trial: Trial, tmp_path: pathlib.Path) -> None:
+    rows = [line.split()[:2] for line in federate(trial, "get", "deployments").splitlines()]
+    assert rows[1:] == [["web", EAST.name], ["web", WEST.name]]
+    assert trial.federate("kubeconfig", trial.name) == trial.kubeconfig.read_text()
+    assert "Token, valid for" in trial.federate("board", trial.name)
+    eventually(lambda: "No changes" in federate(trial, "dns", "plan"), "the zone is up to date")
+    trial.federate("grafana", trial.name, f"--output={tmp_path / 'grafana'}")
+    assert list(tmp_path.rglob("*.json"))
+
+
+def test_a_taint_empties_a_cordoned_cluster_and_a_rebalance_refills_it(trial: Trial) -> None:
+    federate(trial, "cordon", WEST.name)
+    federate(trial, "taint", WEST.name, "repair:NoExecute")
+    eventually(lambda: trial.replicas() == {EAST.name: REPLICAS, WEST.name: 0}, "all replicas run in east", timeout=120)
+
+    federate(trial, "taint", WEST.name, "repair-")
+    federate(trial, "uncordon", WEST.name)
+    federate(trial, "rebalance", "deployment/web")
+
+    eventually(lambda: is_spread(trial), "both clusters run replicas", timeout=120)
+
+
+def is_spread(trial: Trial) -> bool:
+    replicas = trial.replicas().values()
+    return all(replicas) and sum(replicas) == REPLICAS and trial.serving() == {EAST.name, WEST.name}
+
+
+def test_an_application_is_promoted_and_moved_and_its_data_is_retained(trial: Trial) -> None:
+    east, west = member(trial, EAST), member(trial, WEST)
+    east.kubectl("apply", "-f", "-", stdin=WIKI)
+    east.kubectl("rollout", "status", "deployment/wiki", "--timeout=120s")
+
+    federate(trial, "migrate", "promote", "deployment/wiki", f"--cluster={EAST.name}")
+    federate(trial, "migrate", "move", "deployment/wiki", f"--from={EAST.name}", f"--to={WEST.name}", "--leave-data")
+
+    assert west.get("deployment", "wiki")["status"]["readyReplicas"] == 1
+    eventually(lambda: "persistentvolumeclaim/pages" in federate(trial, "retained", "list"), "the claim is retained")
+    eventually(lambda: not east.get("pods", "-l", "app=wiki")["items"], "no Pod in east uses the claim")
+    federate(trial, "retained", "delete", "pvc/pages", f"--cluster={EAST.name}", "--yes")
+    eventually(lambda: not east.get("pvc")["items"], "the claim is deleted in east")
+    trial.kubectl("delete", "deployment/wiki", "--wait=false")
+
+
+def test_a_restored_federation_adopts_what_the_members_run(trial: Trial) -> None:
+    backup = json.loads(trial.federate("backup", trial.name, "--json").splitlines()[-1])["backup"]
+    trial.kubectl("create", "configmap", "later")
+    for region in (EAST, WEST):
+        member(trial, region).kubectl("wait", "--for=create", "configmap/later", "--timeout=60s")
+
+    trial.federate("restore", trial.name, backup, "--yes")
+
+    def held() -> list[str]:
+        return json.loads(federate(trial, "recover", "--json"))["held"]
+
+    eventually(lambda: held() == [EAST.name, WEST.name], "writes to both members are held", timeout=120)
+    assert "later" not in trial.kubectl("get", "configmaps")
+    assert "have resumed" in federate(trial, "recover", "--adopt", "--yes")
+    assert "later" in trial.kubectl("get", "configmaps")
+    eventually(lambda: is_spread(trial), "both clusters serve", timeout=120)
+    for server in servers(trial):
+        responses = Answers(trial, server)
+        eventually(lambda responses=responses: responses.now() == {EAST.name, WEST.name}, f"{server} has both regions")
+
+
 def test_unready_cluster_leaves_dns_and_returns_without_flapping(trial: Trial) -> None:
     pods = trial.kubectl("get", "pods", "-l", f"app=web,federation.hanse.io/cluster={EAST.name}", "-o", "name")
     names = [name.removeprefix("pod/") for name in pods.split()]
@@ -238,3 +328,26 @@ def test_cluster_with_stopped_nodes_is_removed_from_dns(trial: Trial) -> None:
             trial.provision("machines", "kill", trial.cluster(WEST), f"{trial.cluster(WEST)}-{number}")
         eventually(lambda: responses.seen[-1] == {EAST.name}, "west leaves the answers", timeout=120)
         eventually(lambda: trial.replicas()[EAST.name] == 6, "its replicas run in east", timeout=120)
+
+
+def test_a_cluster_leaves_and_returns_in_pull_mode(trial: Trial) -> None:
+    east = member(trial, EAST)
+    assert "has left" in federate(trial, "leave", EAST.name)
+    assert east.get("deployment", "web")["status"]["readyReplicas"]
+
+    federate(trial, "join", EAST.name, "--pull", f"--kubeconfig={east.kubeconfig}")
+
+    trial.kubectl("wait", "--for=condition=Ready", f"cluster/{EAST.name}", "--timeout=120s")
+    trial.kubectl("create", "configmap", "pulled")
+    east.kubectl("wait", "--for=create", "configmap/pulled", "--timeout=60s")
+
+
+def test_a_bootstrap_token_is_created_and_revoked(trial: Trial) -> None:
+    def tokens() -> set[str]:
+        return {token["id"] for token in json.loads(federate(trial, "token", "list", "--json"))["tokens"]}
+
+    before = tokens()
+    federate(trial, "token", "create", EAST.name)
+    [created] = tokens() - before
+
+    assert f"{created} was revoked" in federate(trial, "token", "revoke", created)

@@ -1,10 +1,18 @@
 """Cause each failure, run its runbook, and check that the cluster recovers."""
 
+import contextlib
+import http.client
 import json
+import ssl
 import time
 
 from tests.machines.conftest import ETCDCTL, NAME, Operator, address_of, long_run, on_host, run_runbook
 from tests.waiting import eventually
+
+
+def test_runbooks_are_listed_and_shown(cluster: Operator) -> None:
+    assert "power_loss" in cluster.provision("runbook", "list").out
+    assert "provision " in cluster.provision("runbook", "show", "power_loss").out
 
 
 def test_runbook_is_not_run_if_it_does_not_apply(cluster: Operator) -> None:
@@ -78,6 +86,25 @@ def test_etcd_loses_its_quorum(cluster: Operator) -> None:
     cluster.kubectl("delete", "configmap", "before-the-loss")
 
 
+def test_repair_clears_the_alarm_of_a_full_etcd(cluster: Operator) -> None:
+    """etcdctl cannot raise an alarm, but etcd's HTTP API can."""
+    member = json.loads(on_host(cluster, 1, f"{ETCDCTL} member list --write-out=json"))["header"]["member_id"]
+    pki = cluster.home / "clusters" / NAME / "machines" / f"{NAME}-1" / "root/etc/kubernetes/pki/etcd"
+    tls = ssl.create_default_context(cafile=pki / "ca.crt")
+    tls.load_cert_chain(pki / "healthcheck-client.crt", pki / "healthcheck-client.key")
+    with contextlib.closing(http.client.HTTPSConnection(addresses_of(cluster)[1], 2379, context=tls)) as etcd:
+        alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": str(member)}
+        etcd.request("POST", "/v3/maintenance/alarm", json.dumps(alarm))
+        assert b"NOSPACE" in etcd.getresponse().read()
+    assert "space exceeded" in on_host(cluster, 1, f"! {ETCDCTL} put any-key value 2>&1", address=etcd.host)
+
+    done = cluster.provision("etcd", "repair", NAME)
+
+    assert done.code == 0, done.err + done.out
+    assert on_host(cluster, 1, f"{ETCDCTL} alarm list", address=etcd.host) == ""
+    eventually(lambda: cluster.provision("status", NAME).code == 0, "the cluster is healthy", timeout=120)
+
+
 @long_run
 def test_etcd_is_out_of_space(cluster: Operator) -> None:
     quota = "sed -i 's/--quota-backend-bytes=[0-9]*/--quota-backend-bytes={}/' /etc/systemd/system/etcd.service"
@@ -107,7 +134,6 @@ def test_etcd_is_out_of_space(cluster: Operator) -> None:
         eventually(lambda: cluster.provision("etcd", "status", NAME).code == 0, "etcd is well", timeout=60)
 
 
-@long_run
 def test_member_with_corrupt_data_is_replaced(cluster: Operator) -> None:
     cluster.kubectl("create", "configmap", "before-the-damage", "--from-literal=kept=yes")
     uid = cluster.get("configmap", "before-the-damage")["metadata"]["uid"]

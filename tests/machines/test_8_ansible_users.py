@@ -9,7 +9,7 @@ import pytest
 from tests.long_runs import long_run
 from tests.machines.separate_operators import new_operators, plain_hosts
 
-pytestmark = [long_run, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 
 NAME = "spray"
 PASSWORD = "c0rrect $horse 'battery'"
@@ -79,6 +79,7 @@ def test_cluster_has_kubesprays_networks_and_stores_no_password(person, hosts):
     assert [path for path in files if PASSWORD.encode() in path.read_bytes()] == []
 
 
+@long_run
 def test_host_known_only_by_its_ssh_alias_joins_and_leaves_with_hooks(person, hosts, folder):
     with (folder / "inventory.ini").open("a") as inventory:
         inventory.write("node2\n")
@@ -92,6 +93,7 @@ def test_host_known_only_by_its_ssh_alias_joins_and_leaves_with_hooks(person, ho
     assert hooks_run(hosts, 1) == ["before_drain active", "after_drain active"]
 
 
+@long_run
 def test_upgrade_runs_its_hooks(person, hosts, folder):
     release = person.import_release(folder, "site-packages/cluster/hooked.txt", "upgraded\n")
     hosts.sh(0, "rm -f /root/hooks")

@@ -46,6 +46,47 @@ OTHER = {"site-packages/cluster/other.txt": "other\n"}
 SHUTDOWN = "node.cloudprovider.kubernetes.io/shutdown"
 
 
+@contextlib.contextmanager
+def one_instance(person: Operator, cloud: Aws | Hetzner):
+    """Create a cluster. Yield its machines and a function that runs commands. Check that `destroy` leaves nothing."""
+    before = cloud.left()
+    hosts = instances_of(person, NAME, cloud.look)
+    must = doing(person, hosts)
+    with booted(hosts):
+        # The hosts cannot reach the simulation.
+        must("cluster", NAME, "--nodes=1", *cloud.options, cloud.substituted, *options(hosts), "--control-role=none")
+        yield hosts, must
+        must("destroy", NAME, "--purge")
+        assert cloud.left() == before
+
+
+def node_names(person: Operator, cloud: Aws | Hetzner) -> set[str]:
+    """Return the Node names, checking that each has a running instance."""
+    listed = nodes(person)
+    assert {node["spec"]["providerID"].rpartition("/")[2] for node in listed} == cloud.running()
+    return {node["metadata"]["name"] for node in listed}
+
+
+@pytest.mark.parametrize("cloud", ["aws"], indirect=True)
+def test_the_only_master_of_a_cloud_cluster_is_replaced(person: Operator, cloud: Aws | Hetzner) -> None:
+    with one_instance(person, cloud) as (_, must):
+        must("nodes", "replace", NAME, f"{NAME}-1")
+
+        assert node_names(person, cloud) == {f"{NAME}-2"}
+
+
+@pytest.mark.parametrize("cloud", ["hetzner"], indirect=True)
+def test_a_lost_cloud_cluster_is_restored_on_a_new_instance(person: Operator, cloud: Aws | Hetzner) -> None:
+    with one_instance(person, cloud) as (hosts, must):
+        must("etcd", "snapshot", NAME)
+        cloud.lose_all()
+        eventually(hosts.are_off, "the instances have no power", timeout=120)
+
+        must("etcd", "restore-on-new-hosts", NAME)
+
+        assert node_names(person, cloud) == {f"{NAME}-1"}
+
+
 @long_run
 def test_documented_command_creates_a_public_cluster_at_first(
     person: Operator, cloud: Aws | Hetzner, monkeypatch: pytest.MonkeyPatch
@@ -69,21 +110,9 @@ def test_documented_command_creates_a_public_cluster_at_first(
 @long_run
 def test_cloud_cluster_lifecycle(person: Operator, cloud: Aws | Hetzner, tmp_path: pathlib.Path) -> None:
     """`tests/integration/test_clouds.py` and `test_hetzner.py` cover the API calls without real hosts."""
-    before = cloud.left()
-    hosts = instances_of(person, NAME, cloud.look)
-    must = doing(person, hosts)
-
-    def identities() -> set[str]:
-        """Return the Node names, checking that each has a running instance."""
-        listed = nodes(person)
-        assert {node["spec"]["providerID"].rpartition("/")[2] for node in listed} == cloud.running()
-        return {node["metadata"]["name"] for node in listed}
-
-    with booted(hosts):
-        # The hosts cannot reach the simulation.
-        must("cluster", NAME, "--nodes=1", *cloud.options, cloud.substituted, *options(hosts), "--control-role=none")
+    with one_instance(person, cloud) as (hosts, must):
         must("nodes", "add", NAME)
-        assert identities() == {f"{NAME}-1", f"{NAME}-2"}
+        assert node_names(person, cloud) == {f"{NAME}-1", f"{NAME}-2"}
         must("verify", NAME)
 
         digest = other_release(person, tmp_path, "clouded", OTHER)
@@ -100,16 +129,13 @@ def test_cloud_cluster_lifecycle(person: Operator, cloud: Aws | Hetzner, tmp_pat
         assert {name for name, boot in after.items() if booted_before[name] != boot} == {f"{NAME}-2"}
 
         must("nodes", "replace", NAME, f"{NAME}-1")
-        assert identities() == {f"{NAME}-2", f"{NAME}-3"}
+        assert node_names(person, cloud) == {f"{NAME}-2", f"{NAME}-3"}
 
         must("etcd", "snapshot", NAME)
         cloud.lose_all()
         eventually(hosts.are_off, "the instances have no power", timeout=120)
         must("etcd", "restore-on-new-hosts", NAME)
-        assert identities() == {f"{NAME}-2", f"{NAME}-3"}
-
-        must("destroy", NAME, "--purge")
-        assert cloud.left() == before
+        assert node_names(person, cloud) == {f"{NAME}-2", f"{NAME}-3"}
 
 
 @long_run

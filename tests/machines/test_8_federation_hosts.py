@@ -15,7 +15,7 @@ import dns.exception
 import dns.resolver
 import pytest
 
-from tests.machines.conftest import KEEP, NAME, Operator, long_run, run
+from tests.machines.conftest import BIN, KEEP, NAME, Operator, long_run, run
 from tests.machines.other_releases import other_release
 from tests.machines.writes import writing
 
@@ -40,6 +40,12 @@ class Federation:
         assert done.code == 0, done.err + done.out
         return done.out
 
+    def federate(self, command: str, *options: str) -> str:
+        """Run a `federate` command, which calls `provision federation`, and assert that it succeeds."""
+        done = run([str(BIN / "federate"), command, self.name, *options], env=self.operator.env, timeout=900)
+        assert done.code == 0, done.err + done.out
+        return done.out
+
     def kubectl(self, *words: str) -> Any:
         done = run([self.operator.kubectl_binary, f"--kubeconfig={self.kubeconfig}", *words, "-o", "json"])
         assert done.code == 0, done.err
@@ -54,16 +60,16 @@ class Federation:
 @contextlib.contextmanager
 def made(operator: Operator, name: str, hosts: int) -> Iterator[Federation]:
     federation = Federation(operator, name)
-    federation.must("init", "NAME", f"--nodes={hosts}", f"--dns-zone={ZONE}")
+    federation.federate("init", f"--nodes={hosts}", f"--dns-zone={ZONE}")
     try:
         yield federation
     finally:
         if not KEEP:
-            federation.must("destroy", "NAME")
+            federation.federate("destroy", "--yes")
 
 
 @pytest.fixture(scope="module")
-def one(operator: Operator) -> Iterator[Federation]:
+def single(operator: Operator) -> Iterator[Federation]:
     with made(operator, f"{NAME}-fed1", 1) as federation:
         yield federation
 
@@ -81,19 +87,19 @@ def other(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Calla
     return lambda: other_release(operator, folder, "federated", {"site-packages/federation/other.txt": "other\n"})
 
 
-def test_single_host_is_upgraded_and_rolled_back(one: Federation, other: Callable[[], str]) -> None:
-    [before] = one.hosts()
+def test_single_host_is_upgraded_and_rolled_back(single: Federation, other: Callable[[], str]) -> None:
+    [before] = single.hosts()
     digest = other()
-    one.kubectl("create", "namespace", "kept")
+    single.kubectl("create", "namespace", "kept")
 
-    assert f"Federation {one.name} runs release {digest}." in one.must("upgrade", "NAME", f"--to={digest}")
-    assert [host["release"] for host in one.hosts()] == [digest]
-    assert "Nothing to do" in one.must("init", "NAME"), "init must not change the release"
-    one.must("upgrade", "NAME", "--back")
+    assert f"It runs release {digest}." in single.federate("upgrade", f"--to={digest}")
+    assert [host["release"] for host in single.hosts()] == [digest]
+    assert "Nothing to do" in single.must("init", "NAME"), "init must not change the release"
+    single.must("upgrade", "NAME", "--back")
 
-    assert [host["release"] for host in one.hosts()] == [before["release"]]
-    assert one.kubectl("get", "namespace", "kept")["metadata"]["name"] == "kept"
-    rejected = one.operator.provision("federation", "etcd", "snapshot", one.name)
+    assert [host["release"] for host in single.hosts()] == [before["release"]]
+    assert single.kubectl("get", "namespace", "kept")["metadata"]["name"] == "kept"
+    rejected = single.operator.provision("federation", "etcd", "snapshot", single.name)
     assert (rejected.code, "its single host stores its data in a file" in rejected.err) == (2, True)
 
 
@@ -110,8 +116,14 @@ def back_up_and_restore(federation: Federation) -> None:
     assert int(again["metadata"]["resourceVersion"]) > int(later["metadata"]["resourceVersion"])
 
 
-def test_single_host_is_restored_from_a_backup(one: Federation) -> None:
-    back_up_and_restore(one)
+def test_single_host_is_restored_from_a_backup(single: Federation) -> None:
+    back_up_and_restore(single)
+
+
+def test_single_host_is_stopped(single: Federation) -> None:
+    assert "Stopped" in single.federate("stop")
+
+    assert single.operator.provision("federation", "status", single.name).code == 1
 
 
 class DnsPoller:

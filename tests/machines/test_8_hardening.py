@@ -26,7 +26,7 @@ from tests.machines.hostile_tenant import VICTIM_HOST, Object
 from tests.machines.plain_hosts import Hosts
 from tests.waiting import eventually
 
-pytestmark = [long_run, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 NAME = "hardened"
 USERS = {
@@ -221,6 +221,7 @@ def send_large_requests(site: Site) -> dict[str, int]:
     return statuses
 
 
+@long_run
 def test_hostile_tenant_disturbs_neither_another_team_nor_the_services(site: Site) -> None:
     def roll_out() -> None:
         site.kubectl("--as=shop", "-n", "shop", "rollout", "restart", "deployment/web")

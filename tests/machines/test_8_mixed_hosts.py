@@ -10,6 +10,7 @@ from provisioner.machines.base_image import DEFAULT_IMAGE, REQUIRED_PACKAGES, Ba
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
+from tests.long_runs import LONG
 from tests.machines.cdi_plugin import RESOURCE, SPECIFICATION, cdi_plugin
 from tests.machines.conftest import WEB, Kubectl, run
 from tests.machines.plain_hosts import Hosts
@@ -18,7 +19,7 @@ from tests.waiting import eventually
 MIXED = "mixed"
 IMAGES = (
     BaseImage("trixie", REQUIRED_PACKAGES),
-    DEFAULT_IMAGE,
+    *([DEFAULT_IMAGE] if LONG else []),  # most other tests use it
     BaseImage("bullseye", (*REQUIRED_PACKAGES, "python3")),
 )
 MINIMAL = 0
@@ -88,7 +89,8 @@ def test_preflight_passes_without_python_and_leaves_nothing(operator, hosts, inv
 
 def test_cluster_passes_verify_and_reports_its_components(operator, kubectl):
     nodes = json.loads(kubectl("get", "nodes", "-o", "json"))["items"]
-    assert [node["status"]["nodeInfo"]["osImage"].split()[2] for node in nodes] == ["13", "12", "11"]
+    versions = [node["status"]["nodeInfo"]["osImage"].split()[2] for node in nodes]
+    assert versions == (["13", "12", "11"] if LONG else ["13", "11"])
 
     verified = operator.provision("verify", MIXED)
     assert verified.code == 0, verified.err + verified.out

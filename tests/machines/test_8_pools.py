@@ -15,7 +15,7 @@ from tests.lost_requests.client import Client, Target, http
 from tests.machines.conftest import BIN, WEB, Operator, run
 from tests.waiting import eventually
 
-pytestmark = [long_run, pytest.mark.timeout(2400)]
+pytestmark = pytest.mark.timeout(2400)
 NAME = "pooled"
 ATTEMPT_TIMEOUT = 5.0  # seconds
 
@@ -97,6 +97,20 @@ def pools(site, verb, *words):
     return json.loads(done.out.splitlines()[-1])
 
 
+def test_a_pool_gets_a_node_and_labels_and_is_removed(site):
+    site.must("cluster", NAME, "--nodes=1", "--no-merge")
+    pools(site, "add", "web", "--nodes=0", "--label=tier=web")
+
+    assert pools(site, "scale", "web", "--nodes=1")["added"] == ["pooled-web-1"]
+    assert pools(site, "update", "web", "--label=tier=api")["added"] == []
+
+    assert members(site, "web")["pooled-web-1"]["metadata"]["labels"]["tier"] == "api"
+    assert [(pool["nodes"], pool["state"]) for pool in pools(site, "list")["pools"]] == [(1, "up-to-date")]
+    assert pools(site, "remove", "web")["removed"] == ["pooled-web-1"]
+    assert [node["metadata"]["name"] for node in site.objects("nodes")] == ["pooled-1"]
+
+
+@long_run
 def test_a_pool_is_added_scaled_changed_and_removed_without_losing_a_request(site):
     site.must("cluster", NAME, "--nodes=1", "--no-merge")
     pools(site, "add", "web", "--instance-type=small", "--label=tier=web", "--zones=a,b")
@@ -142,6 +156,7 @@ def test_a_pool_is_added_scaled_changed_and_removed_without_losing_a_request(sit
     assert [pool["state"] for pool in pools(site, "list")["pools"]] == ["up-to-date"]
 
 
+@long_run
 def test_a_declared_pool_keeps_its_data_and_its_disruption_budget(site, tmp_path: pathlib.Path):
     inventory = tmp_path / "pools.yaml"
     inventory.write_text("pools: {db: {labels: {a: b}, taints: ['db=yes:NoSchedule']}}")

@@ -1,4 +1,4 @@
-"""A cluster that the released version created moves to this one, from containerd 1.6 to 2.x, and loses nothing."""
+"""Clusters that released versions created move to this one, also from containerd 1.6 to 2.x, and lose nothing."""
 
 import collections
 import contextlib
@@ -9,14 +9,14 @@ import threading
 
 import pytest
 
+from tests.allowed_skips import NO_HISTORY
 from tests.machines.conftest import ROOT, WEB, Operator, long_run, run
 from tests.machines.writes import RetryingWriter
 from tests.packages import call, installed
 from tests.waiting import eventually
 
-pytestmark = long_run
-
-RELEASED = "9abb33b1"
+LAST_RELEASE = "6a492dfa"
+WITH_CONTAINERD_1 = "9abb33b1"
 OLD = "released"
 OBJECTS = f"""
 apiVersion: v1
@@ -48,6 +48,12 @@ class OldCluster(Operator):
     def kubeconfig(self):
         return self.home / "clusters" / OLD / "kubeconfig"
 
+    def use_cache(self, folder):
+        folder.mkdir(exist_ok=True)
+        self.home.mkdir(exist_ok=True)
+        (self.home / "cache").unlink(missing_ok=True)
+        (self.home / "cache").symlink_to(folder)
+
     def runtimes(self):
         return {node["status"]["nodeInfo"]["containerRuntimeVersion"][:15] for node in self.get("nodes")["items"]}
 
@@ -63,28 +69,38 @@ class OldCluster(Operator):
         return done.out
 
 
-@pytest.fixture(scope="module")
-def old(operator, tmp_path_factory):
-    work = tmp_path_factory.mktemp("released")
-    call("git", "archive", "--prefix=source/", f"--output={work / 'source.tar'}", RELEASED, cwd=ROOT)
+@contextlib.contextmanager
+def created_by(commit, operator, work, *options):
+    """Yield a cluster with a Service, a Secret and a volume. Each version has its own cache, which is kept."""
+    if run(["git", "-C", str(ROOT), "cat-file", "-e", commit]).code:
+        pytest.skip(NO_HISTORY)
+    call("git", "archive", "--prefix=source/", f"--output={work / 'source.tar'}", commit, cwd=ROOT)
     call("tar", "-xf", "source.tar", cwd=work)
     provision = installed(work / "venv", f"{work / 'source'}[operator]") / "provision"
     cluster = OldCluster(pathlib.Path(f"{operator.home}-released"), operator.kubectl_binary)
     cluster.provision("destroy", OLD, "--purge")
     try:
-        arguments = ["cluster", OLD, "--nodes=4", "--masters=3", "--ingress", "--monitoring", "--no-merge"]
-        done = run([str(provision), *arguments], env=cluster.env, timeout=900)
+        cluster.use_cache(operator.home / f"cache-{commit}")
+        done = run([str(provision), "cluster", OLD, *options, "--no-merge"], env=cluster.env, timeout=900)
         assert done.code == 0, done.err + done.out
+        cluster.use_cache(operator.home / "cache")
         cluster.kubectl("create", "deployment", "web", f"--image={WEB}", "--replicas=2")
         cluster.kubectl("create", "-f", "-", stdin=OBJECTS)
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=100s")
         cluster.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--timeout=100s")
         cluster.kubectl("exec", "database", "--", "sh", "-c", "echo kept > /data/file")
-        assert cluster.runtimes() == {"containerd://1."}
         yield cluster
     finally:
         cluster.provision("destroy", OLD, "--purge")
         shutil.rmtree(cluster.home, ignore_errors=True)
+
+
+@pytest.fixture(scope="module")
+def old(operator, tmp_path_factory):
+    options = ("--nodes=4", "--masters=3", "--ingress", "--monitoring")
+    with created_by(WITH_CONTAINERD_1, operator, tmp_path_factory.mktemp("released"), *options) as cluster:
+        assert cluster.runtimes() == {"containerd://1."}
+        yield cluster
 
 
 @contextlib.contextmanager
@@ -106,6 +122,19 @@ def requests_to_the_service(cluster):
         thread.join()
 
 
+def test_cluster_of_the_last_release_is_upgraded_without_restarting_a_pod(operator, tmp_path):
+    with created_by(LAST_RELEASE, operator, tmp_path, "--nodes=1") as cluster:
+        containers = cluster.containers()
+
+        assert "Nothing to do" not in cluster.must("upgrade", OLD)
+
+        assert "Nothing to do" in cluster.must("cluster", OLD, "--no-merge")
+        assert cluster.containers() == containers
+        assert cluster.kubectl("exec", "database", "--", "cat", "/data/file") == "kept\n"
+        assert cluster.get("secret", "password")["data"] == {"password": "a2VwdA=="}
+
+
+@long_run
 def test_new_version_manages_the_cluster_on_its_old_release(old):
     containers = old.containers()
 
@@ -115,6 +144,7 @@ def test_new_version_manages_the_cluster_on_its_old_release(old):
     assert (old.runtimes(), old.containers()) == ({"containerd://1."}, containers)
 
 
+@long_run
 def test_unfinished_upgrade_can_be_rolled_back(old):
     containers = old.containers()
     old.must("upgrade", OLD, f"--pause-after={OLD}-2")
@@ -128,6 +158,7 @@ def test_unfinished_upgrade_can_be_rolled_back(old):
     assert json.loads(old.must("status", OLD, "--json").splitlines()[-1])["healthy"]
 
 
+@long_run
 def test_upgrade_loses_no_object_volume_or_request(old):
     assert old.runtimes() == {"containerd://1."}
     containers = old.containers()
@@ -145,6 +176,7 @@ def test_upgrade_loses_no_object_volume_or_request(old):
     old.must("verify", OLD)
 
 
+@long_run
 def test_pods_that_containerd_1_started_restart_and_terminate(old):
     old.try_kubectl("exec", "database", "--", "kill", "1")
 
@@ -158,6 +190,7 @@ def test_pods_that_containerd_1_started_restart_and_terminate(old):
     old.kubectl("rollout", "status", "deployment/web", "--timeout=100s")
 
 
+@long_run
 def test_rollback_of_the_finished_upgrade_is_rejected_beforehand(old):
     done = old.provision("upgrade", OLD, "--back")
 

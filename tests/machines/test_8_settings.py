@@ -12,7 +12,9 @@ import json
 import pathlib
 import uuid
 
+import jsonschema
 import pytest
+import yaml
 from cryptography import x509
 
 from cluster.pki.authority import make_authority
@@ -24,7 +26,7 @@ from tests.machines.site_services import LOGIN, PLAIN_PORT, TLS_PORT, send, slee
 from tests.machines.sites import plain_site
 from tests.waiting import eventually
 
-pytestmark = [long_run, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 MASTER, WORKER = 0, 1
 CTR = "/opt/hanse/current/bin/ctr --namespace k8s.io"
@@ -215,6 +217,12 @@ def test_create_with_settings(site, first):
     assert "Nothing to do" in site.provision(first)
 
 
+def test_the_inventory_matches_the_printed_schema(site):
+    schema = json.loads(site.operator.provision("schema").out)
+
+    jsonschema.validate(yaml.safe_load((site.folder / "cluster.yaml").read_text()), schema)
+
+
 def test_images_come_from_registries_a_mirror_and_an_archive(site, registry, proxy):
     secure, plain = registry
 
@@ -270,6 +278,7 @@ def test_pod_runs_with_an_additional_runtime(site):
     assert runtime_of(site, pod) == "/usr/bin/crun"
 
 
+@long_run
 def test_plugin_stays_chained_into_the_built_in_network(site):
     path = "/etc/cni/net.d/10-hanse.conflist"
     configuration = json.loads(site.hosts.sh(WORKER, f"cat {path}"))
@@ -332,6 +341,7 @@ def test_change_settings(site, second, registry, issuer, proxy):
     eventually(lambda: runtime_classes(site) == ["other"], "the RuntimeClass is replaced", timeout=120)
 
 
+@long_run
 def test_audit_log_is_rotated(site):
     for number in range(5):
         large = {
@@ -363,6 +373,7 @@ def test_setting_that_breaks_the_first_host_is_rolled_back(site, second):
     assert "Nothing to do" in site.operator.provision("cluster", site.name, "--no-merge").out
 
 
+@long_run
 def test_settings_that_cannot_change_are_rejected(site, second):
     other_ca = {"certificate": "site-ca.crt", "key": "own-ca.key"}
 
@@ -370,6 +381,7 @@ def test_settings_that_cannot_change_are_rejected(site, second):
     assert "cannot change its CA" in site.provision({**second, "control_plane": {"ca": other_ca}}, code=2)
 
 
+@long_run
 def test_remove_settings(site, bare, registry, issuer):
     site.provision({**bare, "control_plane": {"audit": False}})
 
@@ -397,6 +409,7 @@ def test_destroy_empties_and_unmounts_the_data_directories(site):
     assert site.hosts.sh(MASTER, "find /data -mindepth 2; grep /var/lib/ /proc/mounts; true") == ""
 
 
+@long_run
 def test_cluster_runs_with_a_third_party_cni_configuration_and_a_chained_plugin(operator, tmp_path):
     ipam = {"type": "host-local", "subnet": "10.244.0.0/24"}
     plugins = [

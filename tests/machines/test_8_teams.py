@@ -1,4 +1,4 @@
-"""Three operators with separate state directories manage one cluster: one creates it, one shares it, one adopts it."""
+"""Operators with separate state directories create, share, import and adopt one cluster."""
 
 import base64
 import json
@@ -13,7 +13,7 @@ from tests.machines.separate_operators import new_operators, plain_hosts
 from tests.moto_server import moto_server
 from tests.waiting import eventually
 
-pytestmark = [long_run, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 
 TEAM = "team"
 URL = "s3://states/clusters"
@@ -46,7 +46,7 @@ def people(operator, folder):
         "AWS_DEFAULT_REGION": "us-east-1",
         "AWS_EC2_METADATA_DISABLED": "true",
     }
-    with new_operators(operator, TEAM, 3, env) as operators:
+    with new_operators(operator, TEAM, 4, env) as operators:
         yield operators
 
 
@@ -109,6 +109,26 @@ def test_colleague_finishes_a_key_rotation_that_was_killed_on_another_machine(cr
     assert old_secret(colleague) == b"before"
 
 
+def test_colleague_imports_an_exported_state(creator, people, folder):
+    creator.provision("state", "export", TEAM, str(folder / "state"))
+
+    people[3].provision("state", "import", str(folder / "state"))
+
+    assert "Keys: key2;" in people[3].provision("secrets", "status", TEAM)
+
+
+def test_new_host_key_is_accepted_by_its_fingerprint(creator, hosts):
+    new_key = "cd /etc/ssh; rm ssh_host_*; ssh-keygen -q -t ed25519 -N '' -f ssh_host_ed25519_key"
+    shown = hosts.sh(0, f"{new_key}; ssh-keygen -lf ssh_host_ed25519_key; cat *.pub; systemctl restart ssh")
+    fingerprint, public_key = shown.split()[1], shown.splitlines()[1]
+    [host] = hosts.spec.hosts
+    hosts.home.known_hosts.write_text(f"{host.address} {public_key}\n")
+    assert creator.try_provision("nodes", "accept-key", TEAM, host.name).code == 4
+
+    assert "Pinned" in creator.provision("nodes", "accept-key", TEAM, host.name, f"--fingerprint={fingerprint}")
+
+
+@long_run
 @pytest.mark.parametrize(
     ("setting", "message"),
     [
@@ -136,6 +156,7 @@ def test_adopted_cluster_is_up_to_date_and_rejects_the_lost_state(adopter, creat
     assert (refused.code, "provision adopt" in refused.err) == (3, True), refused.err
 
 
+@long_run
 def test_adopted_cluster_restores_a_snapshot(adopter):
     adopter.provision("etcd", "snapshot", TEAM)
     adopter.kubectl("delete", "secret", "old")
@@ -145,6 +166,7 @@ def test_adopted_cluster_restores_a_snapshot(adopter):
     assert old_secret(adopter) == b"before"
 
 
+@long_run
 def test_adopted_cluster_upgrades(adopter, hosts, folder):
     release = adopter.import_release(folder, "site-packages/cluster/adopted.txt", "upgraded\n")
 

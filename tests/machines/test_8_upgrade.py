@@ -4,6 +4,7 @@ Upgrade a cluster under write load, and roll back a broken release automatically
 The other releases are the installed one with a changed file.
 """
 
+import dataclasses
 import json
 import pathlib
 import shutil
@@ -115,6 +116,20 @@ def test_release_with_unsupported_version_skew_is_rejected(
 
     assert done.code == 2
     assert said in done.err
+
+
+def test_release_is_exported_imported_and_removed(operator: Operator, tmp_path: pathlib.Path) -> None:
+    offline = dataclasses.replace(operator, home=tmp_path / "offline")
+    file = tmp_path / "release.bundle"
+
+    exported = operator.provision("bundle", "export", str(file))
+    imported = offline.provision("bundle", "import", str(file))
+
+    assert (exported.code, imported.code) == (0, 0), exported.err + imported.err
+    file.unlink()
+    [record] = (offline.home / "cache" / "imported").glob("*.json")
+    assert offline.provision("bundle", "remove", record.stem).code == 0
+    assert list(record.parent.iterdir()) == []
 
 
 @pytest.fixture

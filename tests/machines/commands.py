@@ -1,0 +1,74 @@
+"""
+Run the machine tests and check that they use every command: `python -m tests.machines.commands COMMAND...`.
+
+Commands that a runbook, a guide or another command starts count too. A dry run does not.
+"""
+
+import inspect
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+import click
+
+from federation.cli import federate
+from provisioner.cli import provision
+
+PROGRAMS = {"provision": provision, "provisioner": provision, "federate": federate, "federation": federate}
+"""By the name of the script or the module."""
+EXEMPT = {
+    "provision certs schedule": "it installs a timer on the machine that runs the tests",
+}
+
+
+def unused_commands(command_lines: Iterable[Sequence[str]]) -> list[str]:
+    """A command that serves both clusters and federation hosts, such as `certs rotate`, counts once."""
+    used = {_implementation(command) for argv in command_lines if (command := _command_of(argv))}
+    return [
+        name
+        for program in (provision, federate)
+        for name, command in _leaves(program, program.name)
+        if _implementation(command) not in used and name.replace(" federation ", " ") not in EXEMPT
+    ]
+
+
+def _command_of(argv: Sequence[str]) -> click.Command | None:
+    programs = [index for index, word in enumerate(argv) if Path(word).name in PROGRAMS]
+    if not programs or {"--dry-run", "--help"} & set(argv):
+        return None
+    command = PROGRAMS[Path(argv[programs[0]]).name]
+    for word in argv[programs[0] + 1 :]:
+        if isinstance(command, click.Group) and word in command.commands:
+            command = command.commands[word]
+    return None if isinstance(command, click.Group) else command
+
+
+def _leaves(command: click.Command, name: str) -> Iterator[tuple[str, click.Command]]:
+    if not isinstance(command, click.Group):
+        yield name, command
+        return
+    for word in sorted(command.commands):
+        yield from _leaves(command.commands[word], f"{name} {word}")
+
+
+def _implementation(command: click.Command) -> object:
+    return inspect.unwrap(command.callback).__code__
+
+
+def main(command: list[str]) -> int:
+    with tempfile.NamedTemporaryFile("r", prefix="hanse-commands-") as log:
+        recording = {"HANSE_COMMAND_LOG": log.name, "PYTHONPATH": str(Path(__file__).with_name("recording"))}
+        if code := subprocess.call(command, env=os.environ | recording):
+            return code
+        unused = unused_commands(map(json.loads, log))
+    if unused:
+        print("FAILED: no machine test runs these commands:", *unused, sep="\n    ")
+    return int(bool(unused))
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
