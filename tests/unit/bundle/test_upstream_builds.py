@@ -29,7 +29,7 @@ def build(name, file, *, version="2.3.4", architecture=NATIVE, sha256=""):
 
 
 def tarball(directory, *names):
-    with tarfile.open(directory / "containerd.tar.gz", "w:gz", compresslevel=0) as tar:
+    with tarfile.open(directory / "containerd.tar.gz", "w:gz", compresslevel=0, dereference=True) as tar:
         for name in names:
             tar.add(PROGRAM, f"bin/{name}")
     return directory / "containerd.tar.gz"
