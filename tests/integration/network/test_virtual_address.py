@@ -101,7 +101,7 @@ def answers(where: Namespace, address: str) -> bool:
         with where.socket() as plain:
             plain.settimeout(0.5)
             plain.connect((address, 6443))
-            plain.settimeout(5)  # the kernel accepts at once, but the apiserver may be busy
+            plain.settimeout(5)  # the kernel accepts immediately, but the API server may be busy
             with context.wrap_socket(plain) as client:
                 client.sendall(f"GET /readyz HTTP/1.0\r\nAuthorization: Bearer {TOKEN}\r\n\r\n".encode())
                 return b" 200 " in client.recv(4096).split(b"\r\n")[0]

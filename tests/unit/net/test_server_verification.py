@@ -119,6 +119,6 @@ def test_all_clients_use_verifying_context() -> None:
     for package in ("cluster", "federation", "provisioner", "inventory"):
         for path in (ROOT / package).rglob("*.py"):
             text = "" if "generated" in path.parts else path.read_text()
-            if re.search(r"\bcreate_default_context\b", text) and "CERT_NONE" not in text:
+            if re.search(r"\bcreate_default_context\b", text):
                 paths.add(str(path.relative_to(ROOT)))
     assert paths == {"cluster/net/server_verification.py", *on_hosts}
