@@ -46,8 +46,8 @@ def test_dead_host_is_listed_and_does_not_block_collection(cluster: Operator, tm
         assert missing.read().decode().startswith(f"{NAME}-5: ")
 
 
-def test_report_lists_the_hosts_of_recent_runs(cluster: Operator, tmp_path) -> None:
-    done = cluster.provision("report", NAME, f"--output={tmp_path / 'report.html'}")
+def test_report_lists_the_steps_of_earlier_runs(cluster: Operator, tmp_path) -> None:
+    done = cluster.provision("report", NAME, "--runs=100", f"--output={tmp_path / 'report.html'}")
 
     assert done.code == 0, done.err
-    assert f"{NAME}-1" in (tmp_path / "report.html").read_text()
+    assert "Create machines" in (tmp_path / "report.html").read_text()
