@@ -34,7 +34,7 @@ class Role(StrEnum):
 
 
 class Provider(StrEnum):
-    """The provider that creates the machines."""
+    """The provider that creates the machines. Branch on its properties or its descriptor, never on its name."""
 
     LOCAL = "local"
     """systemd-nspawn machines on the operator's machine."""
@@ -49,6 +49,11 @@ class Provider(StrEnum):
     def makes_machines(self) -> bool:
         """Whether machines are created and deleted together with their hosts."""
         return self is not Provider.STATIC
+
+    @property
+    def is_local(self) -> bool:
+        """Whether the machines run on the operator's machine."""
+        return self is Provider.LOCAL
 
     @property
     def is_cloud(self) -> bool:

@@ -163,17 +163,16 @@ def home_zone(settings: CloudSettings, host: str) -> str:
     return settings.home_of_host.get(host) or settings.zones[number % len(settings.zones)]
 
 
-def has_load_balancer(provider: Provider, settings: CloudSettings, masters: int) -> bool:
+def has_load_balancer(settings: CloudSettings, masters: int, *, firewalled: bool = True) -> bool:
     """
     Return whether the masters get a load balancer.
 
-    Hetzner load balancers cannot be firewalled, so one is used only if the API is open to everyone or is private.
-    Otherwise clients use the masters' own addresses.
+    One that cannot be `firewalled` is used only if the API is open to everyone or is private. Otherwise clients use the
+    masters' own addresses.
     """
     if settings.load_balancer or settings.dns_name:  # keep an existing one, because certificates contain its name
         return True
-    is_open = provider is Provider.HETZNER and settings.is_public
-    return masters > 1 and (not is_open or ANYWHERE in settings.admin_cidrs)
+    return masters > 1 and (firewalled or not settings.is_public or ANYWHERE in settings.admin_cidrs)
 
 
 def cloud_cluster(

@@ -27,19 +27,17 @@ from inventory.pools.model import NO_POOLS, NodePool
 from inventory.settings import defaults
 from inventory.settings.service_accounts import issuers_to_remember, with_earlier_issuers
 from inventory.sources.cloud import cloud_cluster
-from inventory.sources.nspawn import ipv6_subnet, local_cluster, local_federation
+from inventory.sources.nspawn import local_cluster, local_federation
 from inventory.validate import validate_zone
-from provisioner.actions.describe_cloud import NO_CLOUD, cloud_machines, cloud_record
+from provisioner.actions.describe_cloud import NO_CLOUD, cloud_record
 from provisioner.actions.immutable_fields import reject_immutable_changes, require_numbers
 from provisioner.actions.inventory_file import InventoryFile, located_errors, shown, with_absolute_paths
 from provisioner.actions.pending_change import require_no_pending_change
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.machines.base import MachineProvider
-from provisioner.machines.base_image import NAMED_IMAGES
 from provisioner.machines.cloud.options import CloudOptions
-from provisioner.machines.existing import ExistingMachines
-from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.programs import require_programs
+from provisioner.machines.registry import descriptor_of
 from provisioner.machines.subnets import choose_subnet
 from provisioner.pools.declare import with_declared_pools
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
@@ -123,7 +121,7 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
             why=f"it is {known.provider}, but you requested {provider}",
             next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
         )
-    if (options.service_cidr or options.pod_cidr) and provider != Provider.LOCAL:
+    if (options.service_cidr or options.pod_cidr) and not Provider(provider).is_local:
         raise InventoryError(
             "--service-cidr and --pod-network-cidr apply only to local machines",
             why="a cloud cluster uses the default networks"
@@ -133,7 +131,7 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
             if Provider(provider).is_cloud
             else "Set `network: {service_cidr: …, pod_cidr: …}` in the inventory.",
         )
-    record = _RECORDS[Provider(provider)](home, known, _with_numbers(options, known))
+    record = _record(Provider(provider), home, known, _with_numbers(options, known))
     if home.kind == FEDERATION:
         served = options.served or (known.served if known else ZoneSettings())
         record = dataclasses.replace(record, dns_zone=_dns_zone(home, known, options), served=served)
@@ -171,7 +169,7 @@ def _split_pools(
     file, provider = options.inventory, options.provider or (known.provider if known else "")
     if file is None or not declares_pools(file.text):
         return options, None
-    if home.kind == FEDERATION or provider == Provider.STATIC:
+    if home.kind == FEDERATION or (provider and not Provider(provider).makes_machines):
         raise InventoryError(
             f"{home.kind} {home.name} cannot have pools",
             why="pools are only for a cluster's local or cloud machines",
@@ -370,12 +368,12 @@ def _local_record(home: ClusterHome, known: ClusterRecord | None, options: Clust
     )
 
 
-_RECORDS = {
-    Provider.STATIC: _static_record,
-    Provider.LOCAL: _local_record,
-    Provider.AWS: _cloud_record,
-    Provider.HETZNER: _cloud_record,
-}
+def _record(
+    provider: Provider, home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions
+) -> ClusterRecord:
+    if not provider.makes_machines:
+        return _static_record(home, known, options)
+    return (_local_record if provider.is_local else _cloud_record)(home, known, options)
 
 
 def free_subnet(home: ClusterHome, networks: NetworkSettings, *more: str) -> str:
@@ -412,9 +410,9 @@ def _as_described(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
     federation = None
     if home.kind == FEDERATION:
         federation = FederationSettings(zone=record.dns_zone, served=record.served)
-    if federation and record.provider == Provider.LOCAL:
+    if federation and Provider(record.provider).is_local:
         return local_federation(home.name, record.nodes, record.subnet, str(home.ssh_key), federation)
-    if record.provider == Provider.LOCAL:
+    if Provider(record.provider).is_local:
         return local_cluster(
             home.name,
             record.nodes,
@@ -465,17 +463,7 @@ def _networks(service_cidr: str, pod_cidr: str) -> NetworkSettings:
 
 
 def machine_provider(home: ClusterHome, record: ClusterRecord) -> MachineProvider:
-    if record.cloud is not None:
-        return cloud_machines(home, describe_record(home, record), record.cloud)
-    if record.provider != Provider.LOCAL:
-        return ExistingMachines()
-    has_ipv6 = "IPv6" in _networks(record.service_cidr, record.pod_cidr).families
-    return NspawnMachines(
-        home,
-        record.subnet,
-        ipv6_subnet=ipv6_subnet(record.subnet) if has_ipv6 else "",
-        image_of_host={member.name: NAMED_IMAGES[member.machine.image] for member in record.pools.members},
-    )
+    return descriptor_of(record.provider).machines(home, record, describe_record(home, record))
 
 
 def hosts_named(spec: ClusterSpec, names: Sequence[str]) -> list[HostSpec]:

@@ -1,35 +1,25 @@
-"""Turn command-line options into a cloud cluster's record and machine provider."""
+"""Turn command-line options into a cloud cluster's record."""
 
 import dataclasses
 import ipaddress
 import uuid
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable
 
 from cluster.cli_support.cloud_defaults import DEFAULT_NETWORK
-from inventory.model import ClusterSpec, Provider
+from inventory.model import Provider
 from inventory.sources.cloud import ANYWHERE, MADE, CloudSettings, InternetAccess
 from provisioner.errors import InventoryError
-from provisioner.execution.failpoints import reach
 from provisioner.journal import Journal
-from provisioner.machines.aws import choose as aws_choices, cluster_resources as aws_resources
-from provisioner.machines.aws.driver import AwsDriver
-from provisioner.machines.aws.images import find_image
-from provisioner.machines.aws.session import Session
+from provisioner.machines.cloud.descriptor import CloudDescriptor
 from provisioner.machines.cloud.images import image_name
-from provisioner.machines.cloud.machines import MACHINE, CloudMachines
-from provisioner.machines.cloud.options import Choices, CloudOptions, admin_networks
-from provisioner.machines.hetzner import choose as hetzner_choices, cluster_resources as hetzner_resources
-from provisioner.machines.hetzner.driver import HetznerDriver
+from provisioner.machines.cloud.machines import MACHINE
+from provisioner.machines.cloud.options import CloudOptions, admin_networks
+from provisioner.machines.descriptor import Feature
+from provisioner.machines.registry import cloud_of, supporters
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
 
 NONE = "none"
-ETCD_GIB = 20
 NO_CLOUD = CloudOptions()
-
-_CHOOSING: Mapping[Provider, Callable[[CloudOptions], Choices]] = {
-    Provider.AWS: aws_choices.choose,
-    Provider.HETZNER: hetzner_choices.choose,
-}
 
 
 def cloud_record(
@@ -45,25 +35,26 @@ def cloud_record(
     """
     Return the record. An existing cluster's location and machine type are immutable. Raises InventoryError, CloudError.
     """
-    _reject_aws_only_options(provider, options)
+    cloud = cloud_of(provider)
+    _reject_unsupported_options(cloud, options)
     _require_networks([*options.admin_cidrs, *filter(None, [options.network])])
     options = dataclasses.replace(options, admin_cidrs=admin_networks(options.admin_cidrs))
     if known is not None and known.cloud is not None:
         settings = dataclasses.replace(known.cloud, profile=options.profile or known.cloud.profile)
         if options.control_role == NONE and settings.control_role == MADE and not _has_role(home):
             settings = dataclasses.replace(settings, control_role="")
-        settings = _with_admins(home, provider, settings, options)
+        settings = _with_admins(home, cloud, settings, options)
         if not known.quorum_formed and not _has_machines(home):
-            settings = _with_other_machines(provider, settings, options)
-        elif options.image not in ("", settings.image) and not _image_exists(provider, settings):
-            settings = _with_successor_image(provider, settings, options.image)
+            settings = _with_other_machines(cloud, settings, options)
+        elif options.image not in ("", settings.image) and not cloud.image_exists(settings):
+            settings = _with_successor_image(cloud, settings, options.image)
         _reject_immutable_changes(home, settings, options)
         if options.control_role and not settings.control_role:
-            settings = dataclasses.replace(settings, control_role=_role(provider, options), is_prepared=False)
+            settings = dataclasses.replace(settings, control_role=_role(cloud, options), is_prepared=False)
     else:
         if home.kind == FEDERATION and not options.control_role:  # a federation has no nodes or Services of its own
             options = dataclasses.replace(options, control_role=NONE)
-        settings = _new_settings(provider, options)
+        settings = _new_settings(cloud, options)
     wanted = nodes if nodes is not None else known.nodes if known else 1
     return ClusterRecord(
         provider=provider,
@@ -77,7 +68,7 @@ def cloud_record(
     )
 
 
-def _new_settings(provider: Provider, options: CloudOptions) -> CloudSettings:
+def _new_settings(cloud: CloudDescriptor, options: CloudOptions) -> CloudSettings:
     if options.private and options.ssh_via == "public":
         raise InventoryError(
             "--private cannot be combined with --ssh-via public",
@@ -98,7 +89,7 @@ def _new_settings(provider: Provider, options: CloudOptions) -> CloudSettings:
             why="existing subnets already define their addresses, zones and Internet access",
             next_step="Remove the other options.",
         )
-    chosen = _CHOOSING[provider](options)
+    chosen = cloud.choose(options)
     kind, *others = chosen.instance_types
     return CloudSettings(
         cluster_id=str(uuid.uuid4()),
@@ -110,7 +101,7 @@ def _new_settings(provider: Provider, options: CloudOptions) -> CloudSettings:
         instance_type=kind,
         substitutes=tuple(others),
         spot_workers=options.spot_workers,
-        etcd_gib=ETCD_GIB if provider is Provider.AWS else 0,
+        etcd_gib=cloud.etcd_gib,
         architecture=chosen.architecture,
         image=chosen.image,
         image_name=image_name(options.image),
@@ -119,7 +110,7 @@ def _new_settings(provider: Provider, options: CloudOptions) -> CloudSettings:
         admin_cidrs=options.admin_cidrs,
         is_public=is_public,
         way_out=options.private or InternetAccess.ADDRESSES,
-        control_role=_role(provider, options),
+        control_role=_role(cloud, options),
     )
 
 
@@ -136,7 +127,9 @@ def _require_networks(texts: Iterable[str]) -> None:
             ) from error
 
 
-def _with_admins(home: ClusterHome, provider: Provider, current: CloudSettings, options: CloudOptions) -> CloudSettings:
+def _with_admins(
+    home: ClusterHome, cloud: CloudDescriptor, current: CloudSettings, options: CloudOptions
+) -> CloudSettings:
     """Apply changed admin CIDRs, which may be updated on an existing cluster. Raises InventoryError."""
     if (
         not current.is_public
@@ -144,29 +137,30 @@ def _with_admins(home: ClusterHome, provider: Provider, current: CloudSettings, 
         or {*options.admin_cidrs} == {*admin_networks(current.admin_cidrs)}
     ):
         return current
-    if provider is Provider.HETZNER and current.load_balancer and ANYWHERE not in options.admin_cidrs:
+    if not cloud.firewalls_load_balancers and current.load_balancer and ANYWHERE not in options.admin_cidrs:
         raise InventoryError(
             f"{home.kind} {home.name} has a load balancer that is open to the Internet",
-            why="Hetzner load balancers cannot be firewalled, and certificates contain its name",
+            why=f"{cloud.title} load balancers cannot be firewalled, and certificates contain its name",
             next_step=f"Keep --admin-cidr {ANYWHERE}, or choose another name.",
         )
     return dataclasses.replace(current, admin_cidrs=options.admin_cidrs, is_prepared=False)
 
 
-def _reject_aws_only_options(provider: Provider, options: CloudOptions) -> None:
-    """Reject AWS-only options for other providers."""
+def _reject_unsupported_options(cloud: CloudDescriptor, options: CloudOptions) -> None:
     flags = {
-        "--aws-profile": options.profile,
-        "--subnets": options.subnets,
-        "--private": options.private,
-        "--dns-name": options.dns_name,
-        "--spot-workers": options.spot_workers,
-        "--control-role": options.control_role not in ("", NONE),
+        Feature.PROFILE: ("--aws-profile", options.profile),
+        Feature.SUBNETS: ("--subnets", options.subnets),
+        Feature.PRIVATE: ("--private", options.private),
+        Feature.DNS_NAME: ("--dns-name", options.dns_name),
+        Feature.SPOT: ("--spot-workers", options.spot_workers),
+        Feature.CONTROL_ROLE: ("--control-role", options.control_role not in ("", NONE)),
     }
-    if provider is not Provider.AWS and (unsupported := [option for option, message in flags.items() if message]):
+    if lacking := {
+        feature: flag for feature, (flag, is_set) in flags.items() if is_set and feature not in cloud.features
+    }:
         raise InventoryError(
-            f"{' and '.join(unsupported)} cannot be used with {provider}",
-            why="only AWS supports this",
+            f"{' and '.join(lacking.values())} cannot be used with {cloud.provider}",
+            why=supporters(lacking),
             next_step="Remove it.",
         )
 
@@ -185,13 +179,13 @@ def _has_machines(home: ClusterHome) -> bool:
     )
 
 
-def _with_other_machines(provider: Provider, current: CloudSettings, options: CloudOptions) -> CloudSettings:
+def _with_other_machines(cloud: CloudDescriptor, current: CloudSettings, options: CloudOptions) -> CloudSettings:
     """Apply other instance types or another image to a cluster that has no machine yet. Raises InventoryError."""
     types = (current.instance_type, *current.substitutes)
     if options.instance_types in ((), types) and _is_same_image(current, options):
         return current
     image = options.image or current.image_name or current.image
-    chosen = _CHOOSING[provider](
+    chosen = cloud.choose(
         CloudOptions(
             region=current.region,
             profile=current.profile,
@@ -213,18 +207,12 @@ def _with_other_machines(provider: Provider, current: CloudSettings, options: Cl
     )
 
 
-def _image_exists(provider: Provider, current: CloudSettings) -> bool:
-    if provider is Provider.HETZNER:
-        return hetzner_choices.image_exists(current.image)
-    return find_image(Session(current.region, current.profile), current.image) is not None
-
-
-def _with_successor_image(provider: Provider, current: CloudSettings, image: str) -> CloudSettings:
+def _with_successor_image(cloud: CloudDescriptor, current: CloudSettings, image: str) -> CloudSettings:
     """Use another image for future machines, because the cloud has withdrawn the recorded one."""
     options = CloudOptions(
         region=current.region, profile=current.profile, architecture=current.architecture, image=image
     )
-    chosen = _CHOOSING[provider](dataclasses.replace(options, instance_types=(current.instance_type,)))
+    chosen = cloud.choose(dataclasses.replace(options, instance_types=(current.instance_type,)))
     if chosen.user != current.user:
         raise InventoryError(
             f"the image {image} cannot replace {current.image_name or current.image}",
@@ -234,8 +222,8 @@ def _with_successor_image(provider: Provider, current: CloudSettings, image: str
     return dataclasses.replace(current, image=chosen.image, image_name=image_name(image), is_prepared=False)
 
 
-def _role(provider: Provider, options: CloudOptions) -> str:
-    if provider is not Provider.AWS or options.control_role == NONE:
+def _role(cloud: CloudDescriptor, options: CloudOptions) -> str:
+    if Feature.CONTROL_ROLE not in cloud.features or options.control_role == NONE:
         return ""
     return options.control_role or MADE
 
@@ -270,22 +258,3 @@ def _reject_immutable_changes(home: ClusterHome, current: CloudSettings, options
                 why="this setting cannot be changed after creation",
                 next_step=f"Remove {option}, or choose another name.",
             )
-
-
-def cloud_machines(home: ClusterHome, spec: ClusterSpec, settings: CloudSettings) -> CloudMachines:
-    if spec.provider is Provider.HETZNER:
-        return CloudMachines(
-            home,
-            HetznerDriver(spec.name, settings.cluster_id, home.ssh_key),
-            hetzner_resources.network_resources(spec, settings),
-            lambda host, identity: hetzner_resources.machine_resources(host, settings, identity),
-            reach=reach,
-        )
-    session = Session(settings.region, settings.profile)
-    return CloudMachines(
-        home,
-        AwsDriver(session, spec.name, settings, home.ssh_key),
-        aws_resources.network_resources(spec, settings),
-        lambda host, identity: aws_resources.machine_resources(host, settings, identity),
-        reach=reach,
-    )

@@ -148,7 +148,7 @@ def choose_name(typed: str, in_file: str, default: ClusterRecord | None) -> tupl
         )
     if in_file in ("", DEFAULT_NAME):
         return DEFAULT_NAME, ""
-    described = default.inventory if default is not None and default.provider == Provider.STATIC else ""
+    described = default.inventory if default is not None and not Provider(default.provider).makes_machines else ""
     if InventoryFile(described, "").name == in_file:
         # Created when inventory names were ignored. Using the name now would create a second cluster on the same hosts.
         return (

@@ -168,7 +168,7 @@ def _lock_timeout() -> int:
 
 def _require_portable(home: ClusterHome) -> None:
     record = home.read_record()
-    if record is not None and record.provider == Provider.LOCAL:
+    if record is not None and Provider(record.provider).is_local:
         raise InventoryError(
             f"{home.kind} {home.name} cannot be managed from another machine",
             why="its hosts are local machines that run on this one",

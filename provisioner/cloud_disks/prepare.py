@@ -2,9 +2,8 @@
 
 import asyncio
 import base64
-import os
 import shlex
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -19,15 +18,13 @@ from cluster.machinery.status_errors import NotFound
 from cluster.process.atomic_file import write_atomically
 from inventory.model import Provider
 from inventory.sources.cloud import CloudSettings
-from provisioner.cloud_disks.aws_user import DriverUser, has_driver_user
-from provisioner.cloud_disks.driver import ACCESS_KEY, KEY_ID, MANAGED, NAMESPACE, SECRET, TOKEN, disk_driver
 from provisioner.errors import InventoryError
 from provisioner.journal import Journal
 from provisioner.machines.base import Report
-from provisioner.machines.hetzner.session import TOKEN as OPERATOR_TOKEN
+from provisioner.machines.cloud.disks import MANAGED, NAMESPACE, SECRET, DiskCredentials
+from provisioner.machines.registry import cloud_of
 from provisioner.state import ClusterHome
 
-DRIVER_TOKEN = "HCLOUD_CSI_TOKEN"  # noqa: S105 - the name of a variable
 STORAGE_CLASSES, VOLUMES = resources.named("storageclasses.storage.k8s.io"), resources.named("persistentvolumes")
 
 
@@ -44,29 +41,19 @@ def values_file(home: ClusterHome) -> Path:
 
 def check_credentials(home: ClusterHome, provider: Provider, settings: CloudSettings) -> None:
     """Raise ProvisionError if the driver's credentials cannot be provided. Changes nothing."""
-    if provider is Provider.AWS:
-        DriverUser(settings, Journal(home.journal)).key_ids()
-    else:
-        _hetzner_token()
+    _credentials(home, provider, settings).check()
 
 
-def _hetzner_token() -> str:
-    if token := os.environ.get(DRIVER_TOKEN, "").strip():
-        return token
-    raise InventoryError(
-        "--cloud-disks needs a Hetzner API token for the CSI driver",
-        why=f"{DRIVER_TOKEN} is not set. Hetzner's API cannot create tokens, and Hanse does not copy "
-        f"{OPERATOR_TOKEN} into a cluster",
-        next_step=f"Create another read and write token in the project's console, and set {DRIVER_TOKEN} to it.",
-    )
+async def revoke_credentials(home: ClusterHome, provider: Provider, settings: CloudSettings, report: Report) -> None:
+    """Delete what was created in the cloud to give the driver access, if anything. Raises CloudError."""
+    credentials = _credentials(home, provider, settings)
+    if created := credentials.created():
+        report(f"remove {created}")
+        await asyncio.to_thread(credentials.delete)
 
 
-async def delete_driver_user(home: ClusterHome, settings: CloudSettings, report: Report) -> None:
-    """Delete the IAM user, if one was created. Raises CloudError."""
-    if has_driver_user(journal := Journal(home.journal)):
-        user = DriverUser(settings, journal)
-        report(f"remove the IAM user {user.name}")
-        await asyncio.to_thread(user.delete)
+def _credentials(home: ClusterHome, provider: Provider, settings: CloudSettings) -> DiskCredentials:
+    return cloud_of(provider).disk_credentials(settings, Journal(home.journal))
 
 
 class CloudDisks:
@@ -74,7 +61,8 @@ class CloudDisks:
 
     def __init__(self, home: ClusterHome, provider: Provider, settings: CloudSettings, client: ApiClient) -> None:
         self._home, self._provider, self._settings, self._client = home, provider, settings, client
-        self._driver, self._values = disk_driver(provider, settings), values_file(home)
+        self._driver, self._values = cloud_of(provider).disk_driver(settings), values_file(home)
+        self._credentials = _credentials(home, provider, settings)
 
     @property
     def install_command(self) -> str:
@@ -129,25 +117,17 @@ class CloudDisks:
             if obj and MANAGED.items() <= (obj["metadata"].get("labels") or {}).items():
                 delete = partial(self._client.delete, resource, name, namespace=namespace)
                 steps.append(DiskStep(f"delete {resource.kind} {name}", delete))
-        if has_driver_user(Journal(self._home.journal)):
-            steps.append(
-                DiskStep("revoke the driver's access", partial(delete_driver_user, self._home, self._settings, report))
-            )
+        if self._credentials.created():
+            revoke = partial(revoke_credentials, self._home, self._provider, self._settings, report)
+            steps.append(DiskStep("revoke the driver's access", revoke))
         return [*steps, DiskStep("delete the Helm values", partial(asyncio.to_thread, self._values.unlink))]
 
     async def _is_current(self, secret: Object | None) -> bool:
         data = {key: base64.b64decode(value) for key, value in ((secret or {}).get("data") or {}).items()}
-        if self._provider is Provider.HETZNER:
-            token = os.environ.get(DRIVER_TOKEN, "").strip().encode()
-            return TOKEN in data and token in (b"", data[TOKEN])
-        known = await asyncio.to_thread(self._user().key_ids)
-        return ACCESS_KEY in data and data.get(KEY_ID) in [key.encode() for key in known]
+        return await asyncio.to_thread(self._credentials.is_current, data)
 
     async def _store_credentials(self, existing: Object | None) -> None:
-        if self._provider is Provider.HETZNER:
-            credentials: Mapping[str, str] = {TOKEN: _hetzner_token()}
-        else:
-            credentials = dict(zip((KEY_ID, ACCESS_KEY), await asyncio.to_thread(self._user().new_key), strict=True))
+        credentials = await asyncio.to_thread(self._credentials.issue)
         data = {key: base64.b64encode(value.encode()).decode() for key, value in credentials.items()}
         if existing:
             await self._client.patch(resources.SECRETS, SECRET, {"data": data}, namespace=NAMESPACE)
@@ -156,9 +136,6 @@ class CloudDisks:
             await self._client.create(
                 resources.SECRETS, {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data}
             )
-
-    def _user(self) -> DriverUser:
-        return DriverUser(self._settings, Journal(self._home.journal))
 
     async def _get(self, resource: Resource, name: str, namespace: str = "") -> Object | None:
         try:

@@ -17,11 +17,12 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from provisioner.errors import ProvisionError
+from provisioner.machines.registry import CLOUDS
 
 CLAIMS = resources.named("persistentvolumeclaims")
 VOLUMES = resources.named("persistentvolumes")
 HOSTNAME = "kubernetes.io/hostname"
-_CLOUD_DISKS = ("ebs.csi.aws.com", "csi.hetzner.cloud")
+_CLOUD_DISKS = [cloud.csi_driver for cloud in CLOUDS]
 """CSI drivers whose volumes outlive the last node of their zone."""
 
 

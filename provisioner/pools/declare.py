@@ -3,15 +3,10 @@
 import dataclasses
 from collections.abc import Sequence
 
-from inventory.model import Provider
 from inventory.pools.model import MachineSettings, NodePool
-from inventory.sources.cloud import CloudSettings
-from provisioner.bundle.architectures import local_architecture
 from provisioner.errors import InventoryError
-from provisioner.machines.aws import choose as aws_choices
-from provisioner.machines.base_image import DEFAULT_IMAGE_NAME, NAMED_IMAGES
-from provisioner.machines.cloud.options import CloudOptions
-from provisioner.machines.hetzner import choose as hetzner_choices
+from provisioner.machines.descriptor import Feature
+from provisioner.machines.registry import descriptor_of, supporters
 from provisioner.pools.record import recorded_context, with_pools
 from provisioner.pools.steps import with_initial_members, with_pool
 from provisioner.state import ClusterRecord
@@ -51,59 +46,14 @@ def with_requested_pool(record: ClusterRecord, pool: NodePool, *, newest_image: 
 
 
 def _resolved(record: ClusterRecord, requested: MachineSettings) -> MachineSettings:
-    provider = Provider(record.provider)
-    only_aws = [name for name, is_set in (("spot", requested.spot), ("disk size", requested.disk_gib)) if is_set]
-    if only_aws and provider is not Provider.AWS:
+    descriptor = descriptor_of(record.provider)
+    settings = {Feature.SPOT: ("spot", requested.spot), Feature.DISK_SIZE: ("disk size", requested.disk_gib)}
+    if lacking := {
+        feature: name for feature, (name, is_set) in settings.items() if is_set and feature not in descriptor.features
+    }:
         raise InventoryError(
-            f"provider {provider} has no {' or '.join(only_aws)} setting",
-            why="only AWS has spot instances and root disks of a chosen size",
+            f"provider {record.provider} has no {' or '.join(lacking.values())} setting",
+            why=supporters(lacking),
             next_step="Remove it.",
         )
-    return _in_cloud(provider, record.cloud, requested) if record.cloud else _local(record, requested)
-
-
-def _local(record: ClusterRecord, requested: MachineSettings) -> MachineSettings:
-    own = str(local_architecture() or "")
-    if requested.architecture not in ("", own):
-        raise InventoryError(
-            f"cannot create local {requested.architecture} machines",
-            why="local machines run on this machine's CPU and kernel",
-            next_step="Remove the architecture, or use a cloud provider.",
-        )
-    image = requested.image or DEFAULT_IMAGE_NAME
-    if image not in NAMED_IMAGES:
-        raise InventoryError(
-            f"there is no image {image} for local machines",
-            why=f"the images are {', '.join(NAMED_IMAGES)}",
-            next_step="Specify one of these.",
-        )
-    zones = requested.zones or tuple(filter(None, [record.zone]))
-    return dataclasses.replace(requested, architecture=own, image=image, user="root", zones=zones)
-
-
-def _in_cloud(provider: Provider, settings: CloudSettings, requested: MachineSettings) -> MachineSettings:
-    if foreign := [zone for zone in requested.zones if zone not in settings.zones]:
-        raise InventoryError(
-            f"the cluster has no subnet in {', '.join(foreign)}",
-            why=f"its zones are {', '.join(settings.zones)}",
-            next_step="Specify some of these zones.",
-        )
-    inherits = requested.architecture in ("", settings.architecture)
-    options = CloudOptions(
-        region=settings.region,
-        profile=settings.profile,
-        zones=requested.zones or settings.zones,
-        instance_types=requested.instance_types
-        or ((settings.instance_type, *settings.substitutes) if inherits else ()),
-        architecture=requested.architecture,
-        image=requested.image or settings.image_name,
-    )
-    chosen = (aws_choices if provider is Provider.AWS else hetzner_choices).choose(options)
-    return dataclasses.replace(
-        requested,
-        instance_types=chosen.instance_types,
-        architecture=chosen.architecture,
-        image=chosen.image,
-        user=chosen.user,
-        zones=options.zones,
-    )
+    return descriptor.resolve_pool(record, requested)

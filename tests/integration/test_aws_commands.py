@@ -11,8 +11,7 @@ import pytest
 
 from cluster.controller_manager.cloud.aws import AwsCloud
 from cluster.controller_manager.cloud.provider import PROXY_HEALTH, Balancer, CloudError, HealthCheck, Port
-from provisioner.actions import describe_cloud
-from provisioner.machines.aws import choose
+from provisioner.machines.aws import choose, descriptor
 from provisioner.machines.aws.identity import control_policy
 from provisioner.machines.aws.observe import own_name
 from provisioner.machines.aws.quotas import ADDRESSES, CPUS
@@ -83,7 +82,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Account]:
             patch.setenv(name, value)
         cached = functools.cache(Session)  # creating one is slower than using it
         patch.setattr(choose, "Session", cached)
-        patch.setattr(describe_cloud, "Session", cached)
+        patch.setattr(descriptor, "Session", cached)
         yield Account(url)
 
 

@@ -17,20 +17,19 @@ from cluster.machinery.status_errors import NotFound
 from cluster.single_process.control_plane import Settings, running
 from inventory.model import Provider
 from inventory.sources.cloud import CloudSettings
-from provisioner import cloud_disks
-from provisioner.cloud_disks import aws_user
-from provisioner.cloud_disks.driver import NAMESPACE, SECRET
 from provisioner.cloud_disks.prepare import (
-    DRIVER_TOKEN,
     STORAGE_CLASSES,
     VOLUMES,
     CloudDisks,
     check_credentials,
-    delete_driver_user,
+    revoke_credentials,
     values_file,
 )
 from provisioner.errors import InventoryError
+from provisioner.machines.aws import disk_user
 from provisioner.machines.aws.session import Session
+from provisioner.machines.cloud.disks import NAMESPACE, SECRET
+from provisioner.machines.hetzner.disk_token import DRIVER_TOKEN
 from provisioner.state import ClusterHome
 from tests.clouds.iam import is_allowed
 from tests.killed_runs import KilledError
@@ -87,12 +86,12 @@ async def test_aws_gets_exactly_one_key_and_loses_its_user_with_the_cluster(iam,
     assert (names["name"], {names["keyId"], names["accessKey"]}) == (SECRET, first.keys())
     assert (await client.get(STORAGE_CLASSES, "gp3"))["provisioner"] == "ebs.csi.aws.com"
 
-    await delete_driver_user(home, SETTINGS, print)
+    await revoke_credentials(home, Provider.AWS, SETTINGS, print)
     assert iam.list_users()["Users"] == []
 
 
 async def test_a_run_killed_at_any_call_leaves_no_user_and_needs_only_the_listed_permissions(iam, home, monkeypatch):
-    user, calls = aws_user.DriverUser(SETTINGS, aws_user.Journal(home.journal)), set()
+    user, calls = disk_user.DriverUser(SETTINGS, disk_user.Journal(home.journal)), set()
     user._iam.meta.events.register("before-call", lambda model, **_: calls.add(f"iam:{model.name}"))
     for survived in range(9):
         countdown = iter(range(survived))
@@ -102,14 +101,14 @@ async def test_a_run_killed_at_any_call_leaves_no_user_and_needs_only_the_listed
                 raise KilledError(name)
 
         with monkeypatch.context() as patched, pytest.raises(KilledError):  # noqa: PT012 - either call is killed
-            patched.setattr(aws_user, "reach", reach)
-            user.new_key()
+            patched.setattr(disk_user, "reach", reach)
+            user.issue()
             user.delete()
             raise KilledError("at the end")
-        await delete_driver_user(home, SETTINGS, print)
+        await revoke_credentials(home, Provider.AWS, SETTINGS, print)
         assert iam.list_users()["Users"] == []
 
-    [allowed] = json.loads(Path(cloud_disks.__file__).with_name("operator_policy.json").read_text())["Statement"]
+    [allowed] = json.loads(Path(disk_user.__file__).with_name("disk_user_policy.json").read_text())["Statement"]
     assert {*calls, "iam:TagUser"} == {*allowed["Action"]}
     assert fnmatch.fnmatch(f"arn:aws:iam::1:user/{user.name}", allowed["Resource"])
 
@@ -133,7 +132,7 @@ OWN = {"hanse/cluster-id": "own", "ebs.csi.aws.com/cluster": "true"}
 )
 def test_the_driver_reaches_only_the_volumes_of_its_claims(action, kind, tags, expected):
     context = {f"aws:ResourceTag/{key}": value for key, value in tags.items()}
-    policy = aws_user.driver_policy("aws", "r", "own")
+    policy = disk_user.driver_policy("aws", "r", "own")
 
     assert is_allowed([policy], f"ec2:{action}", f"arn:aws:ec2:r:1:{kind}/id", context) == expected
 

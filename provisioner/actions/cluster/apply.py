@@ -17,7 +17,7 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
-from inventory.model import ClusterSpec, HostSpec, Provider, Role
+from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.describe import describe_record
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
@@ -331,7 +331,7 @@ async def _create_machines(run: Run) -> None:
 async def _check_hosts(run: Run) -> None:
     """Run the full preflight on new static hosts. Machines that Hanse created need only basic validation."""
     new = any(not run.facts_of(host).files_hash for host in run.spec.hosts)
-    if run.spec.provider is not Provider.STATIC or not new:
+    if run.spec.provider.makes_machines or not new:
         validate_hosts(run.spec, run.facts, run.skipped_checks)
         return
     results = await preflight(run)

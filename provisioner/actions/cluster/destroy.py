@@ -5,13 +5,13 @@ import dataclasses
 import functools
 from collections.abc import Sequence
 
-from inventory.model import HostSpec, Provider
+from inventory.model import HostSpec
 from provisioner.actions import user_kubeconfigs
 from provisioner.actions.certs.schedule import unschedule
 from provisioner.actions.cluster.claim_volumes import clean_up_volumes, find_claimed
 from provisioner.actions.describe import describe_record
 from provisioner.actions.pending_change import read_pending
-from provisioner.cloud_disks.prepare import delete_driver_user
+from provisioner.cloud_disks.prepare import revoke_credentials
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.facts.ownership import ForeignHostError
 from provisioner.machines.cloud.machines import CloudMachines
@@ -31,7 +31,7 @@ async def destroy_cluster(
     kept unless `forget_unreachable` is set. Local snapshots and their keys are kept unless `purge` is set. Cloud disks
     of claims are kept unless `delete_volumes` is set.
     """
-    static_hosts = [*run.spec.hosts, *_partly_installed_hosts(run)] if run.spec.provider is Provider.STATIC else []
+    static_hosts = [] if run.spec.provider.makes_machines else [*run.spec.hosts, *_partly_installed_hosts(run)]
     unreachable = await try_connect_hosts(run, static_hosts)
     if not forget_unreachable:
         _reject_foreign(run, unreachable)
@@ -46,7 +46,7 @@ async def destroy_cluster(
         known = await find_claimed(run) if isinstance(run.provider, CloudMachines) else {}
         await run.provider.destroy(run.progress.line)
         if record and record.cloud:
-            await delete_driver_user(run.home, record.cloud, run.progress.line)
+            await revoke_credentials(run.home, run.spec.provider, record.cloud, run.progress.line)
         if isinstance(run.provider, CloudMachines):
             await clean_up_volumes(run, run.provider, known, delete=delete_volumes)
     user_kubeconfigs.remove_login(run.home, run.progress)

@@ -1,6 +1,6 @@
 """`provision machines kill` and `start`: power local machines off and on to test a cluster's resilience."""
 
-from inventory.model import ClusterSpec, HostSpec, Provider
+from inventory.model import ClusterSpec, HostSpec
 from provisioner.errors import InventoryError
 from provisioner.machines.base import MachineState
 from provisioner.machines.nspawn import NspawnMachines
@@ -35,7 +35,7 @@ def start_machine(home: ClusterHome, record: ClusterRecord, spec: ClusterSpec, n
 def _local_machine(
     home: ClusterHome, record: ClusterRecord, spec: ClusterSpec, name: str
 ) -> tuple[NspawnMachines, HostSpec]:
-    if record.provider != Provider.LOCAL:
+    if not spec.provider.is_local:
         raise InventoryError(
             f"cluster {home.name} has no local machines",
             why=f"its provider is {record.provider}",

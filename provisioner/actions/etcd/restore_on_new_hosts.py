@@ -147,7 +147,7 @@ async def leave_old_hosts(old: Run, move: Move, inventory: Path | InventoryFile 
     if move.before.cloud is not None:
         with old.progress.phase("Remove the old machines"):
             await old.provider.remove(old.spec.hosts, old.progress.line)
-    elif move.before.provider == Provider.LOCAL:
+    elif Provider(move.before.provider).is_local:
         with old.progress.phase("Remove the old machines"):
             await old.provider.destroy(old.progress.line)
     (home.path / "laid_down.json").unlink(missing_ok=True)

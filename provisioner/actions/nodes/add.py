@@ -8,7 +8,7 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import NotFound
-from inventory.model import HostSpec, Provider
+from inventory.model import HostSpec
 from provisioner.actions.action_log import admin_client, log_actions
 from provisioner.actions.hooks import with_hooks
 from provisioner.actions.nodes.plan import plan_addition
@@ -55,7 +55,7 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
     """
     plan = plan_addition(run.spec, new)
     ledger = Ledger(run.home.ledger, plan.verb)
-    if run.spec.provider is Provider.STATIC:  # a foreign host must not enter the record
+    if not run.spec.provider.makes_machines:  # a foreign host must not enter the record
         await connect_hosts(run, new, booting=False)
     if isinstance(run.provider, CloudMachines):
         await asyncio.to_thread(run.provider.require_quota, run.spec.hosts)
@@ -152,7 +152,7 @@ class Joining:
     async def _check(self) -> None:
         await self._facts()
         known = {self._host.name: self._run.facts_of(self._host)}
-        if self._run.spec.provider is Provider.STATIC:
+        if not self._run.spec.provider.makes_machines:
             results = await preflight(self._run, [self._host])
             for warning in warnings_of(results):
                 self._run.progress.line(f"warning: {warning.why}. {warning.fix}", warning.host)

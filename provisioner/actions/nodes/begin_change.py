@@ -5,7 +5,7 @@ import dataclasses
 from collections.abc import Callable, Sequence
 
 from cluster.clock import utc_now
-from inventory.model import ClusterSpec, HostSpec, Provider
+from inventory.model import ClusterSpec, HostSpec
 from provisioner.actions import user_kubeconfigs
 from provisioner.actions.cluster.cloud import next_placement_record, record_with_endpoints
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named, machine_provider
@@ -132,7 +132,7 @@ async def execute_change(
     plan = await plan_control_plane(run, change, resumed=resumed)
     if not wanted(plan):
         return None
-    if run.spec.provider is Provider.STATIC:  # a foreign host must not enter the pending change
+    if not run.spec.provider.makes_machines:  # a foreign host must not enter the pending change
         raise_if_foreign(await try_connect_hosts(run, change.coming))
     write_pending(run.home, pending)
     plan, pending, next_run = await _with_endpoints(run, plan, pending)

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, NotFound
-from inventory.model import HostSpec, Provider
+from inventory.model import HostSpec
 from provisioner.actions.action_log import admin_client, log_actions
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
 from provisioner.errors import ProvisionError
@@ -157,7 +157,7 @@ class Leaving:
         self._cleaned = True
 
     async def _is_clean(self) -> bool:
-        if self._run.spec.provider is Provider.STATIC:
+        if not self._run.spec.provider.makes_machines:
             return self._cleaned
         state = await asyncio.to_thread(self._run.provider.observe, [self._host])
         return state[self._host.name] is MachineState.ABSENT

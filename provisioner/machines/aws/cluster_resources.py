@@ -72,7 +72,7 @@ def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudR
     masters = spec.masters
     if settings.is_public:
         cloud_resources += [CloudResource(f"address/{host.name}") for host in masters]
-    if has_load_balancer(spec.provider, settings, len(masters)):
+    if has_load_balancer(settings, len(masters)):
         cloud_resources += [
             CloudResource("load-balancer", {"public": settings.is_public, "zones": settings.zones}),
             CloudResource("targets", {"port": API_PORT}),

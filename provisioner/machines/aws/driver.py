@@ -52,8 +52,7 @@ class AwsDriver:
 
     def __init__(self, session: Session, cluster: str, settings: CloudSettings, key: Path) -> None:
         """`key` is the private key that machines accept; the public key is next to it."""
-        self._session, self._ec2, self._elb = session, session.ec2, session.elb
-        self._once = session.ec2_once
+        self._session = session
         self._cluster, self._cluster_id, self._key = cluster, settings.cluster_id, key
         self._control_role, self._identities = settings.control_role, Identities(session, settings.cluster_id)
         self._inside = inside_networks(settings)
@@ -131,17 +130,17 @@ class AwsDriver:
     # --- creation ---
 
     def _vpc(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        created = self._once.create_vpc(
+        created = self._session.ec2_once.create_vpc(
             CidrBlock=resource.settings["network"], TagSpecifications=self._tag_specifications(resource)
         )
         return ExistingResource(created["Vpc"]["VpcId"])
 
     def _gateway(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        created = self._once.create_internet_gateway(TagSpecifications=self._tag_specifications(resource))
+        created = self._session.ec2_once.create_internet_gateway(TagSpecifications=self._tag_specifications(resource))
         return ExistingResource(created["InternetGateway"]["InternetGatewayId"])
 
     def _attach_gateway(self, _thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        self._ec2.attach_internet_gateway(InternetGatewayId=existing["gateway"].id, VpcId=existing["vpc"].id)
+        self._session.ec2.attach_internet_gateway(InternetGatewayId=existing["gateway"].id, VpcId=existing["vpc"].id)
         return ExistingResource(existing["vpc"].id)
 
     def _add_default_route(self, _thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
@@ -152,11 +151,11 @@ class AwsDriver:
         if "nat" in existing:
             nat.wait_available(self._session, existing["nat"].id)
             through = {"NatGatewayId": existing["nat"].id}
-        self._ec2.create_route(RouteTableId=table, DestinationCidrBlock="0.0.0.0/0", **through)
+        self._session.ec2.create_route(RouteTableId=table, DestinationCidrBlock="0.0.0.0/0", **through)
         return ExistingResource(table)
 
     def _subnet(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        created = self._ec2.create_subnet(
+        created = self._session.ec2.create_subnet(
             VpcId=existing["vpc"].id,
             AvailabilityZone=resource.settings["zone"],
             CidrBlock=resource.settings["network"],
@@ -166,7 +165,7 @@ class AwsDriver:
 
     def _group(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         group_name = resource.name.partition("/")[2]
-        created = self._ec2.create_security_group(
+        created = self._session.ec2.create_security_group(
             GroupName=f"hanse-{self._cluster}-{group_name}",
             Description=f"Hanse cluster {self._cluster}: {group_name}",
             VpcId=existing["vpc"].id,
@@ -179,23 +178,25 @@ class AwsDriver:
         rules = lacking(resource, existing) or wanted_rules(resource.settings["rules"])
         ids = {name: existing_resource.id for name, existing_resource in existing.items()}
         permissions = [permission_of(rule, ids) for rule in sorted(rules)]
-        self._ec2.authorize_security_group_ingress(GroupId=group, IpPermissions=permissions)
+        self._session.ec2.authorize_security_group_ingress(GroupId=group, IpPermissions=permissions)
         return ExistingResource(group)
 
     def _key_pair(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
         name = f"hanse-{self._cluster}-{self._cluster_id[:8]}"
         public = self._key.with_suffix(".pub").read_bytes()
-        self._ec2.import_key_pair(
+        self._session.ec2.import_key_pair(
             KeyName=name, PublicKeyMaterial=public, TagSpecifications=self._tag_specifications(resource)
         )
         return ExistingResource(name)
 
     def _address(self, resource: CloudResource, _there: Existing, _token: str) -> ExistingResource:
-        created = self._once.allocate_address(Domain="vpc", TagSpecifications=self._tag_specifications(resource))
+        created = self._session.ec2_once.allocate_address(
+            Domain="vpc", TagSpecifications=self._tag_specifications(resource)
+        )
         return ExistingResource(created["AllocationId"], address=created["PublicIp"])
 
     def _load_balancer(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        created = self._elb.create_load_balancer(
+        created = self._session.elb.create_load_balancer(
             Name=own_name(self._cluster_id),
             Type="network",
             Scheme="internet-facing" if resource.settings["public"] else "internal",
@@ -207,7 +208,7 @@ class AwsDriver:
 
     def _targets(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         """Create a target group of IP addresses, which are known before the instances exist."""
-        created = self._elb.create_target_group(
+        created = self._session.elb.create_target_group(
             Name=own_name(self._cluster_id),
             Protocol="TCP",
             Port=resource.settings["port"],
@@ -222,11 +223,11 @@ class AwsDriver:
 
     def _register(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         target = {"Id": resource.name.partition("/")[2], "Port": resource.settings["port"]}
-        self._elb.register_targets(TargetGroupArn=existing["targets"].id, Targets=[target])
+        self._session.elb.register_targets(TargetGroupArn=existing["targets"].id, Targets=[target])
         return existing["targets"]
 
     def _listener(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
-        created = self._elb.create_listener(
+        created = self._session.elb.create_listener(
             LoadBalancerArn=existing["load-balancer"].id,
             Protocol="TCP",
             Port=resource.settings["port"],
@@ -241,12 +242,14 @@ class AwsDriver:
     def _associate(self, resource: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         host = resource.name.partition("/")[2]
         address = existing[f"address/{host}"]
-        created = self._ec2.associate_address(AllocationId=address.id, InstanceId=existing[f"machine/{host}"].id)
+        created = self._session.ec2.associate_address(
+            AllocationId=address.id, InstanceId=existing[f"machine/{host}"].id
+        )
         return ExistingResource(created["AssociationId"], address=address.address)
 
     def start(self, machine: str) -> None:
         with translate_errors(f"start {machine}"):
-            self._ec2.start_instances(InstanceIds=[machine])
+            self._session.ec2.start_instances(InstanceIds=[machine])
 
     def admits(self, networks: Collection[str], existing: Existing) -> bool:
         return not any(
@@ -264,7 +267,7 @@ class AwsDriver:
     # --- deletion ---
 
     def remove(self, name: str, existing: Existing) -> None:
-        ec2, elb, kind, resource = self._ec2, self._elb, name.partition("/")[0], existing[name]
+        ec2, elb, kind, resource = self._session.ec2, self._session.elb, name.partition("/")[0], existing[name]
         calls: dict[str, Callable[[], object]] = {
             "vpc": lambda: ec2.delete_vpc(VpcId=resource.id),
             "gateway": lambda: ec2.delete_internet_gateway(InternetGatewayId=resource.id),
@@ -296,16 +299,16 @@ class AwsDriver:
 
     def _deregister(self, targets: str, address: str) -> None:
         if address:  # older releases journaled all targets as one entry; they are deleted with their group
-            self._elb.deregister_targets(TargetGroupArn=targets, Targets=[{"Id": address}])
+            self._session.elb.deregister_targets(TargetGroupArn=targets, Targets=[{"Id": address}])
 
     def _revoke(self, group: str) -> None:
         """
         Revoke all rules, including those added by controllers, because groups that reference each other cannot be
         deleted.
         """
-        known = self._ec2.describe_security_groups(GroupIds=[group])["SecurityGroups"][0]["IpPermissions"]
+        known = self._session.ec2.describe_security_groups(GroupIds=[group])["SecurityGroups"][0]["IpPermissions"]
         if known:
-            self._ec2.revoke_security_group_ingress(GroupId=group, IpPermissions=known)
+            self._session.ec2.revoke_security_group_ingress(GroupId=group, IpPermissions=known)
 
     # --- checks before creation ---
 

@@ -30,24 +30,24 @@ class Identities:
     """Manages one cluster's IAM role and instance profile."""
 
     def __init__(self, session: Session, cluster_id: str) -> None:
-        self._session, self._iam, self._ec2 = session, session.iam, session.ec2
+        self._session = session
         self._cluster_id, self._name = cluster_id, own_name(cluster_id)
 
     def role(self, tags: list[dict[str, str]]) -> ExistingResource:
-        self._iam.create_role(RoleName=self._name, AssumeRolePolicyDocument=json.dumps(_TRUST), Tags=tags)
+        self._session.iam.create_role(RoleName=self._name, AssumeRolePolicyDocument=json.dumps(_TRUST), Tags=tags)
         return ExistingResource(self._name)
 
     def policy(self) -> ExistingResource:
         document = control_policy(self._cluster_id)
-        self._iam.put_role_policy(RoleName=self._name, PolicyName=_POLICY, PolicyDocument=json.dumps(document))
+        self._session.iam.put_role_policy(RoleName=self._name, PolicyName=_POLICY, PolicyDocument=json.dumps(document))
         return ExistingResource(self._name)
 
     def profile(self, tags: list[dict[str, str]]) -> ExistingResource:
-        self._iam.create_instance_profile(InstanceProfileName=self._name, Tags=tags)
+        self._session.iam.create_instance_profile(InstanceProfileName=self._name, Tags=tags)
         return ExistingResource(self._name)
 
     def join(self) -> ExistingResource:
-        self._iam.add_role_to_instance_profile(InstanceProfileName=self._name, RoleName=self._name)
+        self._session.iam.add_role_to_instance_profile(InstanceProfileName=self._name, RoleName=self._name)
         return ExistingResource(self._name)
 
     def attach(self, resource: CloudResource, existing: Mapping[str, ExistingResource]) -> ExistingResource:
@@ -56,18 +56,18 @@ class Identities:
         profile = {"Name": resource.settings["profile"] or self._name}
         for pause in _PROPAGATION.pauses():
             with ignoring(*_NOT_YET):
-                self._ec2.associate_iam_instance_profile(IamInstanceProfile=profile, InstanceId=machine)
+                self._session.ec2.associate_iam_instance_profile(IamInstanceProfile=profile, InstanceId=machine)
                 return ExistingResource(machine)
             if observe_given(self._session, {resource.name: ExistingResource(machine)}):  # an earlier call succeeded
                 return ExistingResource(machine)
             time.sleep(pause)
-        self._ec2.associate_iam_instance_profile(IamInstanceProfile=profile, InstanceId=machine)
+        self._session.ec2.associate_iam_instance_profile(IamInstanceProfile=profile, InstanceId=machine)
         return ExistingResource(machine)
 
     def require_profile(self, name: str) -> None:
         """Raise InventoryError if the user's profile does not exist. The credentials may not be allowed to read it."""
         with translate_errors("read the instance profile"), ignoring("AccessDenied"):
-            if not _get_or_none(lambda: self._iam.get_instance_profile(InstanceProfileName=name)):
+            if not _get_or_none(lambda: self._session.iam.get_instance_profile(InstanceProfileName=name)):
                 raise InventoryError(
                     f"the instance profile {name} does not exist",
                     why="IAM has no profile with that name in this account",
@@ -77,13 +77,13 @@ class Identities:
     def remove(self, kind: str) -> None:
         name = self._name
         if kind == "role-in-profile":
-            self._iam.remove_role_from_instance_profile(InstanceProfileName=name, RoleName=name)
+            self._session.iam.remove_role_from_instance_profile(InstanceProfileName=name, RoleName=name)
         elif kind == "profile":
-            self._iam.delete_instance_profile(InstanceProfileName=name)
+            self._session.iam.delete_instance_profile(InstanceProfileName=name)
         elif kind == "role-policy":
-            self._iam.delete_role_policy(RoleName=name, PolicyName=_POLICY)
+            self._session.iam.delete_role_policy(RoleName=name, PolicyName=_POLICY)
         elif kind == "role":
-            self._iam.delete_role(RoleName=name)
+            self._session.iam.delete_role(RoleName=name)
 
 
 def control_policy(cluster_id: str) -> dict[str, Any]:

@@ -5,7 +5,9 @@ boto3 is imported only here and lazily, because importing it takes half a second
 """
 
 import contextlib
+import threading
 from collections.abc import Iterator
+from functools import cached_property
 from typing import Any
 
 from cluster.cli_support.extras import install_command
@@ -90,7 +92,11 @@ _GLOBAL_REGION = "us-east-1"
 
 
 class Session:
-    """Clients for one account and region. Raises InventoryError if boto3, credentials or the region are missing."""
+    """
+    Clients for one account and region. Raises InventoryError if boto3, credentials or the region are missing.
+
+    Each client is created on first use, because loading its API model is slow.
+    """
 
     def __init__(self, region: str, profile: str = "") -> None:
         try:
@@ -113,22 +119,52 @@ class Session:
                 next_step="Specify one, e.g. --region eu-central-1.",
             )
         self.region: str = self._session.region_name
-        self.ec2 = self._client("ec2")
-        self.ec2_once = self._client("ec2", attempts=1)
+        self._lock = threading.Lock()  # clients are thread-safe, but a boto3 session is not
+
+    @cached_property
+    def ec2(self) -> Any:
+        return self._client("ec2")
+
+    @cached_property
+    def ec2_once(self) -> Any:
         """For calls that a retry would duplicate, and RunInstances, which reports insufficient capacity as a 500."""
-        self.elb = self._client("elbv2")
-        self.iam = self._client("iam")
-        self.route53 = self._client("route53")
-        self.quotas = self._client("service-quotas")
-        self.sts = self._client("sts")
-        self.free_tier = self._client("freetier", attempts=2, region=_GLOBAL_REGION)
+        return self._client("ec2", attempts=1)
+
+    @cached_property
+    def elb(self) -> Any:
+        return self._client("elbv2")
+
+    @cached_property
+    def iam(self) -> Any:
+        return self._client("iam")
+
+    @cached_property
+    def route53(self) -> Any:
+        return self._client("route53")
+
+    @cached_property
+    def quotas(self) -> Any:
+        return self._client("service-quotas")
+
+    @cached_property
+    def sts(self) -> Any:
+        return self._client("sts")
+
+    @cached_property
+    def free_tier(self) -> Any:
+        return self._client("freetier", attempts=2, region=_GLOBAL_REGION)
 
     def _client(self, service: str, *, attempts: int = 9, region: str | None = None) -> Any:
         from botocore.config import Config
+        from botocore.exceptions import BotoCoreError
 
         retries = {"total_max_attempts": attempts, "mode": "standard"}
         config = Config(connect_timeout=10, read_timeout=60, retries=retries)
-        return self._session.client(service, region_name=region, config=config)
+        try:
+            with self._lock:
+                return self._session.client(service, region_name=region, config=config)
+        except BotoCoreError as error:  # the first client loads the credentials
+            raise _no_credentials_error(error) from error
 
 
 def every(client: Any, call: str, result_key: str, **parameters: Any) -> list[Any]:

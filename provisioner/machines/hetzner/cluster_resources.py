@@ -37,7 +37,7 @@ def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudR
         cloud_resources += [
             CloudResource(f"address/{host.name}", {"zone": host.labels[ZONE_LABEL]}) for host in masters
         ]
-    if has_load_balancer(spec.provider, settings, len(masters)):
+    if has_load_balancer(settings, len(masters), firewalled=False):
         cloud_resources.append(
             CloudResource(
                 "load-balancer",

@@ -5,8 +5,9 @@ The driver cannot use an instance role, because Pods cannot reach the metadata s
 """
 
 import contextlib
+import functools
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,8 @@ from provisioner.machines.aws.session import Session, code_of, translate_errors
 from provisioner.machines.cloud.driver import DeniedError
 
 JOURNAL_KIND = "disk-user"
+KEY_ID, ACCESS_KEY = "key_id", "access_key"
+"""The keys in the Secret."""
 _POLICY = "hanse"
 _DESCRIBED = (
     "AvailabilityZones", "Instances", "InstanceTypes", "Snapshots", "Volumes", "VolumesModifications", "VolumeStatus",
@@ -51,29 +54,43 @@ def driver_policy(partition: str, region: str, cluster_id: str) -> dict[str, Any
 
 
 class DriverUser:
-    """Every method is idempotent, blocks, and raises CloudError."""
+    """See `DiskCredentials`. Every method is idempotent, blocks, and raises CloudError."""
 
     def __init__(self, settings: CloudSettings, journal: Journal) -> None:
-        self._iam, self._settings, self._journal = Session(settings.region, settings.profile).iam, settings, journal
+        self._settings, self._journal = settings, journal
         self.name = f"{own_name(settings.cluster_id)}-disks"
 
-    def key_ids(self) -> list[str]:
+    @functools.cached_property
+    def _iam(self) -> Any:
+        return Session(self._settings.region, self._settings.profile).iam
+
+    def check(self) -> None:
+        self._key_ids()
+
+    def is_current(self, stored: Mapping[str, bytes]) -> bool:
+        return stored.get(KEY_ID) in [key.encode() for key in self._key_ids()] and ACCESS_KEY in stored
+
+    def created(self) -> str:
+        may_exist = any(entry.kind == JOURNAL_KIND for entry in self._journal.entries())
+        return f"the IAM user {self.name}" if may_exist else ""
+
+    def _key_ids(self) -> list[str]:
         """Return the IDs of the user's access keys; none if the user does not exist."""
         keys = []
         with _calling(f"list the access keys of {self.name}"), _ignoring("NoSuchEntity"):
             keys = self._iam.list_access_keys(UserName=self.name)["AccessKeyMetadata"]
         return [key["AccessKeyId"] for key in keys]
 
-    def new_key(self) -> tuple[str, str]:
+    def issue(self) -> Mapping[str, str]:
         """Create the user if necessary, and return the ID and secret of a key that replaces all others."""
         self._create()
         self._delete_keys()  # a secret is shown only once, so a key from an interrupted run is useless
         with _calling(f"create an access key for {self.name}"):
             key = self._iam.create_access_key(UserName=self.name)["AccessKey"]
-        return key["AccessKeyId"], key["SecretAccessKey"]
+        return {KEY_ID: key["AccessKeyId"], ACCESS_KEY: key["SecretAccessKey"]}
 
     def _create(self) -> None:
-        settings, was_requested = self._settings, has_driver_user(self._journal)
+        settings, was_requested = self._settings, self.created()
         self._journal.record_creation(JOURNAL_KIND, self.name)
         try:
             with _calling(f"create the user {self.name}"), _ignoring("EntityAlreadyExists"):
@@ -87,7 +104,7 @@ class DriverUser:
             self._iam.put_user_policy(UserName=self.name, PolicyName=_POLICY, PolicyDocument=policy)
 
     def _delete_keys(self) -> None:
-        for key in self.key_ids():
+        for key in self._key_ids():
             with _calling(f"delete an access key of {self.name}"), _ignoring("NoSuchEntity"):
                 self._iam.delete_access_key(UserName=self.name, AccessKeyId=key)
 
@@ -100,11 +117,6 @@ class DriverUser:
         self._journal.record_removal(JOURNAL_KIND, self.name)
 
 
-def has_driver_user(journal: Journal) -> bool:
-    """Return whether the user may exist. Needs no IAM permission."""
-    return any(entry.kind == JOURNAL_KIND for entry in journal.entries())
-
-
 @contextlib.contextmanager
 def _calling(what: str) -> Iterator[None]:
     reach(what)
@@ -112,7 +124,7 @@ def _calling(what: str) -> Iterator[None]:
         with translate_errors(what):
             yield
     except DeniedError as error:
-        policy = Path(__file__).with_name("operator_policy.json")
+        policy = Path(__file__).with_name("disk_user_policy.json")
         next_step = f"Grant these credentials the permissions in {policy}, or do without --cloud-disks."
         raise DeniedError(error.what, why=error.why, next_step=next_step) from error
 

@@ -1,0 +1,69 @@
+"""The descriptor of AWS (`--provider aws`)."""
+
+from inventory.model import ClusterSpec, HostSpec, Provider
+from inventory.sources.cloud import CloudSettings
+from provisioner.journal import Journal
+from provisioner.machines.aws import choose, cluster_resources
+from provisioner.machines.aws.disk_user import ACCESS_KEY, KEY_ID, DriverUser
+from provisioner.machines.aws.driver import AwsDriver
+from provisioner.machines.aws.images import find_image
+from provisioner.machines.aws.observe import CLUSTER_TAG
+from provisioner.machines.aws.session import Session
+from provisioner.machines.cloud.descriptor import CloudDescriptor
+from provisioner.machines.cloud.disks import SECRET, DiskDriver
+from provisioner.machines.cloud.driver import CloudResource
+from provisioner.machines.cloud.options import Choices, CloudOptions
+from provisioner.machines.descriptor import Feature
+from provisioner.state import ClusterHome
+
+
+class AwsDescriptor(CloudDescriptor):
+    provider = Provider.AWS
+    title = "AWS"
+    features = frozenset(
+        {
+            Feature.PROFILE,
+            Feature.SUBNETS,
+            Feature.PRIVATE,
+            Feature.DNS_NAME,
+            Feature.SPOT,
+            Feature.CONTROL_ROLE,
+            Feature.DISK_SIZE,
+        }
+    )
+    csi_driver = "ebs.csi.aws.com"
+    etcd_gib = 20
+
+    def choose(self, options: CloudOptions) -> Choices:
+        return choose.choose(options)
+
+    def image_exists(self, settings: CloudSettings) -> bool:
+        return find_image(Session(settings.region, settings.profile), settings.image) is not None
+
+    def driver(self, home: ClusterHome, cluster: str, settings: CloudSettings) -> AwsDriver:
+        return AwsDriver(Session(settings.region, settings.profile), cluster, settings, home.ssh_key)
+
+    def network_resources(self, spec: ClusterSpec, settings: CloudSettings) -> list[CloudResource]:
+        return cluster_resources.network_resources(spec, settings)
+
+    def machine_resources(self, host: HostSpec, settings: CloudSettings, identity: str) -> list[CloudResource]:
+        return cluster_resources.machine_resources(host, settings, identity)
+
+    def disk_driver(self, settings: CloudSettings) -> DiskDriver:
+        return DiskDriver(
+            name=self.csi_driver,
+            storage_class="gp3",
+            parameters={"type": "gp3", "encrypted": "true"},
+            chart="aws-ebs-csi-driver",
+            repository="https://kubernetes-sigs.github.io/aws-ebs-csi-driver",
+            values={
+                "awsAccessSecret": {"name": SECRET, "keyId": KEY_ID, "accessKey": ACCESS_KEY},
+                # `provision destroy` finds the disks by this tag.
+                "controller": {"region": settings.region, "extraVolumeTags": {CLUSTER_TAG: settings.cluster_id}},
+                # Pods cannot reach the metadata service. Without it, the driver does not count a host's etcd disk.
+                "node": {"metadataSources": "kubernetes", "reservedVolumeAttachments": 2, "enableWindows": False},
+            },
+        )
+
+    def disk_credentials(self, settings: CloudSettings, journal: Journal) -> DriverUser:
+        return DriverUser(settings, journal)

@@ -1,0 +1,100 @@
+"""The part of a provider's descriptor that all clouds share, and what each of them adds."""
+
+import dataclasses
+from abc import abstractmethod
+from typing import ClassVar
+
+from inventory.model import ClusterSpec, HostSpec
+from inventory.pools.model import MachineSettings
+from inventory.sources.cloud import CloudSettings
+from provisioner.errors import InventoryError
+from provisioner.execution.failpoints import reach
+from provisioner.journal import Journal
+from provisioner.machines.cloud.disks import DiskCredentials, DiskDriver
+from provisioner.machines.cloud.driver import CloudDriver, CloudResource
+from provisioner.machines.cloud.machines import CloudMachines
+from provisioner.machines.cloud.options import Choices, CloudOptions
+from provisioner.machines.descriptor import ProviderDescriptor
+from provisioner.state import ClusterHome, ClusterRecord
+
+
+class CloudDescriptor(ProviderDescriptor):
+    """A provider whose machines and network are cloud resources."""
+
+    csi_driver: ClassVar[str]
+    """The name of the CSI driver for the cloud's disks."""
+    etcd_gib: ClassVar[int] = 0
+    """The size of the dedicated etcd disk in new clusters; 0 for none."""
+    firewalls_load_balancers: ClassVar[bool] = True
+    """Whether a public load balancer can be limited to the admin networks."""
+
+    @abstractmethod
+    def choose(self, options: CloudOptions) -> Choices:
+        """Fill in the options that were not given, and check the others. Raises InventoryError, CloudError."""
+
+    @abstractmethod
+    def image_exists(self, settings: CloudSettings) -> bool:
+        """Return whether the cloud still has the cluster's image. Raises InventoryError, CloudError."""
+
+    @abstractmethod
+    def driver(self, home: ClusterHome, cluster: str, settings: CloudSettings) -> CloudDriver:
+        """Raises InventoryError if the client library or the credentials are missing."""
+
+    @abstractmethod
+    def network_resources(self, spec: ClusterSpec, settings: CloudSettings) -> list[CloudResource]:
+        """Return the resources that must exist before any machine. Pure."""
+
+    @abstractmethod
+    def machine_resources(self, host: HostSpec, settings: CloudSettings, identity: str) -> list[CloudResource]:
+        """Return the resources of one host. `identity` is its private SSH host key. Pure."""
+
+    @abstractmethod
+    def disk_driver(self, settings: CloudSettings) -> DiskDriver:
+        """Return what the CSI driver needs, according to its Helm chart. Pure."""
+
+    @abstractmethod
+    def disk_credentials(self, settings: CloudSettings, journal: Journal) -> DiskCredentials:
+        """Return the source of the CSI driver's credentials, without calling the cloud."""
+
+    def machines(self, home: ClusterHome, record: ClusterRecord, spec: ClusterSpec) -> CloudMachines:
+        settings = _settings_of(record)
+        return CloudMachines(
+            home,
+            self.driver(home, spec.name, settings),
+            self.network_resources(spec, settings),
+            lambda host, identity: self.machine_resources(host, settings, identity),
+            reach=reach,
+        )
+
+    def resolve_pool(self, record: ClusterRecord, requested: MachineSettings) -> MachineSettings:
+        settings = _settings_of(record)
+        if foreign := [zone for zone in requested.zones if zone not in settings.zones]:
+            raise InventoryError(
+                f"the cluster has no subnet in {', '.join(foreign)}",
+                why=f"its zones are {', '.join(settings.zones)}",
+                next_step="Specify some of these zones.",
+            )
+        inherits = requested.architecture in ("", settings.architecture)
+        options = CloudOptions(
+            region=settings.region,
+            profile=settings.profile,
+            zones=requested.zones or settings.zones,
+            instance_types=requested.instance_types
+            or ((settings.instance_type, *settings.substitutes) if inherits else ()),
+            architecture=requested.architecture,
+            image=requested.image or settings.image_name,
+        )
+        chosen = self.choose(options)
+        return dataclasses.replace(
+            requested,
+            instance_types=chosen.instance_types,
+            architecture=chosen.architecture,
+            image=chosen.image,
+            user=chosen.user,
+            zones=options.zones,
+        )
+
+
+def _settings_of(record: ClusterRecord) -> CloudSettings:
+    assert record.cloud is not None  # noqa: S101 - the record of every cloud cluster has them
+    return record.cloud
