@@ -28,6 +28,7 @@ import playbooks
 from inventory.ansible_export import as_literal
 from provisioner.errors import HostUnfitError, HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import raise_together
+from provisioner.phase_status import current_phase
 from provisioner.remove_tree import remove_tree
 
 PLAYBOOKS = Path(playbooks.__path__[0])
@@ -113,7 +114,13 @@ class Ansible:
             partial.rename(self._inventory)
         if self._is_hook:
             self._results.setdefault("localhost", HostResult())
-        status, output = await asyncio.shield(self._ended)
+        phase, hosts = current_phase(), list(_host_names(inventory))
+        phase.expect(hosts)
+        try:
+            status, output = await asyncio.shield(self._ended)
+        finally:
+            for name in hosts:
+                phase.finish(name, self._results[name].failed if self._ended.done() else "not finished")
         if self._is_hook:  # its plays may select any subset of the hosts
             for result in self._results.values():
                 result.visited = True

@@ -1,6 +1,7 @@
 """Run blocking work that can be abandoned when its caller is cancelled."""
 
 import asyncio
+import contextvars
 import threading
 from collections.abc import Callable
 from typing import TypeVar
@@ -34,5 +35,5 @@ async def in_background(work: Callable[[], ResultT]) -> ResultT:
         if not loop.is_closed():
             loop.call_soon_threadsafe(deliver, result, error)
 
-    threading.Thread(target=run, name="background", daemon=True).start()
+    threading.Thread(target=contextvars.copy_context().run, args=(run,), name="background", daemon=True).start()
     return await ended

@@ -40,7 +40,7 @@ from provisioner.errors import InventoryError, ProvisionError
 from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import disconnect
 from provisioner.preflight.run import require_known
-from provisioner.progress import JsonProgress, LiveProgress, PlainProgress, Progress
+from provisioner.progress import PROMPTING, Display, JsonProgress, LiveProgress, PlainProgress, Progress
 from provisioner.releases import runtime_archive
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord, cluster_names, hanse_home
@@ -63,6 +63,36 @@ DRY_RUN = click.option("--dry-run", is_flag=True, help="Print the plan without c
 def sudo_password(wanted: bool) -> str:
     """Prompt for the sudo password. Return "" if it is not requested or a password file is set."""
     return getpass.getpass("sudo password: ") if wanted and not os.environ.get(PASSWORD_FILE) else ""
+
+
+def confirm(progress: Progress, consequences: str, *, sure: bool, as_json: bool, name: str = "") -> None:
+    """
+    Ask before a destructive change, and raise ProvisionError if the user declines. Scripts are never asked.
+
+    Args:
+        consequences: Sentences that say what will be lost.
+        sure: The value of the option `YES`.
+        name: If given, the user must type it instead of `y`.
+    """
+    if sure or as_json or not (sys.stdin.isatty() and sys.stdout.isatty()):
+        return
+    progress.end()
+    with PROMPTING:
+        click.echo(consequences, err=True)
+        try:
+            if name:
+                typed = click.prompt("Type its name to confirm", default="", show_default=False, err=True)
+                is_confirmed = typed.strip() == name
+            else:
+                is_confirmed = click.confirm("Continue?", err=True)
+        except click.Abort:
+            is_confirmed = False
+    if not is_confirmed:
+        raise ProvisionError(
+            "nothing was destroyed" if name else "nothing was changed",
+            why=f"the name typed is not {name}" if name else "the change was not confirmed",
+            next_step="Run the command again, or use --yes to skip the prompt.",
+        )
 
 
 def password_in_file() -> str:
@@ -205,7 +235,7 @@ def reported(as_json: bool) -> Iterator[Progress]:
     """
     code, closed = 0, False
     try:
-        with _progress(as_json) as progress:
+        with _display(as_json) as progress:
             yield progress
     except* (ProvisionError, InvalidInventoryError) as group:
         failures = list(_leaves(group))
@@ -253,6 +283,10 @@ class CommandContext:
         """Run the action and return its result. Closes the run's connections, even on failure."""
         return run_to_end(connected(run, action))
 
+    def confirm(self, consequences: str, *, sure: bool) -> None:
+        """Ask before a destructive change; see `confirm`."""
+        confirm(self.progress, consequences, sure=sure, as_json=self.as_json)
+
     def print_result(self, text: str, **facts: Any) -> None:
         """Print the final result: a sentence, or a JSON `done` event that names the cluster."""
         self.progress.end()
@@ -285,15 +319,12 @@ def working_on(
             yield CommandContext(home, read_cluster(home), progress, connection, as_json)
 
 
-@contextlib.contextmanager
-def _progress(as_json: bool) -> Iterator[Progress]:
+def _display(as_json: bool) -> Display:
     if as_json:
-        yield JsonProgress()
-    elif sys.stderr.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb":
-        with LiveProgress(Console(stderr=True)) as live:
-            yield live
-    else:
-        yield PlainProgress(sys.stderr)
+        return JsonProgress()
+    if sys.stderr.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb":
+        return LiveProgress(Console(stderr=True))
+    return PlainProgress(sys.stderr)
 
 
 def _leaves(group: BaseExceptionGroup[Any]) -> Iterator[Exception]:

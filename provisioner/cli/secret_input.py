@@ -10,6 +10,7 @@ import click
 from cluster import text_file
 from cluster.shell_quoting import shell_command
 from provisioner.errors import InventoryError
+from provisioner.progress import PROMPTING
 
 SSH_PASSWORD_FILE = "HANSE_SSH_PASSWORD_FILE"  # noqa: S105 - a variable name
 PASSPHRASE_FILE = "HANSE_STATE_PASSPHRASE_FILE"  # noqa: S105 - a variable name
@@ -81,7 +82,8 @@ def passphrase(*, is_new: bool = False) -> str:
             why="there is no terminal to ask for it",
             next_step=f"Set ${PASSPHRASE_FILE} to a file that contains it.",
         )
-    secret = secret or click.prompt("State passphrase", hide_input=True, confirmation_prompt=is_new, err=True)
+    with PROMPTING:
+        secret = secret or click.prompt("State passphrase", hide_input=True, confirmation_prompt=is_new, err=True)
     if is_new and len(secret) < MIN_PASSPHRASE:
         raise InventoryError(
             "the passphrase is too short",

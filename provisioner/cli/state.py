@@ -2,7 +2,6 @@
 
 import dataclasses
 import functools
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +17,7 @@ from provisioner.cli.frame import (
     JSON,
     YES,
     ConnectionOptions,
+    confirm,
     connected,
     home_of,
     new_run,
@@ -166,10 +166,8 @@ def adopt(
     with reported(as_json) as progress:
         home, file = resolve_home(name, inventory, progress, connection)
         described = describe_adoption(home, ClusterOptions(inventory=file, masters=masters, etcd_members=etcd_members))
-        if not sure and not as_json and sys.stdin.isatty() and sys.stdout.isatty():
-            progress.end()
-            question = f"Other copies of the state of {home.name} will stop working, and etcd will restart. Continue?"
-            click.confirm(question, abort=True, err=True)
+        consequences = f"Other copies of the state of {home.name} will stop working, and etcd will restart."
+        confirm(progress, consequences, sure=sure, as_json=as_json)
         run = new_run(home, described, progress, connection)
         run = dataclasses.replace(run, operator_files=read_operator_files(run.spec))
         with home.lock():

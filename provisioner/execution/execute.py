@@ -9,6 +9,7 @@ from provisioner.execution.actions import Action, ActionPlan
 from provisioner.execution.failpoints import reach
 from provisioner.execution.fan_out import MAX_CONCURRENT_HOSTS, raise_together, retry_on_connection_loss
 from provisioner.execution.ledger import Entry, Ledger
+from provisioner.phase_status import current_phase
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,14 +59,17 @@ async def execute_plan(
         raise KeyError(f"no step for {', '.join(missing)}")
     slots = asyncio.Semaphore(concurrency)
     ends: dict[str, asyncio.Future[bool]] = {a.id: asyncio.get_running_loop().create_future() for a in plan}
+    phase = current_phase()
+    phase.expect(action.host for action in plan)
 
     async def one(action: Action) -> bool:
         end = ends[action.id]
         try:
-            if not all([await ends[need] for need in action.after]):
-                raise _NotReachedError
-            async with slots:
-                changed = await _perform(action, steps[action.id], ledger, on_entry)
+            with phase.operation(action.host):
+                if not all([await ends[need] for need in action.after]):
+                    raise _NotReachedError
+                async with slots:
+                    changed = await _perform(action, steps[action.id], ledger, on_entry)
         except BaseException:
             end.set_result(False)
             raise

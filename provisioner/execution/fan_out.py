@@ -11,6 +11,7 @@ from typing import NoReturn, TypeVar
 from inventory.model import HostSpec
 from provisioner.errors import ConnectionLostError, ProvisionError
 from provisioner.execution.failpoints import reach
+from provisioner.phase_status import current_phase
 
 MAX_CONCURRENT_HOSTS = 50
 """Higher concurrency only queues for this machine's CPUs and network."""
@@ -51,11 +52,14 @@ async def for_each(
     """
     slots = asyncio.Semaphore(concurrency)
     step = getattr(action, "__qualname__", "")
+    phase = current_phase()
+    phase.expect(host.name for host in hosts)
 
     async def one(host: HostSpec) -> ResultT:
         async with slots:
             reach(f"before {step} {host.name}")
-            result = await action(host)
+            with phase.operation(host.name):
+                result = await action(host)
             reach(f"after {step} {host.name}")
             return result
 

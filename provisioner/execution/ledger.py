@@ -11,8 +11,8 @@ import getpass
 import json
 import secrets
 import socket
-from collections.abc import Callable, Iterator
-from dataclasses import asdict, dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Literal
 
@@ -71,12 +71,21 @@ class Ledger:
         self, event: Event, *, action: str = "", host: str = "", what: str = "", why: str = "", command: str = ""
     ) -> Entry:
         """Append an entry, which is on disk when this returns."""
-        at = self.clock().isoformat(timespec="milliseconds")
-        entry = Entry(at, self.run, self.verb, event, action, host, what, why, command)
-        mark = "" if self._is_marked else missing_header(LEDGER, self.path)
-        append_line(self.path, mark + line_of(entry))
-        self._is_marked = True
+        entry = replace(self.entry(event, action=action, host=host, what=what, why=why), command=command)
+        self.append([entry])
         return entry
+
+    def entry(self, event: Event, *, action: str, host: str, what: str, why: str = "", seconds_ago: float = 0) -> Entry:
+        """Return an entry for `append`."""
+        at = (self.clock() - dt.timedelta(seconds=seconds_ago)).isoformat(timespec="milliseconds")
+        return Entry(at, self.run, self.verb, event, action, host, what, why)
+
+    def append(self, entries: Sequence[Entry]) -> None:
+        """Append entries in one write."""
+        if entries:
+            mark = "" if self._is_marked else missing_header(LEDGER, self.path)
+            append_line(self.path, mark + "".join(map(line_of, entries)))
+            self._is_marked = True
 
     def _rotate_if_large(self) -> None:
         if self.path.exists() and self.path.stat().st_size > KEPT_BYTES:

@@ -26,7 +26,7 @@ class Transport(Protocol):
     """
     A connection to one host.
 
-    Calls have no timeout of their own. Wrap them in `asyncio.timeout`; cancelling a call also kills the remote command.
+    Only `run` has a timeout, of hours. Wrap calls in `asyncio.timeout`; cancelling one also kills the remote command.
     """
 
     host: str

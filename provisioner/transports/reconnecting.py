@@ -10,13 +10,16 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from typing import TypeVar
 
-from provisioner.errors import ConnectionLostError, HostUnreachableError
+from provisioner.errors import ConnectionLostError, HostUnreachableError, ProvisionError
+from provisioner.phase_status import current_phase
 from provisioner.transports.base import CommandResult
 from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.ssh import SshTransport
 
 RECONNECT_TIMEOUT = 60.0
 """Seconds to wait for a host after the connection is lost."""
+COMMAND_TIMEOUT = 4 * 3600.0
+"""Seconds after which a command is killed, for example on a host whose file system hangs. Callers may set less."""
 _RETRY_INTERVAL = 1.0  # seconds
 _MAX_ATTEMPTS = 5
 """The maximum number of attempts. A command that is interrupted this often may itself break the connection."""
@@ -48,15 +51,39 @@ class ReconnectingTransport:
 
     async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = False) -> CommandResult:
         description = " ".join(" ".join(argv[:3]).split())[:80]
-        return await self._call_with_retries(
-            lambda now: now.run(argv, stdin=stdin), description, 1 if once else _MAX_ATTEMPTS
+        try:
+            async with asyncio.timeout(COMMAND_TIMEOUT) as limit:
+                return await self._call_with_retries(
+                    lambda now: now.run(argv, stdin=stdin), description, 1 if once else _MAX_ATTEMPTS
+                )
+        except TimeoutError:
+            if not limit.expired():
+                raise
+        raise ProvisionError(
+            "a command did not finish",
+            why=f"`{description}` was killed after {COMMAND_TIMEOUT:g} s",
+            next_step="Check the host for processes and file systems that hang, then run the same command again.",
+            host=self.host,
         )
 
     async def stream_in(self, argv: Sequence[str], content: Iterator[bytes]) -> CommandResult:
-        return await self._call_with_retries(lambda now: now.stream_in(argv, content), "a stream to the host", 1)
+        phase = current_phase()
+
+        def counted() -> Iterator[bytes]:
+            for chunk in content:
+                yield chunk
+                phase.add_bytes(len(chunk))
+
+        return await self._call_with_retries(lambda now: now.stream_in(argv, counted()), "a stream to the host", 1)
 
     async def stream_out(self, argv: Sequence[str], take: Callable[[bytes], None]) -> CommandResult:
-        return await self._call_with_retries(lambda now: now.stream_out(argv, take), "a stream from the host", 1)
+        phase = current_phase()
+
+        def counted(chunk: bytes) -> None:
+            take(chunk)
+            phase.add_bytes(len(chunk))
+
+        return await self._call_with_retries(lambda now: now.stream_out(argv, counted), "a stream from the host", 1)
 
     @contextlib.asynccontextmanager
     async def hold_lock(self, path: str) -> AsyncIterator[None]:

@@ -51,3 +51,4 @@ def test_report_lists_the_steps_of_earlier_runs(cluster: Operator, tmp_path) -> 
 
     assert done.code == 0, done.err
     assert "Create machines" in (tmp_path / "report.html").read_text()
+    assert f"<td>{NAME}-1</td><td>Install files</td>" in (tmp_path / "report.html").read_text()

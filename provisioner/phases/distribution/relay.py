@@ -11,7 +11,8 @@ import secrets
 from collections import deque
 
 from inventory.model import HostSpec
-from provisioner.errors import HostUnreachableError
+from provisioner.errors import HostUnreachableError, ProvisionError
+from provisioner.phase_status import current_phase
 from provisioner.phases.distribution import host_script
 from provisioner.phases.distribution.host_commands import (
     DELETE_AFTERWARDS,
@@ -121,6 +122,7 @@ class Relay:
         except BaseException:
             self._idle.append(sender)
             raise
+        current_phase().add_bytes(self._payload.size)
         self._excess_failures -= 1
         self._idle.append(sender)
         return sender.name
@@ -145,5 +147,5 @@ class Relay:
     async def _delete_afterwards(self, host: HostSpec) -> None:
         """Delete the host's copy when this task is cancelled, and also if this process is killed."""
         # A lost connection deletes the copy too, and `fetch` starts this task again before it sends another.
-        with contextlib.suppress(HostUnreachableError):
+        with contextlib.suppress(ProvisionError):
             await self._run.transport(host).run(["sh", "-c", DELETE_AFTERWARDS, "sh", self._path], once=True)

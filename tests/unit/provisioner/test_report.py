@@ -8,7 +8,10 @@ import pathlib
 import pytest
 from click.testing import CliRunner
 
+from inventory.model import HostSpec
 from provisioner.cli import provision
+from provisioner.errors import ProvisionError
+from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Entry, Event, Ledger, read_entries
 from provisioner.execution.logged_phases import LoggedPhases
 from provisioner.progress import PlainProgress
@@ -104,3 +107,21 @@ def test_the_command_writes_one_file(tmp_path: pathlib.Path, monkeypatch: pytest
     rejected = CliRunner().invoke(provision, ["report", "dev", "--output", "/proc/no/page.html"])
     assert rejected.exit_code == 1
     assert "cannot write /proc/no/page.html" in rejected.stderr
+
+
+async def test_phases_are_recorded_for_each_of_their_hosts(tmp_path):
+    ledger = Ledger(tmp_path / "ledger", "converge")
+    progress = LoggedPhases(PlainProgress(), ledger)
+    hosts = [HostSpec(name=f"dev-{number}", address=f"127.0.0.{number}") for number in (1, 2)]
+
+    async def start(host):
+        if host.name == "dev-2":
+            raise ProvisionError("cannot start", why="the disk is full", next_step="Free space.")
+
+    with pytest.raises(ProvisionError), ledger.running("converge dev"), progress.phase("Join nodes"):
+        await for_each(hosts, start)
+
+    [run] = runs_in(read_entries(ledger.path))
+    assert [(step.host, step.outcome) for step in run.steps] == [("", "failed"), ("dev-1", "done"), ("dev-2", "failed")]
+    assert "the disk is full" in run.steps[2].why
+    assert "<span>dev-1</span>" in render("dev", [run])
