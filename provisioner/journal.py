@@ -6,7 +6,7 @@ a resource without an entry. Removing a missing resource is not an error.
 """
 
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -29,8 +29,10 @@ class JournalEntry:
 class Journal:
     """An append-only file. The cluster lock ensures a single writer."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, checkpoint: Callable[[], None] = lambda: None) -> None:
+        """`checkpoint` uploads a shared state, so that colleagues can also remove what a killed run created."""
         self._path = path
+        self._checkpoint = checkpoint
 
     def entries(self) -> list[JournalEntry]:
         """
@@ -61,6 +63,7 @@ class Journal:
         new = [JournalEntry(kind, name, before) for name, before in resources.items() if name not in known]
         if new:
             append_line(self._path, missing_header(JOURNAL, self._path) + "".join(map(_line_of, new)))
+        self._checkpoint()
 
     def record_removal(self, kind: str, name: str) -> None:
         """Delete a resource's entry. Call this after removing it."""

@@ -1,5 +1,7 @@
 """Helpers for commands that execute plans: the admin API client and action logging."""
 
+import asyncio
+
 from cluster.client.rest import ApiClient
 from cluster.stored_formats import LEDGER, header_line
 from provisioner.execution.execute import EntryCallback
@@ -18,11 +20,17 @@ def admin_client(run: Run) -> ApiClient:
 
 
 def log_actions(run: Run) -> EntryCallback:
-    """Return a callback that prints each completed action and appends each entry to its host's ledger, if connected."""
+    """
+    Return a callback that prints each completed action and appends each entry to its host's ledger, if connected.
+
+    It also saves a shared state before and after each action. After a failure, the end of the command does that.
+    """
 
     async def log_entry(entry: Entry) -> None:
         if entry.event == "done":
             run.progress.line(entry.what, entry.host)
+        if entry.event in ("begun", "done"):
+            await asyncio.to_thread(run.home.checkpoint)
         transport = run.transports.get(entry.host)
         if transport is not None:
             append = ["sh", "-c", _APPEND, "sh", HOST_LEDGER, header_line(LEDGER).rstrip()]

@@ -33,7 +33,7 @@ def locked_state(home: ClusterHome, progress: Progress) -> Iterator[None]:
             yield
             return
         shared = SharedState(home, link, progress.line)
-        with shared.locked(_lock_timeout()):
+        with shared.locked(_lock_timeout()), progress.between_phases(shared.upload):
             _refresh_logins(home, shared)
             yield
 
@@ -96,7 +96,7 @@ def share_state(home: ClusterHome, url: str, endpoint: str, passphrase: Passphra
             why=f"a {home.kind} named {home.name} is shared there",
             next_step=f"Use it with `{home.command('state attach')} {url}`, or choose another prefix.",
         )
-    target.require_conditional_writes(stored)
+    stored = target.require_conditional_writes(stored)
     write_link(home, _link(url, endpoint, key, stored, files))
     return str(target)
 

@@ -18,9 +18,10 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
+from cluster.clock import monotonic
 from cluster.process.atomic_file import write_atomically
 from cluster.stored_formats import STATE_ARCHIVE, migrate_to_current, with_version_header
-from provisioner.errors import InventoryError
+from provisioner.errors import InventoryError, ProvisionError
 from provisioner.state import ClusterHome
 from provisioner.state_files import known_format
 
@@ -33,6 +34,7 @@ UNSENT = "unsent"
 
 _MAGIC = b"HANSE-STATE-1\n"
 _SALT_BYTES, _NONCE_BYTES = 16, 12
+_SETTLE_TIMEOUT = 60.0  # seconds
 _LOCAL_ONLY = ("lock", "machines", "releases", "bundle", "snapshots", "user-kubeconfigs.json", LINK, UNSENT)
 
 
@@ -65,14 +67,24 @@ def is_portable(name: str) -> bool:
 
 def read_files(home: ClusterHome) -> dict[str, bytes]:
     """Read the portable files until two passes agree, because another thread may be writing them."""
-    previous = None
+    previous, deadline = None, monotonic() + _SETTLE_TIMEOUT
     while True:
         try:
             current = {name: (home.path / name).read_bytes() for name in _names(home.path)}
-        except FileNotFoundError:
+        except FileNotFoundError as error:
+            if Path(error.filename).is_symlink():
+                raise ProvisionError(
+                    f"cannot read {error.filename}", why="it is a broken link", next_step="Repair or delete the link."
+                ) from error
             continue
         if current == previous:
             return current
+        if previous is not None and monotonic() > deadline:
+            raise ProvisionError(
+                f"cannot read the state in {home.path}",
+                why=f"its files have kept changing for {_SETTLE_TIMEOUT:g} s",
+                next_step="Stop the program that writes into this directory, then run the same command again.",
+            )
         previous = current
 
 

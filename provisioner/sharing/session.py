@@ -19,12 +19,13 @@ from cluster.process.atomic_file import write_atomically
 from provisioner.errors import ProvisionError
 from provisioner.sharing import archive
 from provisioner.sharing.archive import Archive
-from provisioner.sharing.bucket import BucketError, Lock, StateObject, Stored
+from provisioner.sharing.bucket import Lock, StateObject, Stored
 from provisioner.sharing.link import Link, write_link
 from provisioner.state import ClusterHome, LockedError, current_command
 
-UPLOAD_INTERVAL = 2.0  # seconds between checks for local changes
 LOCK_POLL_INTERVAL = 1.0  # seconds
+MAX_LOST_RACES = 10
+"""How often in a row another operator may change the object between a read and the attempt to lock it."""
 
 
 class SharedState:
@@ -35,6 +36,7 @@ class SharedState:
         self._object = StateObject(home, link.url, link.endpoint)
         self._held: Stored | None = None
         self._uploading = threading.Lock()
+        self._uploads_begun = self._last_upload = 0
         self.downloaded = False
         """Whether local files were replaced."""
 
@@ -80,36 +82,39 @@ class SharedState:
 
     @contextlib.contextmanager
     def locked(self, max_wait: float) -> Iterator[None]:
-        """Hold the shared lock with up-to-date local files, and upload changes. Raises LockedError."""
+        """Hold the shared lock with up-to-date local files, and upload the changes at the end. Raises LockedError."""
         self._acquire(max_wait)
-        stopped = threading.Event()
-        uploader = threading.Thread(target=self._upload_until, args=(stopped,), name="state upload", daemon=True)
-        uploader.start()
-        self._home.checkpoint = self.upload
+        unshared, self._home.checkpoint = self._home.checkpoint, self.upload
         try:
             yield
         finally:
-            stopped.set()
-            uploader.join()
+            self._home.checkpoint = unshared
             self.upload(unlock=True)
 
     def upload(self, *, unlock: bool = False) -> None:
-        """Upload local changes. Raises LockedError if the lock was removed, and BucketError."""
+        """Upload local changes. Concurrent calls share an upload. Raises LockedError and BucketError."""
+        begun_before = self._uploads_begun
         with self._uploading:
-            held, home = self._held, self._home
-            assert held is not None  # noqa: S101 - only called inside `locked`
-            files = archive.read_files(home)
-            is_destroyed = archive.RECORD not in files
-            digest = archive.digest(files)
-            if not unlock and (is_destroyed or digest == self._link.digest):
-                return
-            new = replace(held, lock=None) if unlock else held
-            if digest != self._link.digest:
-                data = b"" if is_destroyed else archive.encrypt(Archive(home.kind, home.name, files), self._link.key)
-                new = replace(new, revision=held.revision + 1, archive=data)
-            self._held = self._replace_own(new, held)
-            if not is_destroyed:
-                self._save(revision=self._held.revision, digest=digest, lock_id="" if unlock else self._link.lock_id)
+            if unlock or (self._last_upload <= begun_before and self._held and self._held.lock):
+                self._uploads_begun += 1
+                self._upload(unlock=unlock)
+                self._last_upload = self._uploads_begun
+
+    def _upload(self, *, unlock: bool) -> None:
+        held, home = self._held, self._home
+        assert held is not None  # noqa: S101 - only called inside `locked`
+        files = archive.read_files(home)
+        is_destroyed = archive.RECORD not in files
+        digest = archive.digest(files)
+        if not unlock and (is_destroyed or digest == self._link.digest):
+            return
+        new = replace(held, lock=None) if unlock else held
+        if digest != self._link.digest:
+            data = b"" if is_destroyed else archive.encrypt(Archive(home.kind, home.name, files), self._link.key)
+            new = replace(new, revision=held.revision + 1, archive=data)
+        self._held = self._replace_own(new, held)
+        if not is_destroyed:
+            self._save(revision=self._held.revision, digest=digest, lock_id="" if unlock else self._link.lock_id)
 
     def remove_lock(self, stored: Stored) -> bool:
         """Remove another run's lock. Return False if the object has changed since it was read."""
@@ -129,7 +134,7 @@ class SharedState:
         return written
 
     def _acquire(self, max_wait: float) -> None:
-        deadline, is_waiting = monotonic() + max_wait, False
+        deadline, is_waiting, lost_races = monotonic() + max_wait, False, 0
         while self._held is None:
             stored = self.read()
             if stored.lock and not self._is_own(stored.lock):
@@ -137,25 +142,22 @@ class SharedState:
                     raise locked_error(self._home, stored.lock)
                 if not is_waiting:
                     self._report(f"waiting for {stored.lock.holder}, which holds the lock on {self}")
-                is_waiting = True
+                is_waiting, lost_races = True, 0
                 time.sleep(LOCK_POLL_INTERVAL)
                 continue
+            if lost_races == MAX_LOST_RACES:
+                raise LockedError(
+                    f"cannot lock {self}",
+                    why=f"it was changed during each of {lost_races} attempts",
+                    next_step="Wait until the other operators' runs finish, then run the same command again.",
+                )
             # Download before locking: a lock with this machine's ID means that the local files are the newest.
             if not self.is_current(stored):
                 self.download(stored)
             lock = _new_lock(self._link.lock_id or secrets.token_hex(6))
             self._save(lock_id=lock.id)
             self._held = self._object.write(replace(stored, lock=lock), stored)
-
-    def _upload_until(self, stopped: threading.Event) -> None:
-        reported = ""
-        while not stopped.wait(UPLOAD_INTERVAL):
-            try:
-                self.upload()
-            except (BucketError, LockedError) as error:  # the next checkpoint stops the run if this persists
-                if error.what != reported:
-                    self._report(f"warning: {error.what}: {error.why}")
-                reported = error.what
+            lost_races += 1
 
     def _is_own(self, lock: Lock | None) -> bool:
         return lock is not None and lock.id == self._link.lock_id

@@ -36,9 +36,7 @@ KILLED_RUN = """
 import os, pathlib, signal, sys
 from provisioner.actions.team_state import locked_state
 from provisioner.progress import PlainProgress
-from provisioner.sharing import session
 from provisioner.state import ClusterHome
-session.UPLOAD_INTERVAL = 3600
 home = ClusterHome(pathlib.Path(sys.argv[1]), "prod")
 with locked_state(home, PlainProgress()):
     (home.pki / "sent.key").write_text("sent")
