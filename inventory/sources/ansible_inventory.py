@@ -1,5 +1,5 @@
 """
-Read an Ansible inventory in INI or YAML, with its group_vars and host_vars.
+Read an Ansible inventory in INI or YAML, and files of variables.
 
 Group, host and variable names are converted to lower case. Values stay as written: templates are not evaluated.
 """
@@ -25,10 +25,12 @@ ReadText = Callable[[Path], str]
 """Reads and decodes a file. Raises InvalidInventoryError."""
 
 ENCRYPTED = "$ANSIBLE_VAULT"
+UNSAFE = "__ansible_unsafe"
+"""The only key of a mapping that stands for an `!unsafe` value, as in Ansible's JSON."""
 _PARSER = Path(__file__).with_name("ansible_parser.py")
 _SECTION = re.compile(r"\s*\[([^\]:\s]+)(?::(\w+))?\]\s*([#;].*)?")
 _GROUP_KEYS = {"hosts", "children", "vars"}
-_VARIABLE_SUFFIXES = ("", ".yml", ".yaml", ".json")
+_WITH_OWN_NAMES = ("pools", "groups", "registries", "runtimes")
 _FILE_NAMES = tuple(stem + suffix for stem in ("inventory", "hosts") for suffix in ("", ".ini", ".yml", ".yaml"))
 
 
@@ -45,6 +47,7 @@ class Group:
 class AnsibleInventory:
     groups: Mapping[str, Group]
     hosts: Mapping[str, Variables]
+    warnings: tuple[str, ...] = ()
 
 
 def inventory_file_in(folder: Path) -> Path:
@@ -63,11 +66,10 @@ def is_ansible_inventory(text: str) -> bool:
     document = parse(text).value
     if not isinstance(document, dict):
         return any(_SECTION.fullmatch(line) for line in text.splitlines())
-    if document.keys() <= {"name", "pools"}:  # a pool may be named `hosts`
-        return False
-    # Hanse's own `hosts` is a list, and none of its sections has these keys.
-    return not any(key.lower() == "hosts" for key in document) and any(
-        isinstance(group, dict) and _GROUP_KEYS & {key.lower() for key in group} for group in document.values()
+    # Hanse's own `hosts` is a list. Its sections have none of these keys, except where users choose the names.
+    sections = {key.lower(): value for key, value in document.items() if key.lower() not in _WITH_OWN_NAMES}
+    return "hosts" not in sections and any(
+        isinstance(group, dict) and _GROUP_KEYS & {key.lower() for key in group} for group in sections.values()
     )
 
 
@@ -104,40 +106,36 @@ def read_ansible_inventory(text: str, source: str) -> AnsibleInventory:
         name: Group(tuple(group["hosts"]), _lower_keys(group["vars"]), tuple(group["order"]))
         for name, group in result["groups"].items()
     }
-    return AnsibleInventory(groups, {name: _lower_keys(variables) for name, variables in result["hosts"].items()})
+    hosts = {name: _lower_keys(variables) for name, variables in result["hosts"].items()}
+    return AnsibleInventory(groups, hosts, tuple(duplicate_keys(text) if is_yaml else ()))
 
 
-def read_variable_files(folder: Path, name: str, read: ReadText) -> tuple[dict[str, Any], list[Path]]:
-    """Return the variables for a name in group_vars or host_vars, and the files that Ansible Vault has encrypted."""
-    wanted = [name + suffix for suffix in _VARIABLE_SUFFIXES]
-    entries = {path.name.lower(): path for path in folder.iterdir()} if folder.is_dir() else {}
-    entry = next((entries[entry_name] for entry_name in wanted if entry_name in entries), None)
-    variables: dict[str, Any] = {}
-    encrypted = []
-    for path in _variable_files(entry) if entry else ():
-        text = read(path)
-        if text.startswith(ENCRYPTED):
-            encrypted.append(path)
-        else:
-            variables |= _lower_keys(_load_yaml(text, str(path)))
-    return variables, encrypted
+def load_variables(text: str, source: str) -> dict[str, Any]:
+    """Parse a file of group_vars or host_vars. Raises InvalidInventoryError."""
+    return _lower_keys(_load_yaml(text, source))
 
 
-def _variable_files(path: Path) -> list[Path]:
-    if not path.is_dir():
-        return [path]
-    entries = sorted(
-        child for child in path.iterdir() if not child.name.startswith(".") and not child.name.endswith("~")
-    )
-    return [file for entry in entries if entry.suffix.lower() in _VARIABLE_SUFFIXES for file in _variable_files(entry)]
+def duplicate_keys(text: str) -> list[str]:
+    """Return a warning for each key that a YAML document sets twice."""
+    return [
+        f"line {fault.line} sets {fault.path[-1]} again, so its earlier value has no effect"
+        for fault in parse(text).faults
+        if fault.message == "duplicate key"
+    ]
 
 
 class _Loader(yaml.SafeLoader):
-    """Reads Ansible's `!vault` and `!unsafe` values as plain strings."""
+    """Also reads Ansible's tags."""
 
 
-for _tag in ("!vault", "!unsafe"):
-    _Loader.add_constructor(_tag, lambda loader, node: str(node.value))
+def _construct_unsafe(loader: _Loader, node: yaml.Node) -> dict[str, Any]:
+    if isinstance(node, yaml.MappingNode):
+        return {UNSAFE: loader.construct_mapping(node, deep=True)}
+    return {UNSAFE: loader.construct_sequence(node, deep=True) if isinstance(node, yaml.SequenceNode) else node.value}
+
+
+_Loader.add_constructor("!vault", lambda loader, node: str(node.value))
+_Loader.add_constructor("!unsafe", _construct_unsafe)
 
 
 def _load_yaml(text: str, source: str) -> dict[Any, Any]:
@@ -159,7 +157,12 @@ def _load_yaml(text: str, source: str) -> dict[Any, Any]:
 
 
 def _lower_keys(mapping: Mapping[Any, Any]) -> dict[str, Any]:
-    return {str(key).lower(): value for key, value in mapping.items()}
+    """A second spelling of a name stays as it is, so that it is reported instead of replacing the first."""
+    lowered: dict[str, Any] = {}
+    for key, value in mapping.items():
+        name = str(key).lower()
+        lowered[str(key) if name in lowered or name in mapping else name] = value
+    return lowered
 
 
 def _lower_groups(groups: Any) -> Any:

@@ -1,19 +1,18 @@
 """Convert an Ansible inventory with kubespray's groups and variables to a Hanse inventory."""
 
+import dataclasses
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from inventory import fields
 from inventory.errors import FieldError, InvalidInventoryError
-from inventory.sources.ansible_inventory import (
-    ENCRYPTED,
-    AnsibleInventory,
-    Group,
-    ReadText,
-    read_ansible_inventory,
-    read_variable_files,
-)
+from inventory.field import Field
+from inventory.sources.ansible_inventory import AnsibleInventory, Group, ReadText, read_ansible_inventory
+from inventory.sources.ansible_variables import HostVariables
+from inventory.sources.kubespray_ignored import ignored_variable_warnings
+from inventory.sources.letter_case import with_canonical_case
 
 ROLE_GROUPS = {
     "control_plane": ("kube_control_plane", "kube-master", "kube_master"),
@@ -22,7 +21,9 @@ ROLE_GROUPS = {
 }
 """Role -> kubespray's group, followed by its former names."""
 
-_CLUSTER_GROUPS = ("k8s_cluster", "k8s-cluster")
+CLUSTER_GROUPS = ("k8s_cluster", "k8s-cluster")
+"""The group of all masters and nodes, followed by its former name."""
+
 _SETTINGS = {
     "kube_service_addresses": ("network", "service_cidr"),
     "kube_pods_subnet": ("network", "pod_cidr"),
@@ -30,14 +31,9 @@ _SETTINGS = {
     "dns_domain": ("network", "domain"),
     "supplementary_addresses_in_ssl_keys": ("control_plane", "extra_names"),
 }
-_PASSWORDS = {
-    "--ask-pass": ("ansible_password", "ansible_ssh_pass", "ansible_ssh_password"),
-    "--ask-become-pass": ("ansible_become_password", "ansible_become_pass", "ansible_sudo_pass"),
-}
-_IMPLICIT = {"inventory_file", "inventory_dir"}
-_SHOWN_FIRST = ("ansible_", "kube_network_plugin", "container_manager", "kube_version", "kube_")
-_MAX_SHOWN = 8
-_REFERENCE = re.compile(r"\{\{\s*(\w+)\s*\}\}")
+_ADDRESS = ("ansible_ssh_host", "ansible_host")
+_HOST_SETTINGS = [name for name in fields.HOST if name in fields.CLUSTER and name not in ("name", "groups")]
+"""The fields that have the same meaning for the cluster and for a host."""
 
 
 class Converted(NamedTuple):
@@ -45,37 +41,46 @@ class Converted(NamedTuple):
     warnings: tuple[str, ...]
 
 
-def convert(text: str, source: str, folder: Path, read: ReadText) -> Converted:
-    """Convert an inventory file whose group_vars and host_vars are in `folder`. Raises InvalidInventoryError."""
-    conversion = _Conversion(read_ansible_inventory(text, source), folder, read)
+def convert(text: str, source: str, file: Path, read: ReadText) -> Converted:
+    """Convert the text of `file`, with the group_vars and host_vars next to it. Raises InvalidInventoryError."""
+    conversion = _Conversion(_with_implied_groups(read_ansible_inventory(text, source)), file, read)
     document = conversion.document()
     if conversion.errors:
         raise InvalidInventoryError(source, dict.fromkeys(conversion.errors))
     return Converted(document, conversion.warnings())
 
 
+def _with_implied_groups(inventory: AnsibleInventory) -> AnsibleInventory:
+    """Add the hosts to the groups that kubespray derives from other groups when it starts."""
+    groups = dict(inventory.groups)
+    implied = {names[0]: names for names in ROLE_GROUPS.values()}
+    implied |= dict.fromkeys(CLUSTER_GROUPS, (*ROLE_GROUPS["control_plane"], *ROLE_GROUPS["node"]))
+    for name, sources in implied.items():
+        group = groups.get(name, Group((), {}, (1, 0)))
+        groups[name] = dataclasses.replace(group, hosts=_hosts_in(inventory, name, *sources))
+    return dataclasses.replace(inventory, groups=groups)
+
+
+def _hosts_in(inventory: AnsibleInventory, *groups: str) -> tuple[str, ...]:
+    known = inventory.groups
+    return tuple(dict.fromkeys(host for name in groups if name in known for host in known[name].hosts))
+
+
 class _Conversion:
-    def __init__(self, inventory: AnsibleInventory, folder: Path, read: ReadText) -> None:
+    def __init__(self, inventory: AnsibleInventory, file: Path, read: ReadText) -> None:
         self.errors: list[FieldError] = []
+        self._warnings = list(inventory.warnings)
         self._inventory = inventory
-        self._folder = folder
-        self._read_text = read
-        self._used = set(_IMPLICIT)
-        self._encrypted: set[Path] = set()
-        self._files: dict[tuple[str, str], Mapping[str, Any]] = {}
-        self._variables: dict[str, dict[str, Any]] = {}
-        self._members = {role: self._hosts_in(*names) for role, names in ROLE_GROUPS.items()}
-        # kubespray creates this group if the inventory lacks it.
-        nodes = tuple({*self._members["control_plane"], *self._members["node"]})
-        self._groups = {**dict.fromkeys(_CLUSTER_GROUPS, Group(nodes, {}, (1, 0))), **inventory.groups}
+        self._variables = HostVariables(inventory, file, read, self.errors)
+        self._members = {role: _hosts_in(inventory, *names) for role, names in ROLE_GROUPS.items()}
+        members = {host for group in self._members.values() for host in group}
+        self._hosts = [name for name in inventory.hosts if name in members]
+        self._bastion = next(iter(_hosts_in(inventory, "bastion")), "bastion" if "bastion" in inventory.hosts else "")
 
     def document(self) -> dict[str, Any]:
-        for role, members in self._members.items():
-            if not members:
-                self.errors.append(FieldError((), f"the group {ROLE_GROUPS[role][0]} is missing or has no hosts"))
+        self.errors += self._group_errors()
         if self.errors:
             return {}
-        hosts = [name for name in self._inventory.hosts if any(name in group for group in self._members.values())]
         document: dict[str, Any] = {}
         for variable, (section, field) in _SETTINGS.items():
             if (value := self._cluster_value(variable)) is not None:
@@ -85,122 +90,168 @@ class _Conversion:
                 self.errors.append(FieldError(("loadbalancer_apiserver", "port"), "only port 6443 is supported"))
             name = self._cluster_value("apiserver_loadbalancer_domain_name") or balancer.get("address")
             document.setdefault("control_plane", {})["load_balancer"] = name
+        elif balancer:
+            self._warnings.append("loadbalancer_apiserver has no effect, because it is not a mapping with an address")
         if (name := self._cluster_value("hanse_name")) is not None:
             document["name"] = name
-        document = self._overridden(document, self._cluster_value("hanse"), "hanse")
-        return {**document, "hosts": [self._host(name) for name in hosts]}
+        settings = {host: self._fields(host, "hanse", fields.CLUSTER) for host in self._hosts}
+        shared = self._cluster_settings(settings)
+        hosts = [self._host(name, _host_settings(settings[name], shared)) for name in self._hosts]
+        return {**_merged(document, shared), "hosts": hosts}
 
     def warnings(self) -> tuple[str, ...]:
-        messages = [f"{path} is encrypted with Ansible Vault and was not read" for path in sorted(self._encrypted)]
-        ignored = {name for variables in self._variables.values() for name in variables} - self._used
-        for option, names in _PASSWORDS.items():
-            messages += [
-                f"{name} is not read, because the inventory is stored; use {option}"
-                for name in names
-                if name in ignored
-            ]
-            ignored -= set(names)
-        if ignored:
-            names_shown = sorted(
-                ignored, key=lambda name: ([not name.startswith(prefix) for prefix in _SHOWN_FIRST], name)
-            )
-            more = f" and {len(ignored) - _MAX_SHOWN} more" if len(ignored) > _MAX_SHOWN else ""
-            messages.append(f"these variables have no effect: {', '.join(names_shown[:_MAX_SHOWN])}{more}")
-        return tuple(messages)
+        unused, used = self._variables.unused(), self._variables.used()
+        ignored = {name: values for name, values in unused.items() if name not in used}
+        enabled = [name for name, values in ignored.items() if any(_boolean(value) for value in values.values())]
+        return (
+            *dict.fromkeys(self._warnings),
+            *self._variables.warnings(),
+            *self._overruled({name: values for name, values in unused.items() if name in used}),
+            *ignored_variable_warnings(ignored, enabled),
+        )
 
-    def _host(self, name: str) -> dict[str, Any]:
+    def _overruled(self, unused: Mapping[str, Mapping[str, Any]]) -> Iterator[str]:
+        """Report the values that were not read, of variables that were read for other hosts."""
+        for name, values in sorted(unused.items()):
+            applied = [self._variables.written(host, name) for host in self._hosts if host not in values]
+            if hosts := [host for host, value in values.items() if value is not None and value not in applied]:
+                master = self._members["control_plane"][0]
+                advice = "" if master in values else "; the value of the control plane hosts applies"
+                yield f"{name} has no effect where it is set for {', '.join(hosts)}{advice}"
+
+    def _group_errors(self) -> Iterator[FieldError]:
+        for role, members in self._members.items():
+            group = ROLE_GROUPS[role][0]
+            if not members:
+                yield FieldError((), f"the group {group} is missing or has no hosts")
+            for name in members:
+                listed = self._inventory.groups[name].hosts if name in self._inventory.groups else ()
+                if listed and name not in listed and not self._variables.value(name, *_ADDRESS, "ip"):
+                    yield FieldError(
+                        (),
+                        f"{name} is a group, but the group {group} lists it as a host; list it under "
+                        f"[{group}:children], or under `children` in YAML",
+                    )
+
+    def _host(self, name: str, settings: Mapping[str, Any]) -> dict[str, Any]:
+        value = self._variables.value
         ssh = self._ssh(name)
-        ssh["become"] = _boolean(self._value(name, "ansible_become"))
+        ssh["become"] = _boolean(value(name, "ansible_become"))
         if ssh["become"] is None and ssh["user"] not in (None, "root"):
             ssh["become"] = True  # kubespray always runs with --become
-        if bastion := next(iter(self._hosts_in("bastion")), "bastion" if "bastion" in self._inventory.hosts else ""):
-            hop = self._ssh(bastion)
-            ssh["bastion"] = f"{hop['user'] or ssh['user'] or 'root'}@{hop['address'] or bastion}:{hop['port'] or 22}"
-        address = self._value(name, "ip")
+        if self._bastion:
+            hop = self._ssh(self._bastion)
+            user = hop["user"] or ssh["user"] or "root"
+            ssh["bastion"] = f"{user}@{hop['address'] or self._bastion}:{hop['port'] or 22}"
+            if hop["key"] not in (None, ssh["key"]):
+                self._warnings.append(f"the key of {self._bastion} is not used; a bastion must accept the hosts' keys")
+        address = value(name, "ip")
         if address is None and _is_ipv4(ssh["address"]) and not ssh["address"].startswith("127."):
             address, ssh["address"] = ssh["address"], None
-        if address is not None and ssh["address"] is None and self._value(name, "ip") is not None:
+        if address is not None and ssh["address"] is None and value(name, "ip") is not None:
             ssh["address"] = name  # Ansible connects to the inventory name
-        labels = self._value(name, "node_labels")
         host = {
             "name": name,
             "address": address,
             "roles": [role for role, members in self._members.items() if name in members],
             "ssh": _present(ssh),
-            "labels": {key: _text(value) for key, value in labels.items()} if isinstance(labels, dict) else labels,
-            "taints": self._value(name, "node_taints"),
+            "labels": _labels(value(name, "node_labels")),
+            "taints": _items(value(name, "node_taints")),
         }
-        self._used.add("etcd_member_name")  # members are named after their hosts
-        return self._overridden(_present(host), self._value(name, "hanse_host"), "hanse_host")
+        return _merged(_merged(settings, _present(host)), self._fields(name, "hanse_host", fields.HOST))
 
     def _ssh(self, host: str) -> dict[str, Any]:
+        value = self._variables.value
         return {
-            "address": self._value(host, "ansible_ssh_host", "ansible_host"),
-            "user": self._value(host, "ansible_ssh_user", "ansible_user"),
-            "port": _number(self._value(host, "ansible_ssh_port", "ansible_port")),
-            "key": self._value(host, "ansible_ssh_private_key_file", "ansible_private_key_file"),
+            "address": value(host, *_ADDRESS),
+            "user": value(host, "ansible_ssh_user", "ansible_user"),
+            "port": _number(value(host, "ansible_ssh_port", "ansible_port")),
+            "key": value(host, "ansible_ssh_private_key_file", "ansible_private_key_file"),
         }
 
-    def _overridden(self, base: dict[str, Any], overrides: Any, variable: str) -> dict[str, Any]:
-        if not isinstance(overrides, dict | None):
-            self.errors.append(FieldError((variable,), "expected a mapping of inventory fields"))
-            return base
-        for key, value in (overrides or {}).items():
-            both = isinstance(value, dict) and isinstance(base.get(key), dict)
-            base[key] = {**base[key], **value} if both else value
-        return base
+    def _fields(self, host: str, variable: str, known: Mapping[str, Field]) -> dict[str, Any]:
+        """Merge the values of a host and its groups key by key. Ansible would keep only the last one."""
+        merged: dict[str, Any] = {}
+        for value in self._variables.all_values(host, variable):
+            if isinstance(value, dict):
+                merged = _merged(merged, with_canonical_case(value, known))
+            elif value is not None:
+                self.errors.append(FieldError((variable,), "expected a mapping of inventory fields"))
+        return merged
+
+    def _cluster_settings(self, settings: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+        """Return what the hosts' values of `hanse` mean for the whole cluster."""
+        shared = {}
+        for name in dict.fromkeys(name for own in settings.values() for name in own):
+            if name == "hosts":
+                self.errors.append(FieldError(("hanse", name), "the groups list the hosts; use hanse_host for one"))
+            elif name not in _HOST_SETTINGS:
+                shared[name] = self._agreed({host: own[name] for host, own in settings.items() if name in own}, name)
+            elif (common := _common([own.get(name) for own in settings.values()])) is not None:
+                shared[name] = common
+        return shared
+
+    def _agreed(self, values: Mapping[str, Any], *path: str) -> Any:
+        """Combine the values that hosts give to a field of the cluster, unless they contradict each other."""
+        if all(isinstance(value, dict) for value in values.values()):
+            return {
+                key: self._agreed({host: value[key] for host, value in values.items() if key in value}, *path, str(key))
+                for key in dict.fromkeys(key for value in values.values() for key in value)
+            }
+        first_host, first = next(iter(values.items()))
+        if other := next((host for host, value in values.items() if value != first), ""):
+            message = f"{first_host} and {other} have different values, but this field applies to the whole cluster"
+            self.errors.append(FieldError(("hanse", *path), message))
+        return first
 
     def _cluster_value(self, variable: str) -> Any:
-        first, *others = (self._value(host, variable) for host in self._members["control_plane"])
+        first, *others = (self._variables.value(host, variable) for host in self._members["control_plane"])
         if any(other != first for other in others):
             self.errors.append(FieldError((variable,), "the control plane hosts have different values"))
         return first
 
-    def _value(self, host: str, *names: str) -> Any:
-        """Return the first of these variables that is set. A plain `{{ other }}` is the only supported template."""
-        variables = self._variables_of(host)
-        self._used.update(names)
-        name = next((candidate for candidate in names if variables.get(candidate) is not None), "")
-        value, seen = variables.get(name), {name}
-        while isinstance(value, str) and (other := _REFERENCE.fullmatch(value)) and other[1] in variables.keys() - seen:
-            value = variables[other[1]]
-            seen.add(other[1])
-        self._used |= seen
-        if any(mark in str(text) for text in _scalars(value) for mark in ("{{", "{%", ENCRYPTED)):
-            message = "templates and Ansible Vault values are not evaluated; write the value itself"
-            self.errors.append(FieldError((name,), message))
-            return None
-        return value
 
-    def _variables_of(self, host: str) -> dict[str, Any]:
-        """Merge a host's variables in Ansible's order of precedence."""
-        if host not in self._variables:
-            groups = [name for name, group in self._groups.items() if name == "all" or host in group.hosts]
-            groups.sort(key=lambda name: (self._groups[name].order, name))
-            layers = [
-                *(self._groups[name].variables for name in groups),
-                *(self._read("group_vars", name) for name in groups),
-                self._inventory.hosts[host],
-                self._read("host_vars", host),
-            ]
-            self._variables[host] = {name: value for layer in layers for name, value in layer.items()}
-        return self._variables[host]
-
-    def _read(self, kind: str, name: str) -> Mapping[str, Any]:
-        if (kind, name) not in self._files:
-            self._files[kind, name], encrypted = read_variable_files(self._folder / kind, name, self._read_text)
-            self._encrypted.update(encrypted)
-        return self._files[kind, name]
-
-    def _hosts_in(self, *groups: str) -> list[str]:
-        known = self._inventory.groups
-        return [host for name in groups if name in known for host in known[name].hosts]
+def _common(values: Sequence[Any]) -> Any:
+    """Return the value, or the keys of the mappings, that all have in common; otherwise None."""
+    first = values[0]
+    if all(isinstance(value, dict) for value in values):
+        return {key: item for key, item in first.items() if all(key in own and own[key] == item for own in values)}
+    return first if all(value == first for value in values) else None
 
 
-def _scalars(value: Any) -> list[Any]:
-    if isinstance(value, dict | list):
-        return [scalar for item in (value.values() if isinstance(value, dict) else value) for scalar in _scalars(item)]
-    return [value]
+def _host_settings(own: Mapping[str, Any], shared: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the part of a host's `hanse` that the cluster's settings lack."""
+    return {
+        name: {key: item for key, item in value.items() if key not in shared[name]} if name in shared else value
+        for name, value in own.items()
+        if name in _HOST_SETTINGS and value != shared.get(name)
+    }
+
+
+def _merged(base: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge mappings at every depth, and `files` by path. Other values replace those of `base`."""
+    merged = dict(base)
+    for key, value in overrides.items():
+        if isinstance(value, dict) and isinstance(base.get(key), dict):
+            merged[key] = _merged(base[key], value)
+        elif key == "files" and isinstance(value, list) and isinstance(base.get(key), list):
+            paths = [file.get("path") for file in value if isinstance(file, dict)]
+            kept = (file for file in base[key] if not isinstance(file, dict) or file.get("path") not in paths)
+            merged[key] = [*kept, *value]
+        else:
+            merged[key] = value
+    return merged
+
+
+def _items(value: Any) -> Any:
+    """Split a comma-separated list, which is how INI files usually give one."""
+    return list(filter(None, (item.strip() for item in value.split(",")))) if isinstance(value, str) else value
+
+
+def _labels(value: Any) -> Any:
+    if isinstance(value, str) and all("=" in item for item in _items(value)):
+        return dict(item.split("=", 1) for item in _items(value))
+    return {key: _text(item) for key, item in value.items()} if isinstance(value, dict) else value
 
 
 def _present(mapping: Mapping[str, Any]) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from cluster import text_file
 from inventory.errors import FieldError, InvalidInventoryError
 from inventory.model import ClusterSpec, Provider, SshSettings
 from inventory.sources import kubespray
+from inventory.sources.ansible_files import unread_in_directory
 from inventory.sources.ansible_inventory import inventory_file_in, is_ansible_inventory
 from inventory.sources.letter_case import with_canonical_case
 from inventory.yaml_tree import MAX_BYTES, Document, parse
@@ -64,10 +65,12 @@ def read_inventory(path: Path | InventoryFile) -> InventoryFile:
     if isinstance(path, InventoryFile):
         return path
     file = _read_text(inventory_file_in(path) if path.is_dir() else path)
+    if path.is_dir():
+        file = dataclasses.replace(file, warnings=unread_in_directory(Path(file.source), file.text, _text_of))
     if is_ansible_inventory(file.text):
-        folder = Path(file.source).parent
-        converted, warnings = kubespray.convert(file.text, file.shown, folder, lambda source: _read_text(source).text)
-        return InventoryFile(GENERATED + _dump(with_canonical_case(converted)), file.source, warnings=warnings)
+        converted, warnings = kubespray.convert(file.text, file.shown, Path(file.source), _text_of)
+        text = GENERATED + _dump(with_canonical_case(converted))
+        return InventoryFile(text, file.source, warnings=(*file.warnings, *warnings))
     document = parse(file.text)
     canonical = with_canonical_case(document.value)
     return file if document.faults or canonical == document.value else file.rewritten(canonical)
@@ -110,6 +113,10 @@ def _lower(path: tuple[str | int, ...]) -> tuple[str | int, ...]:
 def _dump(document: Mapping[str, Any]) -> str:
     # JSON is YAML without aliases, whose number the parser limits.
     return json.dumps(document, indent=1, ensure_ascii=False, default=str) + "\n"
+
+
+def _text_of(path: Path) -> str:
+    return _read_text(path).text
 
 
 def _read_text(path: Path) -> InventoryFile:
