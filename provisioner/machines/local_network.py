@@ -8,7 +8,7 @@ import ipaddress
 import json
 from pathlib import Path
 
-from provisioner.journal import Journal
+from provisioner.journal import Journal, JournalEntry
 from provisioner.machines.programs import run_program
 from provisioner.machines.subnets import require_unused
 
@@ -31,6 +31,10 @@ class LocalNetwork:
 
     def exists(self) -> bool:
         return Path("/sys/class/net", self.bridge).exists()
+
+    def journal_entries(self) -> list[JournalEntry]:
+        """Return what `ensure` records for the bridge and the table."""
+        return [JournalEntry("bridge", self.bridge), JournalEntry("nft_table", self._table)]
 
     def ensure(self, journal: Journal) -> None:
         """Create or complete the network. Raises ProvisionError if its subnet is already in use."""

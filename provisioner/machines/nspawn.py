@@ -21,7 +21,7 @@ from cluster.net.families import IPV4, IPV6
 from cluster.process.atomic_file import write_atomically
 from inventory.model import HostSpec
 from provisioner.errors import HostUnfitError
-from provisioner.journal import Journal
+from provisioner.journal import Journal, JournalEntry
 from provisioner.machines import local_network, nspawn_process
 from provisioner.machines.base import MachineState, Report
 from provisioner.machines.base_image import DEFAULT_IMAGE, BaseImage, ensure_base_image
@@ -259,7 +259,7 @@ class NspawnMachines:
 
     def _destroy(self, report: Report) -> None:
         """Remove the resources in reverse order of creation."""
-        for entry in reversed(self._journal.entries()):
+        for entry in reversed(self._resources()):
             if entry.kind == "machine":
                 report(f"{entry.name}: remove the machine")
                 self._remove_machine(entry.name)
@@ -273,6 +273,14 @@ class NspawnMachines:
         for entry in self._journal.entries():
             local_network.restore_sysctl(entry.name, entry.before)
             self._journal.record_removal(entry.kind, entry.name)
+
+    def _resources(self) -> list[JournalEntry]:
+        """Return the journal's entries, and those that a lost journal would have. The names prove who owns them."""
+        entries = self._journal.entries()
+        folders = sorted(path for path in self._home.machines.glob("*") if path.is_dir())
+        machines = [JournalEntry("machine", folder.name) for folder in folders]
+        network = self._network.journal_entries() if machines or self._network.exists() else []
+        return list(dict.fromkeys([*network, *entries, *machines]))
 
     def _remove_machine(self, host: str) -> None:
         folder = self._folder(host)
