@@ -160,4 +160,16 @@ CHECKS: tuple[Check, ...] = (
         "Mount ext4 or xfs at /var/lib/etcd.",
         host=_etcd_filesystem,
     ),
+    Check(
+        "disk.data-directories",
+        "the data directories can be mounted",
+        "Unmount or empty the directory, or remove it from `data_directories` to use the disk that is mounted there.",
+        host=lambda subject: subject.examined["mount_obstacles"],
+    ),
+    Check(
+        "disk.files",
+        "the inventory's files replace no other files",
+        "Remove it from the host, or choose another path in `files`.",
+        host=lambda subject: [f"{path} already exists" for path in subject.examined["foreign_files"]],
+    ),
 )

@@ -22,6 +22,7 @@ from typing import Any
 FSYNCS = 24
 LINK_KINDS = ("veth", "bridge", "vxlan")
 MODULES = ("overlay", "nf_conntrack")
+OWN_FILES = "/var/lib/hanse/files/host_settings.json"
 CLONE_NEWNET = 0x40000000
 SETTINGS = (
     "kernel/pid_max",
@@ -118,6 +119,29 @@ def mount_of(path: str, known: "dict[str, list[str]]") -> "list[str]":
             return ["", ""]
         path = os.path.dirname(path)
     return known[path]
+
+
+def mount_obstacles(wanted: "dict[str, str]", known: "dict[str, list[str]]") -> "list[str]":
+    """Return what prevents the bind mounts (mount point -> directory), by the rules of the module hanse_files."""
+    obstacles = []
+    for target, source in wanted.items():
+        if os.path.isdir(source) and os.path.isdir(target) and os.path.samefile(source, target):
+            continue
+        if target in known:
+            obstacles.append(f"cannot mount {source} at {target}, which is already a mount point")
+        elif not os.path.exists(f"/etc/systemd/system/{target[1:].replace('/', '-')}.mount"):
+            obstacles += [
+                f"cannot mount {source} at {target}, because {folder} is not empty"
+                for folder in (source, target)
+                if os.path.isdir(folder) and set(os.listdir(folder)) - {"lost+found"}
+            ]
+    return obstacles
+
+
+def foreign_files(paths: "list[str]") -> "list[str]":
+    """Return the paths that exist, but that Hanse did not create for the inventory's `files`."""
+    own = json.loads(text(OWN_FILES) or "{}").get("paths", []) if paths else []
+    return [path for path in paths if path not in own and os.path.lexists(path)]
 
 
 def writable(folder: str) -> bool:
@@ -357,6 +381,8 @@ def main() -> None:
         "seccomp": os.path.exists("/proc/sys/kernel/seccomp/actions_avail"),
         "settings": {name: text("/proc/sys/" + name) for name in SETTINGS},
         "mounts": {folder: mount_of(places[folder], known) for folder in folders},
+        "mount_obstacles": mount_obstacles(request.get("data_directories", {}), known),
+        "foreign_files": foreign_files(request.get("files", [])),
         "writable": {folder: writable(folder) for folder in folders},
         "inodes": {folder: inodes(places[folder]) for folder in folders},
         "free": {folder: free(folder) for folder in folders},

@@ -59,6 +59,7 @@ async def _examine(run: Run, host: HostSpec) -> Examined:
     request = {
         "fsync": ["/var/lib/etcd"],
         "data_directories": bind_mounts(host),
+        "files": [file.path for file in host.settings.files],
         "interface": facts.addresses.get(host.address, ""),
         "resolv_conf": facts.resolv_conf,
     }

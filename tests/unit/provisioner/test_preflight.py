@@ -114,6 +114,8 @@ SEEDED: list[tuple[str, dict[str, Any], str]] = [
         "on overlay",
     ),
     ("disk.etcd-filesystem", {"mounts": {**FIT["mounts"], "/var/lib/etcd": ["nfs4", "rw"]}}, "on nfs4"),
+    ("disk.data-directories", {"mount_obstacles": ["/data is not empty"]}, "/data is not empty"),
+    ("disk.files", {"foreign_files": ["/etc/motd"]}, "/etc/motd already exists"),
     ("net.dns-port", {"udp": {"53": "0.0.0.0"}}, "port 53 of all addresses"),
     ("net.vxlan-port", {"udp": {"8472": "0.0.0.0"}}, "8472 is in use"),
     ("net.mtu-tiny", {"devices": [{"name": "eth0", "mtu": 1200, "mac": "x"}]}, "1200 bytes"),
@@ -242,6 +244,22 @@ def test_unknown_ids_are_reported_and_retired_ids_are_accepted() -> None:
 def test_a_skipped_check_is_not_run(spec: ClusterSpec) -> None:
     fleet = Fleet(spec, (subject(spec, uid=1000, selinux="1"),))
     assert [result.check for result in run_checks(fleet, {"os.selinux"})] == ["access.root"]
+
+
+def test_examination_finds_what_would_stop_the_installation_of_data_directories_and_files(tmp_path, monkeypatch):
+    full, empty, record = tmp_path / "full", tmp_path / "empty", tmp_path / "record.json"
+    (full / "member").mkdir(parents=True)
+    (empty / "lost+found").mkdir(parents=True)
+    record.write_text(json.dumps({"paths": [str(full)]}))
+    monkeypatch.setattr(examine_host, "OWN_FILES", str(record))
+
+    def obstacles(target, source):
+        return examine_host.mount_obstacles({str(target): str(source)}, examine_host.mounts())
+
+    assert obstacles("/proc", empty) == [f"cannot mount {empty} at /proc, which is already a mount point"]
+    assert obstacles(empty, full) == [f"cannot mount {full} at {empty}, because {full} is not empty"]
+    assert obstacles(empty, tmp_path / "new") == obstacles("/proc", "/proc") == []
+    assert examine_host.foreign_files([str(full), str(empty), str(tmp_path / "new")]) == [str(empty)]
 
 
 def test_examining_this_machine_returns_all_data_that_the_checks_need(spec: ClusterSpec) -> None:
