@@ -70,6 +70,8 @@ class Ansible:
     ) -> None:
         self._playbook = playbook
         self._is_hook = bool(limit)
+        self.patterns_without_hosts: list[str] = []
+        """The `hosts` of each play that was skipped because it matched none."""
         self._results: dict[str, HostResult] = {}
         self._on_line: OnLine = lambda host, line: None
         self._stopped = threading.Event()
@@ -149,6 +151,8 @@ class Ansible:
             remove_tree(self.folder)
 
     def _on_event(self, event: dict[str, Any]) -> bool:
+        if event.get("event") == "playbook_on_no_hosts_matched":
+            self.patterns_without_hosts.append(str(event["event_data"].get("play_pattern", "")))
         _collect(event, self._results, self._on_line)
         return False  # keep nothing on disk
 

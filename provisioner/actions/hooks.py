@@ -1,12 +1,12 @@
 """Run the operator's own playbooks before and after provisioning, draining and upgrading."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from inventory.ansible_export import cluster_variables, connection_variables
 from inventory.model import ClusterSpec, HostSpec, Role
-from inventory.sources.kubespray import ROLE_GROUPS
+from inventory.sources.kubespray import CLUSTER_GROUPS, ROLE_GROUPS
 from provisioner.ansible_runs import start_ansible
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.execute import Step
@@ -48,12 +48,25 @@ async def run_hook(run: Run, hook: str, hosts: Sequence[HostSpec]) -> None:
         async with start_ansible(playbook, limit=[host.name for host in hosts], check=False, **passwords) as ansible:
             inventory = _inventory(run, hook, hosts, ansible.plain_name)
             results = await ansible.run(inventory, lambda host, task: run.progress.line(f"changed: {task}", host))
+        for pattern in ansible.patterns_without_hosts:
+            run.progress.line(_skipped_play_message(Path(playbook).name, pattern, inventory["all"]))
         if failures := [f"{name}: {result.failed}" for name, result in sorted(results.items()) if result.failed]:
             raise HookFailedError(
                 f"the {hook} hook {playbook} failed",
                 why="; ".join(failures),
                 next_step="Correct the playbook or the host, then run the same command again.",
             )
+
+
+def _skipped_play_message(playbook: str, pattern: str, everyone: Mapping[str, Any]) -> str:
+    """A play for other hosts of the cluster is expected, because a hook is limited to the hosts that change."""
+    groups = [name for name, group in everyone["children"].items() if group["hosts"]]
+    if pattern in groups or pattern in everyone["hosts"]:
+        return f"skip the play for {pattern} in {playbook}, because the hook runs on other hosts"
+    return (
+        f"warning: the play for {pattern} in {playbook} did nothing, because it matches none of the hook's hosts; the "
+        f"groups are {', '.join(groups)}"
+    )
 
 
 def with_hooks(
@@ -102,6 +115,7 @@ def _inventory(run: Run, hook: str, hosts: Sequence[HostSpec], name: Callable[[P
         for role, names in ROLE_GROUPS.items()
         for group in (role, names[0])
     }
+    groups[CLUSTER_GROUPS[0]] = {"hosts": groups["control_plane"]["hosts"] | groups["node"]["hosts"]}
     settings = cluster_variables(run.spec)
     shared = {
         "hanse_hook": hook,

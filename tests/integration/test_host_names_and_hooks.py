@@ -146,7 +146,9 @@ def run(tmp_path: pathlib.Path) -> Iterator[Run]:
 async def test_hook_runs_on_its_hosts_only_and_stops_at_a_real_failure(run: Run, tmp_path: pathlib.Path) -> None:
     playbook = tmp_path / "my hook.yml"
     playbook.write_text(f"""
-- hosts: kube_node
+- {{hosts: workers, tasks: []}}
+- {{hosts: other, tasks: []}}
+- hosts: k8s_cluster:&kube_node
   gather_facts: false
   tasks:
     - {{name: Tolerated, fail: , ignore_errors: true}}
@@ -157,7 +159,8 @@ async def test_hook_runs_on_its_hosts_only_and_stops_at_a_real_failure(run: Run,
     - {{name: Check the pool, fail: {{msg: not drained}}}}
 """)
     hooks = {"before_drain": (str(playbook), str(tmp_path / "missing.yml"))}
-    run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, hooks=hooks))
+    output = io.StringIO()
+    run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, hooks=hooks), progress=PlainProgress(output))
 
     try:
         with pytest.raises(HookFailedError, match=r"failed: localhost: Check the pool: not drained"):
@@ -166,5 +169,7 @@ async def test_hook_runs_on_its_hosts_only_and_stops_at_a_real_failure(run: Run,
         await disconnect(run)
 
     assert (tmp_path / "hooks").read_text() == "before_drain loop dev\n"
+    assert "warning: the play for workers in my hook.yml did nothing" in output.getvalue()
+    assert "skip the play for other in my hook.yml" in output.getvalue()
     with pytest.raises(InventoryError, match=r"there is no file .*missing\.yml"):
         require_playbooks(run.spec, "drain")
