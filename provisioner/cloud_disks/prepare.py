@@ -53,7 +53,7 @@ async def revoke_credentials(home: ClusterHome, provider: Provider, settings: Cl
 
 
 def _credentials(home: ClusterHome, provider: Provider, settings: CloudSettings) -> DiskCredentials:
-    return cloud_of(provider).disk_credentials(settings, Journal(home.journal))
+    return cloud_of(provider).disk_credentials(settings, Journal(home.journal, lambda: home.checkpoint()))
 
 
 class CloudDisks:

@@ -147,7 +147,8 @@ async def configure_hosts(
     if not check:
         ensure_revocations(run.home.pki, utc_now())  # older clusters have no revocation list
         await asyncio.to_thread(run.home.checkpoint)
-    fresh = {host.name for host in hosts if not run.facts_of(host).files_hash}
+    recorded = read_recorded(run.home)
+    fresh = {host.name for host in hosts if _is_fresh(run.facts_of(host), is_recorded=host.name in recorded)}
 
     def report(host: str, text: str) -> None:
         if host in fresh and not check:  # for other hosts, each changed file is reported below
@@ -170,6 +171,11 @@ async def configure_hosts(
         write_recorded(run.home, recorded)
     raise_failed(results)
     return results
+
+
+def _is_fresh(facts: HostFacts, *, is_recorded: bool) -> bool:
+    """Return whether this is the host's first installation, or continues one that was interrupted."""
+    return not facts.files_hash or not (is_recorded or any(unit.active for unit in facts.units.values()))
 
 
 async def expect_file_changes(run: Run, release: str, hosts: Sequence[HostSpec]) -> dict[str, FileChanges]:

@@ -92,7 +92,7 @@ class CloudMachines:
             poll_interval: Seconds between polls.
         """
         self._home, self._driver, self._network, self._machine = home, driver, network, machine
-        self._journal = Journal(home.journal)
+        self._journal = Journal(home.journal, lambda: home.checkpoint())
         self._ids: dict[str, str] = {}
         self._reach, self._visibility_timeout, self._poll_interval = reach, visibility_timeout, poll_interval
 
