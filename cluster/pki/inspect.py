@@ -94,6 +94,8 @@ def needs_renewal(
     info = describe(certificate)
     if info.not_after <= now:
         return f"it expired at {info.not_after:%Y-%m-%d %H:%M}Z"
+    if now < info.not_before:
+        return f"it is not valid until {info.not_before:%Y-%m-%d %H:%M}Z"
     if info.validity.due_at < now:
         return f"{info.days_left(now):.1f} days are left"
     return difference(info.content, wanted)

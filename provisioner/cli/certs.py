@@ -7,18 +7,10 @@ import click
 from cluster.clock import utc_now
 from cluster.wording import pluralize
 from provisioner.actions.certs.plan_rotate_ca import describe_rotation, plan_rotation, stage_before, stages_ahead
-from provisioner.actions.certs.rotate import read_host_certificates, renew_due
-from provisioner.actions.certs.rotate_ca import authorities_have_expired, rotate_authorities
+from provisioner.actions.certs.rotate import read_host_certificates, renew_certificates
+from provisioner.actions.certs.rotate_ca import rotate_authorities
 from provisioner.actions.certs.schedule import schedule as schedule_renewals, unschedule
-from provisioner.actions.certs.status import (
-    SOON_EXIT_CODE,
-    advice,
-    discard_leaves,
-    lines,
-    pending_leaves,
-    read_certificates,
-)
-from provisioner.actions.cluster.apply import apply_cluster
+from provisioner.actions.certs.status import SOON_EXIT_CODE, advice, invalid_authorities, lines, read_certificates
 from provisioner.cli.frame import ASK_BECOME_PASS, FEDERATION, JSON, ConnectionOptions, print_json, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.phases.ca_generations import Progress, Stage, read_progress
@@ -39,8 +31,8 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """
     Show every certificate in use and the days until it expires. Read-only.
 
-    For an unreachable host, shows the last known certificates. Exits with 1 if a certificate has expired, and with 5 if
-    one expires within 14 days.
+    For an unreachable host, shows the last known certificates. Exits with 1 if a certificate has expired or is not yet
+    valid, and with 5 if one expires within 14 days.
     """
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         run, pki = work.run(), work.home.pki
@@ -59,7 +51,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
             click.echo(describe_rotation(rotation, work.home), err=True)
         if message := advice(statuses, work.home):
             click.echo(message, err=True)
-        if any(entry.has_expired for entry in statuses):
+        if any(entry.is_invalid for entry in statuses):
             raise click.exceptions.Exit(1)
         if any(entry.expires_soon for entry in statuses):
             raise click.exceptions.Exit(SOON_EXIT_CODE)
@@ -70,7 +62,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @click.option(
     "--due",
     is_flag=True,
-    help="Renew only certificates with less than a third of their lifetime left; meant for timers.",
+    help="Renew only certificates that are invalid or in the last third of their lifetime; meant for timers.",
 )
 @JSON
 @ASK_BECOME_PASS
@@ -82,14 +74,7 @@ def rotate(name: str, due: bool, as_json: bool, ask_become_pass: bool) -> None:
     """
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
-        if due:
-            count = work.finish(run, renew_due(run))
-        else:
-            now = utc_now()
-            discard_leaves(run.spec, work.home.pki, now)
-            # includes certificates that an interrupted run discarded
-            count = pending_leaves(run.spec, work.home.pki, now)
-            work.finish(run, apply_cluster(run, work.cluster.record))
+        count = work.finish(run, renew_certificates(run, only_due=due))
         work.print_result(
             f"Renewed {pluralize(count, 'certificate')}." if count else "No certificate is due for renewal.",
             issued=count,
@@ -145,7 +130,7 @@ def rotate_ca(
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run, pki = work.run(), work.home.pki
         rotation = read_progress(pki)
-        dead = authorities_have_expired(run, utc_now())
+        dead = bool(invalid_authorities(pki, utc_now()))
         wanted = Stage(until) if until else None
         stages = (stage_before(rotation),) if rollback else stages_ahead(rotation, wanted, dead=dead)
         plan = plan_rotation(run.spec, rotation, stages, dead=dead)

@@ -7,7 +7,7 @@ import click
 
 from cluster.clock import utc_now
 from cluster.wording import pluralize
-from inventory.model import Role
+from inventory.model import HostSpec, Role
 from provisioner.actions.describe import DescribedCluster, describe_record
 from provisioner.actions.etcd import restore_on_new_hosts as moving
 from provisioner.actions.etcd.defragment import defragment_etcd
@@ -23,7 +23,7 @@ from provisioner.cli.frame import (
     ASK_BECOME_PASS,
     JSON,
     SKIP,
-    CommandContext,
+    YES,
     ConnectionOptions,
     print_json,
     sudo_password,
@@ -32,8 +32,6 @@ from provisioner.cli.frame import (
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.cli.snapshots import NAME, S3, S3_ENDPOINT, chosen_snapshot, collect, snapshot, snapshots, with_etcd
 from provisioner.errors import InventoryError
-from provisioner.facts.ownership import raise_if_foreign
-from provisioner.phases.connect import try_connect_hosts
 from provisioner.phases.encryption_keys import retired_names
 from provisioner.phases.require_dead import WITHOUT_OPTION_ADVICE, require_dead
 from provisioner.run import Run
@@ -94,6 +92,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 )
 @S3_ENDPOINT
 @DRY_RUN_PLAN
+@YES
 @JSON
 @ASK_BECOME_PASS
 def restore(
@@ -106,6 +105,7 @@ def restore(
     s3_endpoint: str,
     dry_run: bool,
     digest: str,
+    sure: bool,
     as_json: bool,
     ask_become_pass: bool,
 ) -> None:
@@ -128,17 +128,26 @@ def restore(
             gone = [host for host in run.spec.hosts if host.name in without]
             work.finish(run, require_dead(run, gone, option="--without", next_step=WITHOUT_OPTION_ADVICE))
         if survivor:
-            file = _salvaged(work, run, survivor, without, dry_run=dry_run)
+            source = _surviving_member(run, survivor, without)
+            # Salvaging stops the member, so it happens only after the checks and the confirmation.
+            is_salvaged = earlier is not None and (earlier.salvaged, earlier.without) == (survivor, without)
+            file = run.home.snapshots / (earlier.snapshot if earlier and is_salvaged else f"data-dir-of-{survivor}")
+            loss = f"the data of {survivor}. Writes that it did not receive are lost"
         else:
-            wanted = snapshot or (earlier.snapshot if earlier else "")
-            file = chosen_snapshot(work, wanted, s3_url, s3_endpoint, run)
-        begun = resume_or_start_restore(run, file, without=without, salvaged=survivor)
+            source, is_salvaged = None, False
+            file = chosen_snapshot(work, snapshot or (earlier.snapshot if earlier else ""), s3_url, s3_endpoint, run)
+            loss = f"{file.name}. Everything written after that snapshot is lost"
         run = dataclasses.replace(run, spec=left)
         bundle = work.finish(run, find_release(run, release)) if release else None
         dropped = retired_names(work.home.pki)
-        plan = plan_restore(left, file.name, begun.id, dropped_keys=dropped, release=bundle.digest if bundle else "")
+        plan = plan_restore(left, file.name, dropped_keys=dropped, release=bundle.digest if bundle else "")
         if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
             return
+        work.confirm(f"This replaces all objects of {work.home.kind} {name} with {loss}.", sure=sure)
+        if source is not None and not is_salvaged:
+            others = [member for member in left.with_role(Role.ETCD) if member.name != survivor]
+            file = work.finish(run, salvage(run, source, others)).path
+        begun = resume_or_start_restore(run, file, without=without, salvaged=survivor)
         work.finish(run, restore_etcd(run, file, begun, bundle))
         message = f"{work.home.kind.capitalize()} {name} was restored from {file.name}."
         if without:
@@ -146,8 +155,8 @@ def restore(
         work.print_result(message, snapshot=str(file), without=list(without))
 
 
-def _salvaged(work: CommandContext, run: Run, survivor: str, without: tuple[str, ...], *, dry_run: bool) -> Path:
-    """Return a snapshot of the surviving member's data, reusing that of an unfinished run. Raises InventoryError."""
+def _surviving_member(run: Run, survivor: str, without: tuple[str, ...]) -> HostSpec:
+    """Return the host of `--from-data-dir`. Raises InventoryError."""
     members = run.spec.with_role(Role.ETCD)
     host = next((host for host in members if host.name == survivor and survivor not in without), None)
     if host is None:
@@ -156,22 +165,20 @@ def _salvaged(work: CommandContext, run: Run, survivor: str, without: tuple[str,
             why=f"members are on {', '.join(member.name for member in members)}",
             next_step="Specify a member that is not excluded with --without.",
         )
-    begun = unfinished_restore(run.home)
-    if begun is not None and (begun.salvaged, begun.without) == (survivor, without):
-        return run.home.snapshots / begun.snapshot
-    if dry_run:
-        # Salvaging stops the surviving member, so a dry run skips it.
-        return run.home.snapshots / f"data-dir-of-{survivor}"
-    others = [member for member in members if member is not host and member.name not in without]
-    return work.finish(run, salvage(run, host, others)).path
+    return host
 
 
 @etcd.command("restore-on-new-hosts")
 @NAME
 @click.argument("snapshot", required=False)
-@click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file that lists the new hosts.")
+@click.option(
+    "--inventory",
+    type=click.Path(path_type=Path),
+    help="Inventory file that lists the new hosts and the workers to keep.",
+)
 @S3
 @S3_ENDPOINT
+@YES
 @JSON
 @ACCEPT_NEW_HOST_KEYS
 @ASK_BECOME_PASS
@@ -182,40 +189,42 @@ def restore_elsewhere(
     inventory: Path | None,
     s3_url: str,
     s3_endpoint: str,
+    sure: bool,
     as_json: bool,
     accept_new_host_keys: bool,
     ask_become_pass: bool,
     skipped: tuple[str, ...],
 ) -> None:
     """
-    Rebuild a lost cluster on new hosts.
+    Rebuild a cluster that has lost all its masters.
 
-    Uses a snapshot and the cluster state stored on this machine. Machines that Hanse created are deleted and
-    re-created.
+    Uses a snapshot and the cluster state stored on this machine. Surviving workers keep their Pods and volumes. Of the
+    machines that Hanse created, the masters are deleted and re-created, and so are the workers if none is running.
     """
     connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with working_on(name, as_json, connection) as work:
         file = chosen_snapshot(work, snapshot or moving.begun_with(work.home), s3_url, s3_endpoint)
         hosts = work.inventory(inventory)
-        move = moving.planned_move(work.home, work.cluster.record, hosts, file)
+        keeps_workers = moving.has_running_workers(work.run())
+        move = moving.planned_move(work.home, work.cluster.record, hosts, file, keeps_workers=keeps_workers)
         old = work.run(DescribedCluster(describe_record(work.home, move.before), move.before))
-        describe_record(work.home, move.after)  # reject an invalid inventory before releasing the old hosts
+        kept = moving.kept_workers(work.home, move)  # also rejects an invalid inventory
         moving.check_before(old, file)
-
-        async def leave() -> None:
-            if not move.begun:
-                await moving.require_old_hosts_down(old)
-            await moving.leave_old_hosts(old, move, hosts)
-
-        if inventory is not None and not move.begun:  # a foreign host must not enter the record
-            new = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
-            raise_if_foreign(work.finish(new, try_connect_hosts(new, new.spec.hosts)))
-        work.finish(old, leave())
+        if not move.begun:
+            work.finish(old, moving.require_old_hosts_down(old, kept))
+            if inventory is not None:
+                new = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
+                work.finish(new, moving.check_new_hosts(new, old.spec, kept))
+            work.confirm(moving.consequences(old.spec, kept, file), sure=sure)
+        work.finish(old, moving.leave_old_hosts(old, move, hosts))
         move = work.finish(old, moving.with_endpoints(work.home, move, work.progress))
         run = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
         gone = work.finish(run, moving.restore_on_new_hosts(run, move, file))
-        message = f"Cluster {name} was restored from {file.name} on {pluralize(len(run.spec.hosts), 'new host')}."
-        work.print_result(message, snapshot=str(file), deleted_nodes=list(gone))
+        added = pluralize(len(run.spec.hosts) - len(kept), "new host")
+        message = f"Cluster {name} was restored from {file.name} on {added}."
+        if kept:
+            message += f" It kept {pluralize(len(kept), 'worker')}."
+        work.print_result(message, snapshot=str(file), deleted_nodes=list(gone), kept=[host.name for host in kept])
 
 
 @etcd.command()
@@ -255,9 +264,10 @@ def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass
 @NAME
 @click.argument("host")
 @DRY_RUN_PLAN
+@YES
 @JSON
 @ASK_BECOME_PASS
-def replace(name: str, host: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
+def replace(name: str, host: str, dry_run: bool, digest: str, sure: bool, as_json: bool, ask_become_pass: bool) -> None:
     """Replace a member whose data is corrupt. The new member copies its data from the others."""
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
@@ -265,6 +275,7 @@ def replace(name: str, host: str, dry_run: bool, digest: str, as_json: bool, ask
         async def planned_and_done() -> bool:
             plan, quorum = await plan_member_replacement(run, host)
             if wanted := should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
+                work.confirm(f"This deletes the etcd data on {host}, and copies that of the other members.", sure=sure)
                 await replace_member(run, work.cluster.record, plan, quorum, host)
             return wanted
 

@@ -174,19 +174,23 @@ def backup(name: str, keep: int, as_json: bool, ask_become_pass: bool) -> None:
 @federation.command()
 @NAME
 @click.argument("snapshot", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@YES
 @JSON
 @ASK_BECOME_PASS
 @click.pass_context
-def restore(context: click.Context, name: str, snapshot: Path, as_json: bool, ask_become_pass: bool) -> None:
+def restore(
+    context: click.Context, name: str, snapshot: Path, sure: bool, as_json: bool, ask_become_pass: bool
+) -> None:
     """Restore the store from a snapshot. Everything written after the snapshot is lost."""
     with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
         has_etcd = bool(work.cluster.spec.with_role(Role.ETCD))
     if has_etcd:
         options = {"snapshot": str(snapshot.absolute()), "as_json": as_json, "ask_become_pass": ask_become_pass}
-        context.invoke(etcd.commands["restore"], name=name, **options)
+        context.invoke(etcd.commands["restore"], name=name, sure=sure, **options)
         return
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
+        work.confirm(f"Everything written to federation {name} after {snapshot.name} is lost.", sure=sure)
         work.finish(run, restore_store(run, snapshot))
         work.print_result(f"Federation {name} was restored from {snapshot.name}.", snapshot=str(snapshot))
 

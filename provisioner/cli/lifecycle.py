@@ -27,7 +27,7 @@ from provisioner.actions.follow_up import follow_up, planned_follow_up, prepare_
 from provisioner.actions.hooks import EVENTS, require_playbooks, run_hook
 from provisioner.actions.nodes.joining import end_joining
 from provisioner.actions.status.read import read_status
-from provisioner.actions.status.text import status_lines
+from provisioner.actions.status.text import status_json, status_lines
 from provisioner.actions.team_state import locked_state
 from provisioner.cli.frame import (
     CommandContext,
@@ -184,7 +184,7 @@ def _operator_files(spec: ClusterSpec, options: ClusterOptions, progress: Progre
 def show_status(work: CommandContext) -> None:
     status = run_to_end(read_status(work.run()))
     if work.as_json:
-        print_json(status.to_json())
+        print_json(status_json(status))
     else:
         for line in status_lines(status):
             click.echo(line)

@@ -65,7 +65,7 @@ def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool,
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
-        taken = work.finish(run, take_snapshot(run, keep=keep))
+        taken = work.finish(run, take_snapshot(run, keep=keep, despite_alarm=True))
         if bucket is not None:
             bucket.put(taken.path)
             for old in bucket.prune(name, keep):

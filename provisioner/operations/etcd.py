@@ -12,6 +12,10 @@ from provisioner.polling import still_pending
 from provisioner.transports.base import CommandResult, Transport
 
 HEALTH_TIMEOUT = 60.0  # seconds for a quorum to form; normally takes one or two
+NOSPACE, CORRUPT = "NOSPACE", "CORRUPT"
+MAX_QUOTA_FRACTION = 0.9
+"""Maximum fraction of the quota in use for disarming the alarm. Any closer to the quota, it would soon return."""
+_QUORUM_READ = ("get", "hanse-asks-whether-there-is-a-quorum")
 _NEXT_START = "/run/hanse-etcd-start.env"
 
 
@@ -28,20 +32,24 @@ async def etcdctl(transport: Transport, *arguments: str, endpoint: str = OWN_MEM
 
 
 async def is_healthy(transport: Transport) -> bool:
-    """Return whether the member serves a linearizable read, which requires quorum."""
+    """Return whether the member serves a linearizable read, which requires quorum, and etcd has no alarm."""
     return (await etcdctl(transport, "endpoint", "health")).exit_code == 0
 
 
 async def is_in_quorum(transport: Transport) -> bool:
     """Like `is_healthy`, but ignores a NOSPACE alarm, which does not affect reads."""
-    return (await etcdctl(transport, "get", "hanse-asks-whether-there-is-a-quorum")).exit_code == 0
+    return (await etcdctl(transport, *_QUORUM_READ)).exit_code == 0
 
 
 async def wait_healthy(transport: Transport) -> None:
-    """Wait until the member is healthy. On timeout, raises ProvisionError with etcd's message."""
+    """
+    Wait until the member is in the quorum. On timeout, raises ProvisionError with etcd's message.
+
+    A NOSPACE alarm does not count: it outlasts every restart, including the one that raises the quota.
+    """
 
     async def health_error() -> str:
-        result = await etcdctl(transport, "endpoint", "health")
+        result = await etcdctl(transport, *_QUORUM_READ)
         message = (result.stderr or result.stdout).strip()[-300:]
         return "" if result.exit_code == 0 else message or f"exit code {result.exit_code}"
 

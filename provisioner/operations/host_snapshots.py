@@ -1,13 +1,14 @@
 """The automatic snapshots of etcd hosts: which ones a host has, and whether its last attempt failed."""
 
 import datetime as dt
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
 from cluster import settings
 from cluster.snapshots.keep import Snapshot, in_order, parsed
+from cluster.wording import pluralize
 from provisioner.transports.base import Transport
 
 UNIT = "etcd-snapshot"
@@ -69,7 +70,9 @@ class Freshness:
     """The host that has the snapshot."""
 
 
-def freshness(on_hosts: Mapping[str, HostSnapshots], interval: int, now: dt.datetime) -> Freshness:
+def freshness(
+    on_hosts: Mapping[str, HostSnapshots], interval: int, now: dt.datetime, *, unknown: Sequence[str] = ()
+) -> Freshness:
     """
     Summarize the age of the newest snapshot. Pure.
 
@@ -77,6 +80,7 @@ def freshness(on_hosts: Mapping[str, HostSnapshots], interval: int, now: dt.date
         on_hosts: The snapshots of each reachable host, by name.
         interval: Minutes between snapshots; 0 if they are disabled.
         now: The current time, timezone-aware.
+        unknown: The etcd hosts that could not be asked.
     """
     if not interval:
         return Freshness("Automatic etcd snapshots are disabled: `etcd.snapshot_interval` is 0.", ())
@@ -89,18 +93,16 @@ def freshness(on_hosts: Mapping[str, HostSnapshots], interval: int, now: dt.date
     ]
     begun = max((host_snapshots.since for host_snapshots in on_hosts.values() if host_snapshots.since), default=now)
     age_minutes = int((now - (newest.taken if newest else begun)).total_seconds() // 60)
+    subject = "reachable host" if unknown else "host"
+    others = f" The snapshots on {', '.join(unknown)} are unknown." if unknown else ""
     if age_minutes > MISSED * interval:
         warnings.append(
-            f"no host has taken a snapshot for {age_minutes} minutes, although the interval is {interval} minutes"
+            f"no {subject} has taken a snapshot for {age_minutes} minutes, although the interval is "
+            f"{pluralize(interval, 'minute')}"
         )
     if newest is None:
-        return Freshness("No host has taken a snapshot of etcd yet.", tuple(warnings))
-    age = (
-        f"{age_minutes // 60} hours"
-        if age_minutes >= 120
-        else "1 minute"
-        if age_minutes == 1
-        else f"{age_minutes} minutes"
-    )
-    message = f"The newest automatic snapshot is {age} old: revision {newest.revision}, on {host}."
+        message = f"No {subject} has taken a snapshot of etcd yet." if on_hosts or not unknown else ""
+        return Freshness(f"{message}{others}".strip(), tuple(warnings))
+    age = pluralize(age_minutes // 60, "hour") if age_minutes >= 120 else pluralize(age_minutes, "minute")
+    message = f"The newest automatic snapshot is {age} old: revision {newest.revision}, on {host}.{others}"
     return Freshness(message, tuple(warnings), newest.taken.isoformat(), host)

@@ -12,6 +12,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from cluster.wording import pluralize
 from inventory.topology import MAX_ETCD_MEMBERS, even_member_count_message
 from provisioner.errors import InventoryError, ProvisionError
 
@@ -110,7 +111,8 @@ def require_safe(members: Sequence[Member], step: MembershipStep) -> None:
     voters = [member for member in members if member.voter]
     unhealthy = [voter.name for voter in voters if not voter.healthy]
     if not _have_quorum(voters):
-        raise _refusal(step, f"{len(voters) - len(unhealthy)} of {len(voters)} members respond, so there is no quorum")
+        responding = f"{len(voters) - len(unhealthy)} of {pluralize(len(voters), 'member')}"
+        raise _refusal(step, f"{responding} responded, so there is no quorum")
     if step.kind is StepKind.ADD and unhealthy:
         raise _refusal(step, f"etcd accepts no new member while member {', '.join(unhealthy)} is down")
     if step.kind is StepKind.ADD and (learners := [member.name for member in members if not member.voter]):
@@ -120,7 +122,7 @@ def require_safe(members: Sequence[Member], step: MembershipStep) -> None:
         healthy = sum(member.healthy for member in voters_after)
         raise _refusal(
             step,
-            f"{healthy} of {len(voters_after)} members would respond afterwards, "
+            f"{healthy} of {pluralize(len(voters_after), 'member')} would respond afterwards, "
             f"but quorum needs {len(voters_after) // 2 + 1}",
         )
 

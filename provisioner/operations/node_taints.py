@@ -73,7 +73,7 @@ async def _has_taint(client: ApiClient, node: str, *, wanted: bool) -> bool:
 
 async def _set_taint(client: ApiClient, node: str, *, wanted: bool) -> None:
     key, _, effect = CONTROL_PLANE_TAINT.partition(":")
-    while True:
+    for _ in range(20):  # after that, the step's postcondition reports the failure
         try:
             obj = await client.get(resources.NODES, node)
             others, is_tainted = _other_taints(obj)

@@ -26,7 +26,7 @@ async def clean_hosts(run: Run, wanted: Sequence[HostSpec]) -> list[ProvisionErr
     if not hosts:
         return unreachable
     async with (
-        locked_hosts(run, hosts),
+        locked_hosts(run, hosts, any_clock=True),
         start_ansible(
             "reset.yml", become_password=run.access.become_password, ssh_password=run.access.password
         ) as ansible,

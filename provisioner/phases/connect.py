@@ -7,9 +7,10 @@ from collections.abc import AsyncIterator, Sequence
 from cluster.clock import monotonic
 from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError, ProvisionError
-from provisioner.execution.fan_out import failures_in, for_each
+from provisioner.execution.fan_out import failures_in, for_each, raise_together
 from provisioner.facts.ownership import require_own_host
 from provisioner.first_boot_keys import replace_keys_before_installing
+from provisioner.operations import clock
 from provisioner.run import Run
 from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.reconnecting import ReconnectingTransport
@@ -85,6 +86,20 @@ async def _connect_when_booted(run: Run, host: HostSpec) -> SshTransport:
         raise last from None
 
 
+async def skewed_hosts(run: Run, hosts: Sequence[HostSpec]) -> list[ProvisionError]:
+    """Return an error for each of these connected hosts whose clock differs too much from this machine's."""
+    if clock.CHECK_ID in run.skipped_checks:
+        return []
+    skews = await for_each(hosts, lambda host: clock.read_clock_skew(run.transport(host)))
+    return [clock.skew_error(name, seconds) for name, seconds in skews.items() if clock.is_skewed(seconds)]
+
+
+async def require_matching_clocks(run: Run, hosts: Sequence[HostSpec]) -> None:
+    """Raise the errors of `skewed_hosts`. Locking a host does this, so only a change before the lock needs it."""
+    if failures := await skewed_hosts(run, hosts):
+        raise_together(failures, len(hosts))
+
+
 class HostLocks:
     """Locks that keep other operators from changing hosts during the block. Losing a connection releases its lock."""
 
@@ -99,11 +114,13 @@ class HostLocks:
         for name in list(self._held):
             await self._held.pop(name).aclose()
 
-    async def take(self, hosts: Sequence[HostSpec]) -> None:
+    async def take(self, hosts: Sequence[HostSpec], *, any_clock: bool = False) -> None:
         """
-        Lock these hosts. Raises LockedError; locks that were already acquired are kept until the block exits.
+        Lock these hosts and check the preconditions of every change: their ownership and their clocks.
 
         Every command locks a host before it sends secrets, so this is where keys from user data are replaced.
+        `any_clock` is for stopping and uninstalling, which do not depend on the time. Raises LockedError or
+        HostUnfitError; locks that were already acquired are kept until the block exits.
         """
         for host in hosts:
             held = contextlib.AsyncExitStack()
@@ -112,6 +129,8 @@ class HostLocks:
         # Another operator may have installed a cluster on these hosts since they were connected.
         run = self._run
         await asyncio.gather(*(require_own_host(run.transport(host), run.home, run.skipped_checks) for host in hosts))
+        if not any_clock:
+            await require_matching_clocks(run, hosts)
         await replace_keys_before_installing(run, hosts)
 
     async def let_go(self, host: HostSpec) -> None:
@@ -119,10 +138,10 @@ class HostLocks:
 
 
 @contextlib.asynccontextmanager
-async def locked_hosts(run: Run, hosts: Sequence[HostSpec] = ()) -> AsyncIterator[None]:
-    """Lock these hosts, by default all, during the block. Raises LockedError."""
+async def locked_hosts(run: Run, hosts: Sequence[HostSpec] = (), *, any_clock: bool = False) -> AsyncIterator[None]:
+    """Lock these hosts, by default all, during the block. See `HostLocks.take`."""
     async with HostLocks(run) as locks:
-        await locks.take(hosts or run.spec.hosts)
+        await locks.take(hosts or run.spec.hosts, any_clock=any_clock)
         yield
 
 

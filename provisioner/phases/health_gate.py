@@ -1,10 +1,14 @@
-"""The health gate between hosts in a rolling change: wait until a host's services are serving again."""
+"""The health gate of a rolling change: what fails before it, and whether a host is serving again after it."""
+
+import asyncio
+from enum import StrEnum
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec, PodNetwork, Role
 from provisioner.errors import ProvisionError
+from provisioner.execution.fan_out import for_each
 from provisioner.operations import etcd, federation_probe, smoke
 from provisioner.operations.api_probe import operator_tls, wait_ready
 from provisioner.phases.join_nodes import not_ready
@@ -12,27 +16,78 @@ from provisioner.polling import still_pending
 from provisioner.run import Run
 
 READY_TIMEOUT = 60.0  # seconds
+BASELINE_TIMEOUT = 20.0  # seconds for which a check must fail before a change, so that a slow response does not count
+
+
+class Check(StrEnum):
+    """The checks of the health gate, in the order in which they run."""
+
+    ETCD = "the etcd member"
+    API = "the API server"
+    FEDERATION = "the federation's services"
+    NODE = "the Node"
+    POD = "a test Pod"
+
+
+def checks_of(host: HostSpec) -> list[Check]:
+    applies = {
+        Check.ETCD: host.has(Role.ETCD),
+        Check.API: host.serves_api,
+        Check.FEDERATION: host.has(Role.FEDERATION),
+        Check.NODE: host.has(Role.NODE),
+        Check.POD: host.has(Role.NODE),
+    }
+    return [check for check in Check if applies[check]]
 
 
 async def wait_serving(run: Run, client: ApiClient, host: HostSpec) -> None:
-    """
-    Wait until the host's services are healthy, depending on its roles.
+    """Wait until the host passes the checks of its roles. Raises ProvisionError if one times out."""
+    for check in checks_of(host):
+        await wait_passing(run, client, host, check)
 
-    Checks the etcd member, the apiserver, the Node with a smoke test Pod, and a federation's controller manager and
-    name server.
 
-    Raises:
-        ProvisionError: A check timed out.
-    """
-    if host.has(Role.ETCD):
+async def wait_passing(run: Run, client: ApiClient, host: HostSpec, check: Check) -> None:
+    """Wait until the host passes one check. Raises ProvisionError if it times out."""
+    if check is Check.ETCD:
         await etcd.wait_healthy(run.transport(host))
-    await wait_api(run, host)
-    if host.has(Role.FEDERATION):
+    elif check is Check.API:
+        await wait_api(run, host)
+    elif check is Check.FEDERATION:
         await _wait_federation(run, host)
-    if host.has(Role.NODE):
+    elif check is Check.NODE:
         await _wait_node(run, client, host)
-        if not await _awaits_cni_plugin(run, client, host):
-            await smoke.run_pod(client, host.name)
+    elif not await _awaits_cni_plugin(run, client, host):
+        await smoke.run_pod(client, host.name)
+
+
+async def failing_checks(run: Run, client: ApiClient, host: HostSpec) -> set[Check]:
+    """Return the checks that the host fails before a change. Read-only: the Node's check stands for the test Pod."""
+    failing: set[Check] = set()
+    for check in checks_of(host):
+        try:
+            if check is not Check.POD:
+                async with asyncio.timeout(BASELINE_TIMEOUT):
+                    await wait_passing(run, client, host, check)
+        except TimeoutError:
+            failing |= {check, Check.POD} if check is Check.NODE else {check}
+    return failing
+
+
+async def read_alarms(run: Run) -> set[str]:
+    """Return the alarms that the connected members report. Each member knows those of all."""
+    members = [host for host in run.spec.with_role(Role.ETCD) if host.name in run.transports]
+    reported = await for_each(members, lambda host: etcd.alarms(run.transport(host)))
+    return {alarm for alarms in reported.values() for alarm in alarms}
+
+
+async def require_no_alarm(run: Run) -> None:
+    """Raise ProvisionError if etcd rejects writes, so that a change does not fail halfway through."""
+    if alarms := await read_alarms(run):
+        raise ProvisionError(
+            "etcd does not accept writes",
+            why=f"it has raised the {' and '.join(sorted(alarms))} alarm",
+            next_step=f"Run `{run.home.command('etcd repair')}` first.",
+        )
 
 
 async def _awaits_cni_plugin(run: Run, client: ApiClient, host: HostSpec) -> bool:

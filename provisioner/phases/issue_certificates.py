@@ -6,6 +6,7 @@ The CAs and the operator's certificate are in the cluster's `pki/`, and each hos
 themselves, so the certificate in use is checked, not the one originally sent.
 """
 
+import contextlib
 import datetime as dt
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from cluster.pki.authority import Authority, PkiError, load_authority, make_auth
 from cluster.pki.catalogue import AuthorityEntry, CertificateEntry, ClusterFacts
 from cluster.pki.inspect import needs_renewal
 from cluster.pki.issue import issue_key_pair
+from cluster.pki.validity import read_validity
 from cluster.process.atomic_file import write_atomically
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.errors import ProvisionError
@@ -54,8 +56,12 @@ def hosts_with_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> s
     return {host.name for host in spec.hosts} - incomplete
 
 
-def issue_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
-    """Write all pending files and return the number of leaf certificates issued. Blocks for about 1 ms each."""
+def issue_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime, *, renew_all: bool = False) -> int:
+    """
+    Write all pending files and return the number of leaf certificates issued. Blocks for about 1 ms each.
+
+    With `renew_all`, every leaf is reissued. The old ones stay valid, so no host is locked out meanwhile.
+    """
     pki.mkdir(parents=True, exist_ok=True)
     pki.chmod(0o700)
     authorities = {entry.name: _ensure_authority(entry, spec, pki, now) for entry in catalogue.AUTHORITIES}
@@ -66,7 +72,7 @@ def issue_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
         write_atomically(pki / encryption_config.FILE, encryption_config.make_encryption_config(), mode=0o600)
     issued = 0
     for entry, host, stem in _leaves(spec, pki):
-        if not _reason(spec, entry, host, stem, pki, now):
+        if not renew_all and not _reason(spec, entry, host, stem, pki, now):
             continue
         content = entry.content(_facts(host), _cluster_facts(spec))
         try:
@@ -138,7 +144,12 @@ def _reason(
         return "missing"
     wanted = entry.content(_facts(host), _cluster_facts(spec))
     shown = in_use(certificate, _host_folder(pki, host) if host else pki)
-    return needs_renewal(shown, wanted, signer, now=now) if shown else "the existing certificate does not match its key"
+    if not shown:
+        return "the existing certificate does not match its key"
+    with contextlib.suppress(ValueError):  # `needs_renewal` reports a corrupt certificate that is in use
+        if now < read_validity(stored := certificate.read_bytes()).not_before:
+            shown = stored  # it was issued with a wrong clock, and the next run would install it
+    return needs_renewal(shown, wanted, signer, now=now)
 
 
 def signer_pem(pki: Path, entry: AuthorityEntry) -> bytes:

@@ -7,6 +7,7 @@ import dataclasses
 from collections.abc import Sequence
 
 from cluster import settings
+from cluster.wording import are
 from inventory.model import HostSpec, Role
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
@@ -77,13 +78,13 @@ async def restart_member(run: Run, host: HostSpec) -> None:
     """Restart a member, provided that the others keep quorum without it."""
     members = run.spec.with_role(Role.ETCD)
     others = [other for other in members if other is not host]
-    health = await for_each(others, lambda other: etcd.is_healthy(run.transport(other)))
+    health = await for_each(others, lambda other: etcd.is_in_quorum(run.transport(other)))
     alive = sum(health.values())
     if others and alive < len(members) // 2 + 1:
         raise ProvisionError(
             "cannot restart etcd on this host",
             host=host.name,
-            why=f"{alive} of the {len(others)} other members are healthy, {len(members) // 2 + 1} are needed",
+            why=f"{alive} of the other members {are(alive)} healthy, but it takes {len(members) // 2 + 1} for a quorum",
             next_step="Restore the other members first (see `provision status`), then run again.",
         )
     run.progress.line("restart etcd", host.name)

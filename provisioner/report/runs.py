@@ -12,6 +12,7 @@ _ENDS: dict[str, Outcome] = {"done": "done", "failed": "failed", "held-already":
 
 _SUPERSEDES: Mapping[str, tuple[str, ...]] = {
     "etcd restore": ("etcd replace", "etcd repair"),  # a restore gives every member new data
+    "converge": ("certs rotate",),  # it installs the certificates too
 }
 """Command -> other commands that no longer need resuming once it has finished."""
 

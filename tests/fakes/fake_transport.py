@@ -1,6 +1,7 @@
 """A fake host transport that answers commands from a table. Checked by test_transport_contract."""
 
 import contextlib
+import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 
 from provisioner.state import LockedError
@@ -17,6 +18,7 @@ class FakeTransport:
         self.commands: list[list[str]] = []
         self.answers: dict[str, Answer] = {
             "cat": lambda argv, stdin: CommandResult(0, stdin.decode(), ""),
+            "date": lambda argv, stdin: CommandResult(0, f"{int(time.time())}\n", ""),
             "false": lambda argv, stdin: CommandResult(1, "", ""),
             "id": lambda argv, stdin: CommandResult(0, "0\n", ""),
         }

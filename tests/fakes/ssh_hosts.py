@@ -67,6 +67,8 @@ class StubHost:
     async def _run(self, argv: Sequence[str], given: bytes) -> tuple[int, str]:
         if argv[:2] == ["python3", "-I"]:
             return 0, json.dumps(await self._script(given, argv[3:]))
+        if argv[0] == "date":
+            return 0, f"{int(time.time())}\n"
         if argv[0] == "true" or ownership.SCRIPT in argv:
             return 0, ""
         return 127, ""

@@ -17,7 +17,7 @@ from cluster.client import progress
 from cluster.client.health_server import HealthServer, server_context, serving
 from cluster.machinery.status_errors import ServiceUnavailable
 from provisioner.actions.status.controllers import read_stuck_controllers
-from provisioner.actions.status.read import ClusterStatus, HostStatus
+from provisioner.actions.status.model import ClusterStatus, HostStatus
 from provisioner.actions.status.text import status_lines
 from tests.integration.conftest import server_options
 from tests.ports import free_ports

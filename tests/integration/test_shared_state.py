@@ -18,6 +18,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from provisioner.actions.describe import describe_record
+from provisioner.actions.status.read import read_lock_holder
 from provisioner.actions.team_state import locked_state, refresh_state
 from provisioner.cli import provision
 from provisioner.errors import ProvisionError
@@ -139,6 +140,16 @@ def test_export_is_encrypted_and_imports_with_the_right_passphrase_only(
     passphrase.write_text("short\n")
     assert "the passphrase is wrong" in call(second, "import", str(file)).output
     assert "too short" in call(first, "export", "prod", str(file)).output
+
+
+@pytest.mark.usefixtures("location")
+def test_status_names_the_colleague_who_holds_the_lock(first: ClusterHome, second: ClusterHome) -> None:
+    kill_a_run(first)
+
+    holder, lock_id = read_lock_holder(second, print)
+
+    assert (", process " in holder, lock_id) == (True, read_link(first).lock_id)
+    assert read_lock_holder(first, print) == ("", ""), "its own run was killed, so that one is interrupted"
 
 
 def test_local_machines_cannot_be_exported(first: ClusterHome, tmp_path: pathlib.Path) -> None:

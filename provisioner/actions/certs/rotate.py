@@ -1,8 +1,8 @@
 """
-`provision certs status` and `certs rotate --due`: read the hosts' certificates and renew those that are due.
+`provision certs status` and `certs rotate`: read the hosts' certificates and renew them. No service restarts.
 
-Designed for a timer: an unreachable host does not block the others, no service restarts, and nothing is written unless
-a certificate is due, even if the hosts have drifted in other ways.
+`--due` is designed for a timer: an unreachable host does not block the others, and nothing is written unless a
+certificate is due, even if the hosts have drifted in other ways.
 """
 
 import asyncio
@@ -10,15 +10,20 @@ from collections.abc import Sequence
 
 from cluster.clock import utc_now
 from inventory.model import HostSpec
+from provisioner.actions.action_log import log_actions
+from provisioner.actions.certs.status import require_valid_authorities
 from provisioner.actions.kubeconfig_files import refresh_kubeconfig
-from provisioner.actions.write_files import write_files
+from provisioner.actions.write_files import are_written, write_files
 from provisioner.errors import HostUnreachableError, ProvisionError
+from provisioner.execution.actions import Action, ActionPlan, chain
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.fan_out import failures_in, raise_together
+from provisioner.execution.ledger import Ledger, read_entries
 from provisioner.facts.ownership import raise_if_foreign
-from provisioner.phase_titles import INSTALL_FILES
-from provisioner.phases.connect import connect_hosts, locked_hosts
+from provisioner.phases.connect import connect_hosts, locked_hosts, skewed_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates, pending_certificates
+from provisioner.report.runs import open_runs, runs_in
 from provisioner.run import Run
 
 CONNECT_TIMEOUT = 30.0
@@ -40,34 +45,54 @@ async def read_host_certificates(run: Run) -> list[ProvisionError]:
     return failures
 
 
-async def renew_due(run: Run) -> int:
+async def renew_certificates(run: Run, *, only_due: bool) -> int:
     """
-    Renew the certificates that are due, install them, and return their number.
+    Renew certificates, install them, and return their number. The caller holds the cluster lock.
 
-    The caller holds the cluster lock. If a certificate is due on an unreachable host, raises ProvisionError after
-    updating all other hosts.
+    Raises ProvisionError before any change if a check fails. With `only_due`, hosts that are unreachable or have a
+    wrong clock are left out, and their errors are raised at the end if a certificate is due on them.
     """
-    failures = await read_host_certificates(run)
+    pki, failures = run.home.pki, await read_host_certificates(run)
     raise_if_foreign(failures)
-    now = utc_now()
-    if not pending_certificates(run.spec, run.home.pki, now):
-        return 0
     reachable = _reachable_hosts(run)
-    if not reachable:
+    skewed = await skewed_hosts(run, reachable)
+    failures += skewed
+    # Unless most hosts agree with it, the wrong clock may be this machine's.
+    if (failures and not only_due) or (skewed and 2 * len(skewed) >= len(reachable)):
         raise_together(failures, len(run.spec.hosts))
-    served = run.narrowed(reachable)
-    fresh = hosts_with_certificates(served.spec, run.home.pki, now)
-    incomplete = [host for host in served.spec.hosts if host.name not in fresh]
-    async with locked_hosts(run, reachable):
-        with run.progress.phase("Issue certificates"):
-            issued = await asyncio.to_thread(issue_certificates, served.spec, run.home.pki, now)
-        if incomplete:
-            with run.progress.phase(INSTALL_FILES):
-                await write_files(run, incomplete)
-    refresh_kubeconfig(run)
-    if failures and pending_certificates(run.spec, run.home.pki, now):
+    now, ledger = utc_now(), Ledger(run.home.ledger, "certs rotate")
+    resumes = ledger.verb in open_runs(runs_in(read_entries(ledger.path)))
+    if only_due and not resumes and not pending_certificates(run.spec, pki, now):
+        return 0
+    require_valid_authorities(run.home, now)
+    served = run.narrowed(host for host in reachable if all(host.name != error.host for error in skewed))
+    if not served.spec.hosts:
         raise_together(failures, len(run.spec.hosts))
-    return issued
+    fresh = hosts_with_certificates(served.spec, pki, now) if only_due and not resumes else set()
+    outdated = [host for host in served.spec.hosts if host.name not in fresh and run.facts_of(host).release]
+    issued = None
+
+    async def issue() -> None:
+        nonlocal issued
+        issued = await asyncio.to_thread(issue_certificates, served.spec, pki, now, renew_all=not only_due)
+        refresh_kubeconfig(run)
+
+    async def is_issued() -> bool:
+        return issued is not None
+
+    async def are_installed() -> bool:
+        await gather_facts(run, outdated)
+        return are_written(run, outdated)
+
+    actions = [Action("issue", "issue certificates"), Action("files", "install the certificates")]
+    steps = {"issue": Step(issue, is_issued), "files": Step(lambda: write_files(run, outdated), are_installed)}
+    async with locked_hosts(served):
+        with run.progress.phase("Renew certificates"), ledger.running("renew certificates"):
+            plan = ActionPlan(ledger.verb, run.spec.name, chain(actions))
+            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
+    if failures and pending_certificates(run.spec, pki, now):
+        raise_together(failures, len(run.spec.hosts))
+    return issued or 0
 
 
 def _reachable_hosts(run: Run) -> Sequence[HostSpec]:

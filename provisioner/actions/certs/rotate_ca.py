@@ -8,12 +8,9 @@ peer does not trust yet. Services reload the files themselves; only etcd restart
 
 import asyncio
 import contextlib
-import datetime as dt
 from collections.abc import Awaitable, Callable
 
 from cluster.clock import utc_now
-from cluster.pki import catalogue
-from cluster.pki.inspect import inspect_certificate
 from cluster.pki.service_account_key import PUBLIC_FILE, key_ids
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
@@ -43,18 +40,13 @@ from provisioner.phases.ca_generations import (
 )
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
+from provisioner.phases.health_gate import require_no_alarm
 from provisioner.phases.issue_certificates import issue_certificates, pending_certificates
 from provisioner.phases.start_etcd import restart_member
 from provisioner.run import Run
 
 RESTART_TIMEOUT = 30.0
 """Seconds to wait until every member runs with its new files."""
-
-
-def authorities_have_expired(run: Run, now: dt.datetime) -> bool:
-    """Return whether a current CA has expired, in which case all TLS connections fail."""
-    files = (run.home.pki / f"{entry.path}.crt" for entry in catalogue.AUTHORITIES)
-    return any(inspect_certificate(file.read_bytes()).not_after <= now for file in files if file.exists())
 
 
 async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool, dead: bool) -> ActionPlan:
@@ -65,7 +57,7 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
         run: A run on the existing cluster.
         stages: From `stages_ahead` or `stage_before`.
         back: Whether this is a rollback.
-        dead: Whether a CA has expired.
+        dead: Whether a CA has expired or is not yet valid, in which case all TLS connections fail.
 
     Raises:
         ProvisionError: A gate failed. The cluster stays at that stage and can continue or roll back.
@@ -76,6 +68,8 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run):
         await gather_facts(run, run.spec.hosts)
+        if not dead:
+            await require_no_alarm(run)
         new_rotation = not back and starts_new_rotation(progress, stages)
         await asyncio.to_thread(begin, run.spec, run.home.pki, utc_now(), new_rotation=new_rotation)
         work = _CaRotationSteps(run, back=back, dead=dead)

@@ -1,4 +1,4 @@
-"""`provision certs status` and `certs rotate`: list certificates with their expiry, and mark leaves for renewal."""
+"""`provision certs status`: list certificates with their expiry, and find those that are not valid."""
 
 import dataclasses
 import datetime as dt
@@ -14,13 +14,14 @@ from cluster.pki.inspect import CertificateInfo, inspect_certificate
 from cluster.pki.issue import LEAF_LIFETIME
 from inventory.model import ClusterSpec
 from provisioner.errors import ProvisionError
-from provisioner.phases.issue_certificates import leaf_files, pending_certificates, signer_pem
+from provisioner.phases.issue_certificates import leaf_files, signer_pem
 from provisioner.phases.served_certificates import in_use
 from provisioner.state import ClusterHome
 
 SOON = 14.0  # days; certificates that expire sooner get a warning
 SOON_EXIT_CODE = 5
-"""Exit code of `certs status` if a certificate expires within SOON days. An expired one gives 1."""
+"""Exit code of `certs status` if a certificate expires within SOON days. An invalid one gives 1."""
+NOT_YET_VALID = "not yet valid"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,16 +35,17 @@ class CertificateStatus:
     """None if the certificate is missing or unreadable."""
     due: bool
     """
-    Less than a third of its lifetime is left, so the next run renews it. For a CA: it expires before a new leaf would.
+    It is invalid or has less than a third of its lifetime left, so the next run renews it. For a CA: it is invalid or
+    expires before a new leaf would.
     """
     why: str = ""
     renewal: str = ""
     """How it is renewed: `host`, `request` (the node submits a CSR) or `operator`. Empty for CAs."""
 
     @property
-    def has_expired(self) -> bool:
-        """Whether the certificate is expired, missing or corrupt."""
-        return self.days_left is None or self.days_left < 0
+    def is_invalid(self) -> bool:
+        """Whether the certificate is expired, not yet valid, missing or corrupt."""
+        return self.days_left is None or self.days_left < 0 or self.why == NOT_YET_VALID
 
     @property
     def expires_soon(self) -> bool:
@@ -71,8 +73,9 @@ def _authority(entry: AuthorityEntry, pki: Path, now: dt.datetime) -> list[Certi
     for certificate in sorted(bundle, key=lambda candidate: candidate.serial_number != signer):
         signs = certificate.serial_number == signer
         left = (certificate.not_valid_after_utc - now).total_seconds() / 86400
-        due = signs and left < LEAF_LIFETIME.days
-        statuses.append(CertificateStatus(entry.name if signs else f"{entry.name}, trusted too", "", left, due))
+        why = NOT_YET_VALID if now < certificate.not_valid_before_utc else ""
+        due = signs and (left < LEAF_LIFETIME.days or bool(why))
+        statuses.append(CertificateStatus(entry.name if signs else f"{entry.name}, trusted too", "", left, due, why))
     return statuses
 
 
@@ -86,6 +89,8 @@ def _status(
     except (PkiError, OSError) as error:
         return CertificateStatus(name, host, None, True, str(error))
     left = info.days_left(now)
+    if now < info.not_before:
+        return CertificateStatus(name, host, left, True, NOT_YET_VALID)
     return CertificateStatus(name, host, left, left < (least or _renewal_days(info)))
 
 
@@ -93,48 +98,34 @@ def _renewal_days(info: CertificateInfo) -> float:
     return (info.not_after - info.validity.due_at).total_seconds() / 86400
 
 
-def pending_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
-    """Return the number of leaf certificates that the next run would issue."""
-    return sum(text.startswith("issue ") for text in pending_certificates(spec, pki, now))
+def invalid_authorities(pki: Path, now: dt.datetime) -> list[CertificateStatus]:
+    """Return the existing CAs that cannot sign a usable certificate."""
+    signers = (
+        _authority(entry, pki, now)[0] for entry in catalogue.AUTHORITIES if (pki / f"{entry.path}.crt").exists()
+    )
+    return [status for status in signers if status.is_invalid]
 
 
-def discard_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
-    """
-    Delete the local copy of every leaf certificate so that the next run reissues it, and return their number.
-
-    CAs and shared keys are kept. The old certificates remain valid until they expire, so no host is locked out during
-    the rollout. If a CA has expired, raises ProvisionError and deletes nothing.
-    """
-    ended = [
-        status.name
-        for entry in catalogue.AUTHORITIES
-        if (pki / f"{entry.path}.crt").exists()
-        for status in _authority(entry, pki, now)[:1]
-        if status.has_expired
-    ]
-    if ended:
+def require_valid_authorities(home: ClusterHome, now: dt.datetime) -> None:
+    """Raise ProvisionError if a CA has expired or is not yet valid."""
+    if invalid := invalid_authorities(home.pki, now):
+        problem = "is not yet valid" if invalid[0].why == NOT_YET_VALID else "has expired"
         raise ProvisionError(
             "no certificate can be issued",
-            why=f"CA {', '.join(ended)} has expired",
-            next_step=f"Replace the CAs with `provision certs rotate-ca {spec.name}`; this requires only SSH, "
-            f"not the API.",
+            why=f"CA {', '.join(status.name for status in invalid)} {problem}",
+            next_step=f"Replace the CAs with `{home.command('certs rotate-ca')}`; this requires only SSH, not the API.",
         )
-    count = 0
-    for _, _, path in leaf_files(spec, pki):
-        if path.exists():
-            path.unlink()
-            count += 1
-    return count
 
 
 def advice(statuses: list[CertificateStatus], home: ClusterHome) -> str:
     """Return advice for certificates that have expired or expire soon, or "" if there are none. Pure."""
-    if not any(status.has_expired or status.expires_soon or status.due for status in statuses):
+    if not any(status.is_invalid or status.expires_soon or status.due for status in statuses):
         return ""
     authorities = {entry.name for entry in catalogue.AUTHORITIES}
+    clock = "Check this machine's clock first. " if any(status.why == NOT_YET_VALID for status in statuses) else ""
     if any(status.name in authorities and status.due for status in statuses):
-        return f"Replace the CAs with `{home.command('certs rotate-ca')}`; this requires only SSH, not the API."
-    return f"Renew them with `{home.command('certs rotate --due')}`; this requires only SSH, not the API."
+        return f"{clock}Replace the CAs with `{home.command('certs rotate-ca')}`; this requires only SSH, not the API."
+    return f"{clock}Renew them with `{home.command('certs rotate --due')}`; this requires only SSH, not the API."
 
 
 def lines(statuses: list[CertificateStatus]) -> list[str]:
@@ -143,7 +134,7 @@ def lines(statuses: list[CertificateStatus]) -> list[str]:
     for status in statuses:
         left = f"{status.days_left:.0f}" if status.days_left is not None else "-"
         remark = status.why or (
-            "expired" if status.has_expired else "expires soon" if status.expires_soon else "due" if status.due else ""
+            "expired" if status.is_invalid else "expires soon" if status.expires_soon else "due" if status.due else ""
         )
         rows.append((status.name, status.host or "-", left, remark))
     widths = [max(len(row[column]) for row in rows) for column in range(3)]

@@ -127,6 +127,15 @@ async def apply_cluster(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
     return changes
 
 
+async def install_hosts(run: Run) -> None:
+    """Create the machines and install the release and the files, but start no service. The caller holds the lock."""
+    observed, bundle = await observe(run)
+    ledger = Ledger(run.home.ledger, "converge")
+    with ledger.running(f"install {run.spec.name}"):
+        logged = dataclasses.replace(run, progress=LoggedPhases(run.progress, ledger))
+        await _apply(logged, observed, bundle, None, last=Phase.CONFIGURE_HOSTS)
+
+
 async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
     """
     Observe the operator's machine, the reachable hosts and the API, and determine the release to run.
@@ -234,7 +243,10 @@ async def _observe_api(run: Run) -> list[str]:
         return nothing_yet
 
 
-async def _apply(run: Run, observed: Observed, bundle: Bundle, previous: ClusterSpec | None) -> None:
+async def _apply(
+    run: Run, observed: Observed, bundle: Bundle, previous: ClusterSpec | None, last: Phase | None = None
+) -> None:
+    phases = list(PHASES)[: list(PHASES).index(last) + 1] if last else list(PHASES)
     async with (
         expecting_files(run) if needing_files(run.spec, observed) else contextlib.nullcontext(),
         contextlib.AsyncExitStack() as locks,
@@ -245,7 +257,7 @@ async def _apply(run: Run, observed: Observed, bundle: Bundle, previous: Cluster
             if not PHASES[phase].roles or hosts_of(phase, run.spec):
                 await work[phase]()
 
-        await in_order({phase: row.after for phase, row in PHASES.items()}, do)
+        await in_order({phase: PHASES[phase].after for phase in phases}, do)
 
 
 class _Applying:
@@ -299,7 +311,7 @@ class _Applying:
         await self._locks.enter_async_context(locked_hosts(self._run))
         with self._run.progress.phase(Phase.CHECK_HOSTS):
             await gather_facts(self._run, [h for h in self._run.spec.hosts if h.name not in self._run.facts])
-            await _check_hosts(self._run)
+            await check_hosts(self._run)
 
     def _refreshed_state(self) -> Observed:
         """Return the observed state, updated with the facts of new hosts and the newly issued certificates."""
@@ -328,7 +340,7 @@ async def _create_machines(run: Run) -> None:
     await connect_hosts(run, run.spec.hosts, booting=True)
 
 
-async def _check_hosts(run: Run) -> None:
+async def check_hosts(run: Run) -> None:
     """Run the full preflight on new static hosts. Machines that Hanse created need only basic validation."""
     new = any(not run.facts_of(host).files_hash for host in run.spec.hosts)
     if run.spec.provider.makes_machines or not new:

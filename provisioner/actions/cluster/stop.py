@@ -21,7 +21,7 @@ async def stop_services(run: Run) -> list[str]:
     hosts = [host for host in run.spec.hosts if machines[host.name] is MachineState.RUNNING]
     with run.progress.phase("Stop the services"):
         await connect_hosts(run, hosts, booting=False)
-        async with locked_hosts(run, hosts):
+        async with locked_hosts(run, hosts, any_clock=True):
             await gather_facts(run, hosts)
 
             async def stop(host: HostSpec) -> list[str]:

@@ -14,7 +14,7 @@ from provisioner.actions.etcd.restore import check_snapshot, highest_revision
 from provisioner.errors import ProvisionError
 from provisioner.facts.host_facts import FEDERATION_UNITS
 from provisioner.operations.units import stop_units
-from provisioner.phases.connect import connect_hosts, locked_hosts
+from provisioner.phases.connect import connect_hosts, locked_hosts, require_matching_clocks
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.run import Run
@@ -39,6 +39,7 @@ async def back_up_store(run: Run) -> Snapshot:
     """Copy the store while it is in use, verify the copy here, and encrypt it. Raises ProvisionError."""
     [host] = run.spec.hosts
     await connect_hosts(run, [host], booting=False)
+    await require_matching_clocks(run, [host])
     with tempfile.TemporaryDirectory(dir=run.home.path) as scratch:
         copy = Path(scratch, "store.db")
         revision = await _download(run.transport(host), copy)
@@ -46,6 +47,7 @@ async def back_up_store(run: Run) -> Snapshot:
         label = SnapshotLabel(run.spec.name, revision, 0, taken.isoformat(timespec="seconds"))
         partial, target = Path(scratch, "sealed"), run.home.snapshots / file_name(run.spec.name, taken, revision)
         await asyncio.to_thread(_write, partial, sealed(_chunks(copy), ensure_keys(run.home.pki), label))
+        await asyncio.to_thread(run.home.checkpoint)  # colleagues need a new key to open the snapshot
         run.home.snapshots.mkdir(mode=0o700, exist_ok=True)
         await asyncio.to_thread(partial.replace, target)
     return Snapshot(target, run.spec.name, taken, revision)

@@ -10,10 +10,8 @@ from dataclasses import dataclass
 
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, Difference
+from provisioner.operations.etcd import CORRUPT as CORRUPT, MAX_QUOTA_FRACTION, NOSPACE as NOSPACE
 
-NOSPACE, CORRUPT = "NOSPACE", "CORRUPT"
-MAX_QUOTA_FRACTION = 0.9
-"""Maximum fraction of the quota in use for disarming the alarm. Any closer to the quota, it would soon return."""
 _SPARE = 64 << 20  # free disk bytes required in addition to a second copy of the database
 
 
@@ -94,7 +92,7 @@ def require_free_space(cluster: str, members: Sequence[MemberSpace]) -> None:
             "etcd is still full",
             why=f"in use after compacting and defragmenting: {reported}",
             next_step=f"Deletes still work during the alarm. Delete unneeded objects and run this again, or raise "
-            f"`etcd: {{quota_bytes: …}}` in the inventory, run `provision cluster {cluster}`, then run this again.",
+            f"`etcd: {{quota_bytes: …}}` in the inventory and run `provision cluster {cluster} --inventory FILE`.",
         )
 
 

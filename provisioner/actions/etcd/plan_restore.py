@@ -11,7 +11,7 @@ from provisioner.execution.actions import Action, ActionPlan, Difference
 
 
 def plan_restore(
-    spec: ClusterSpec, snapshot: str, restore_id: str, *, dropped_keys: Sequence[str] = (), release: str = ""
+    spec: ClusterSpec, snapshot: str, *, dropped_keys: Sequence[str] = (), release: str = ""
 ) -> ActionPlan:
     """
     Return the restore plan.
@@ -19,12 +19,11 @@ def plan_restore(
     Args:
         spec: The cluster without the excluded hosts (`without_hosts`).
         snapshot: The snapshot's file name.
-        restore_id: The ID of this restore.
         dropped_keys: Names of retired encryption keys, which Secrets in the snapshot may still use.
         release: The digest of a release to install at the same time; empty to keep the current one.
     """
     masters, members = spec.masters, spec.with_role(Role.ETCD)
-    change = (Difference("etcd", "current data", f"{snapshot} (restore {restore_id})"),)
+    change = (Difference("etcd", "current data", snapshot),)
     sends = [Action(f"{host.name}/send", "upload and verify the snapshot", host.name) for host in members]
     restored = tuple(f"{host.name}/restore" for host in members)
     releasing = release_actions(spec, release, stopped=restored, serving="control-plane/start") if release else ()

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
+from cluster.wording import are
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import log_actions
 from provisioner.actions.etcd.plan_repair import NOSPACE, MemberSpace, plan_repair, require_free_space
@@ -127,8 +128,8 @@ class _RepairSteps:
             raise ProvisionError(
                 "cannot defragment etcd",
                 host=host.name,
-                why=f"{sum(responses)} other members respond, but {len(all_members) // 2 + 1} are needed while this "
-                f"one is unavailable",
+                why=f"{sum(responses)} of the other members {are(sum(responses))} in the quorum, but it takes "
+                f"{len(all_members) // 2 + 1} while this one is unavailable",
                 next_step="Restore the other members (see `provision etcd status`), then run this again.",
             )
         before = await etcd.state(self._run.transport(host))

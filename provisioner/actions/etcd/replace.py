@@ -84,13 +84,13 @@ async def plan_member_replacement(run: Run, name: str) -> tuple[ActionPlan, Quor
 async def replace_member(run: Run, record: ClusterRecord, plan: ActionPlan, quorum: Quorum, name: str) -> None:
     """Execute the plan. The caller holds the cluster lock. The same command resumes an interrupted run."""
     host = _member_host(run.spec, name)
-    # From now on, a member that starts without data joins the existing cluster.
-    run.home.write_record(dataclasses.replace(record, quorum_formed=True))
     run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
     reached = [other for other in run.spec.with_role(Role.ETCD) if other.name in run.transports]
     ledger = Ledger(run.home.ledger, plan.verb)
     steps = _ReplaceSteps(run, host, quorum.ids.get(name, "")).steps()
     async with locked_hosts(run, reached):
+        # From now on, a member that starts without data joins the existing cluster.
+        run.home.write_record(dataclasses.replace(record, quorum_formed=True))
         with run.progress.phase("Replace an etcd member"), ledger.running(f"replace {name}"):
             await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
 
@@ -145,7 +145,7 @@ class _ReplaceSteps:
         others = [
             other for other in self._run.spec.hosts if other is not self._host and other.name in self._run.transports
         ]
-        await take_snapshot(self._run.narrowed(others), keep=KEPT_SNAPSHOTS)
+        await take_snapshot(self._run.narrowed(others), keep=KEPT_SNAPSHOTS, despite_alarm=True)
         self._snapshot = True
 
     async def _has_snapshot(self) -> bool:

@@ -142,7 +142,6 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
     plan = plan_restore(
         run.spec,
         snapshot.name,
-        restore.id,
         dropped_keys=retired_names(run.home.pki),
         release=release.digest if release else "",
     )
@@ -151,10 +150,10 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
     hosts = [host for host in run.spec.hosts if release or host.has(Role.ETCD) or host.serves_api]
     await connect_hosts(run, hosts, booting=False)
     restore = await _with_live_revision_floor(run, restore)
-    record_restore(run.home, restore)
     steps = _RestoreSteps(run, snapshot, key, restore).steps() | (Releasing(run, release).steps() if release else {})
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, hosts):
+        record_restore(run.home, restore)
         with run.progress.phase("Restore etcd"), ledger.running(f"restore {snapshot.name}"):
             await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
     if release:
@@ -317,6 +316,9 @@ class _RestoreSteps:
             await etcd.wait_healthy(transport)
 
         await for_each(self._members, start, concurrency=len(self._members))
+        first = self._run.transport(self._members[0])
+        if etcd.NOSPACE in await etcd.alarms(first):  # it is part of the snapshot; etcd raises it again if it applies
+            await etcd.disarm(first)
 
     async def _members_healthy(self) -> bool:
         if await self._any_stopped(self._members, ("etcd",)):

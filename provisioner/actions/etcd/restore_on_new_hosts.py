@@ -1,9 +1,10 @@
 """
-`provision etcd restore-on-new-hosts`: rebuild a cluster on other hosts from a snapshot and the local state.
+`provision etcd restore-on-new-hosts`: rebuild the masters, or all hosts, from a snapshot and the local state.
 
 The CAs, the token signing and Secret encryption keys, and the inventory are in the cluster's directory under
-$HANSE_HOME; everything else is in the snapshot. The new hosts first form an empty cluster with the same CAs, which is
-then restored from the snapshot. Nodes of the lost hosts are deleted so that their Pods are re-created elsewhere.
+$HANSE_HOME; everything else is in the snapshot. No service starts on a new host before etcd has the snapshot, because
+the kubelet of a surviving worker would stop all its Pods if it saw an empty cluster. Nodes of the lost hosts are
+deleted so that their Pods are re-created elsewhere.
 """
 
 import asyncio
@@ -17,19 +18,21 @@ from typing import Any
 from cluster.api import resources
 from cluster.machinery.status_errors import NotFound
 from cluster.stored_formats import MOVE, Content
-from inventory.model import Provider, Role
+from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from provisioner.actions.action_log import admin_client
-from provisioner.actions.cluster.apply import apply_cluster
+from provisioner.actions.cluster.apply import apply_cluster, check_hosts, install_hosts
 from provisioner.actions.cluster.cloud import record_with_endpoints
 from provisioner.actions.describe import describe_record, free_subnet
-from provisioner.actions.etcd.restore import check_snapshot, restore_etcd, resume_or_start_restore, unfinished_restore
+from provisioner.actions.etcd.restore import check_snapshot, restore_etcd, resume_or_start_restore
+from provisioner.actions.immutable_fields import reject_immutable_changes
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
 from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.fan_out import for_each
+from provisioner.machines.base import MachineState
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.units import restart_units
-from provisioner.phases.connect import connect_hosts
-from provisioner.phases.join_nodes import delete_replaced_nodes, wait_nodes_ready
+from provisioner.phases.configure_hosts import forget_configured
+from provisioner.phases.gather_facts import find_releases
 from provisioner.phases.require_dead import login_responses
 from provisioner.progress import Progress
 from provisioner.run import Run
@@ -50,10 +53,17 @@ class Move:
 
 
 def planned_move(
-    home: ClusterHome, record: ClusterRecord, inventory: Path | InventoryFile | None, snapshot: Path
+    home: ClusterHome,
+    record: ClusterRecord,
+    inventory: Path | InventoryFile | None,
+    snapshot: Path,
+    *,
+    keeps_workers: bool = False,
 ) -> Move:
     """
     Return the move. Changes nothing. The same command returns the same move until it is finished.
+
+    With `keeps_workers`, machines that Hanse created stay in their network, and only the masters are re-created.
 
     Raises:
         InventoryError: The options do not match the cluster.
@@ -82,6 +92,8 @@ def planned_move(
             roles={},
             quorum_formed=False,
         )
+    elif keeps_workers:
+        after = dataclasses.replace(record, quorum_formed=False)
     elif record.cloud is not None:
         cloud = dataclasses.replace(record.cloud, addresses={}, generation=record.cloud.generation + 1)
         after = dataclasses.replace(record, cloud=cloud, quorum_formed=False)
@@ -91,15 +103,39 @@ def planned_move(
     return Move(record, after, snapshot.name, begun=False)
 
 
+def has_running_workers(run: Run) -> bool:
+    """Return whether a worker's machine that Hanse created is running."""
+    workers = [host for host in run.spec.hosts if _is_worker(host)] if run.spec.provider.makes_machines else []
+    return bool(workers) and MachineState.RUNNING in run.provider.observe(workers).values()
+
+
+def kept_workers(home: ClusterHome, move: Move) -> list[HostSpec]:
+    """Return the old workers that stay workers, with the same name on the same machine."""
+    before, after = describe_record(home, move.before), describe_record(home, move.after)
+    if before.provider.makes_machines and _place(move.before) != _place(move.after):
+        return []
+    staying = {(host.name, host.address) for host in after.hosts if _is_worker(host)}
+    return [host for host in before.hosts if _is_worker(host) and (host.name, host.address) in staying]
+
+
+def _without(spec: ClusterSpec, kept: Sequence[HostSpec]) -> list[HostSpec]:
+    names = {host.name for host in kept}
+    return [host for host in spec.hosts if host.name not in names]
+
+
+def _is_worker(host: HostSpec) -> bool:
+    return not host.has(Role.ETCD) and not host.serves_api
+
+
 def begun_with(home: ClusterHome) -> str:
     """Return the snapshot file name of an unfinished move, or "" if there is none."""
     note = _read_note(home)
     return str(note["snapshot"]) if note else ""
 
 
-async def require_old_hosts_down(old: Run) -> None:
+async def require_old_hosts_down(old: Run, kept: Sequence[HostSpec] = ()) -> None:
     """
-    Raise InventoryError if an old apiserver still serves or an old host responds.
+    Raise InventoryError if an old apiserver still serves or an old host that is not `kept` responds.
 
     Otherwise there would be two copies of the cluster, or unexamined data on the old hosts would be lost.
     """
@@ -115,13 +151,37 @@ async def require_old_hosts_down(old: Run) -> None:
             )  # fmt: skip
     responses: dict[str, str] = {}
     with contextlib.suppress(HostUnreachableError):  # the route to the hosts may be lost too
-        responses = await login_responses(old, old.spec.hosts)
+        responses = await login_responses(old, _without(old.spec, kept))
     if alive := [f"{name}: {message}" for name, message in responses.items() if message]:
-        raise InventoryError(
-            f"not every host of {old.spec.name} is lost", why="; ".join(alive),
-            next_step=f"`provision etcd collect {old.spec.name}` copies their snapshots to this machine, and "
-f"`provision etcd restore` recovers the cluster on them. To replace them, shut them down permanently first.",
-        )  # fmt: skip
+        if all(_is_worker(host) for host in old.spec.hosts if responses.get(host.name)):
+            next_step = (
+                "To keep a worker with its Pods and volumes, list it in the new inventory as a worker with the same "
+                "name and address. Otherwise shut it down permanently first."
+            )
+        else:
+            next_step = (
+                f"`provision etcd collect {old.spec.name}` copies the masters' snapshots to this machine, and "
+                "`provision etcd restore` recovers the cluster on them. To replace them, shut them down permanently "
+                "first."
+            )
+        raise InventoryError(f"not every host of {old.spec.name} is lost", why="; ".join(alive), next_step=next_step)
+
+
+async def check_new_hosts(new: Run, old: ClusterSpec, kept: Sequence[HostSpec]) -> None:
+    """Check the hosts and the settings of a new inventory before the record changes. Raises ProvisionError."""
+    by_name = {host.name: host for host in kept}
+    same_hosts = dataclasses.replace(old, hosts=tuple(by_name.get(host.name, host) for host in new.spec.hosts))
+    reject_immutable_changes(new.home, same_hosts, new.spec)
+    with new.progress.phase("Check the new hosts"):
+        await find_releases(new)
+        await check_hosts(new)
+
+
+def consequences(old: ClusterSpec, kept: Sequence[HostSpec], snapshot: Path) -> str:
+    """Say what the move loses."""
+    lost = ", ".join(host.name for host in _without(old, kept))
+    fate = f"deletes the machines {lost} with their data" if old.provider.makes_machines else f"gives up {lost}"
+    return f"This {fate}. Everything written after {snapshot.name} is lost."
 
 
 def note_move(home: ClusterHome, move: Move, inventory: Path | InventoryFile | None) -> None:
@@ -137,23 +197,37 @@ def note_move(home: ClusterHome, move: Move, inventory: Path | InventoryFile | N
 
 
 async def leave_old_hosts(old: Run, move: Move, inventory: Path | InventoryFile | None) -> None:
-    """Switch the record to the new hosts. Machines that Hanse created are deleted; other hosts are treated as lost."""
-    home = old.home
+    """
+    Switch the record to the new hosts. Except for kept workers, machines that Hanse created are deleted.
+
+    The record still says that etcd has been bootstrapped, so that no other command starts an empty cluster.
+    """
+    home, kept = old.home, kept_workers(old.home, move)
+    if _place(move.before) == _place(move.after):
+        # The record cannot show whether the old masters are gone, so the move begins when they are.
+        if not move.begun:
+            await _remove_hosts(old, move, kept)
+            note_move(home, move, inventory)
+        return
     if not move.begun:
         note_move(home, move, inventory)
     now = home.read_record()
-    if now is not None and _place(now) == _place(move.after):
-        return  # an earlier run did this, and the new hosts may already have a quorum
-    if move.before.cloud is not None:
+    if now is None or _place(now) != _place(move.after):
+        await _remove_hosts(old, move, kept)
+        home.write_record(dataclasses.replace(move.after, quorum_formed=True))
+
+
+async def _remove_hosts(old: Run, move: Move, kept: Sequence[HostSpec]) -> None:
+    lost = _without(old.spec, kept)
+    if old.spec.provider.makes_machines:
         with old.progress.phase("Remove the old machines"):
-            await old.provider.remove(old.spec.hosts, old.progress.line)
-    elif Provider(move.before.provider).is_local:
-        with old.progress.phase("Remove the old machines"):
-            await old.provider.destroy(old.progress.line)
-    (home.path / "laid_down.json").unlink(missing_ok=True)
-    for host in old.spec.hosts:
-        await asyncio.to_thread(home.forget_host, host.name)
-    home.write_record(move.after)
+            if kept or move.before.cloud is not None:
+                await old.provider.remove(lost, old.progress.line)
+            else:
+                await old.provider.destroy(old.progress.line)
+    for host in lost:
+        forget_configured(old.home, host.name)
+        await asyncio.to_thread(old.home.forget_host, host.name)
 
 
 def _place(record: ClusterRecord) -> ClusterRecord:
@@ -178,15 +252,18 @@ async def restore_on_new_hosts(run: Run, move: Move, snapshot: Path) -> Sequence
 
     The caller holds the cluster lock. The same command resumes an interrupted run.
     """
-    if unfinished_restore(run.home) is None:
-        await apply_cluster(run, move.after)
+    await install_hosts(run)
     await restore_etcd(run, snapshot, resume_or_start_restore(run, snapshot))
     with run.progress.phase("Reconcile Nodes"):
-        nodes = run.spec.with_role(Role.NODE)
-        await connect_hosts(run, nodes, booting=False)
-        # They registered with the empty cluster that the restore replaced.
-        await for_each(nodes, lambda host: restart_units(run.transport(host), ("kubelet", "kube-proxy")))
         gone = await _delete_vanished(run)
+        await find_releases(run)
+        # Services that are already running may have registered with another API server, or be backing off.
+        running = [host for host in run.spec.with_role(Role.NODE) if run.facts_of(host).unit("kubelet").active]
+        await for_each(running, lambda host: restart_units(run.transport(host), ("kubelet", "kube-proxy")))
+    restored = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
+    record = dataclasses.replace(move.after, quorum_formed=True)
+    run.home.write_record(record)
+    await apply_cluster(restored, record)
     _note(run.home).unlink(missing_ok=True)
     return gone
 
@@ -194,16 +271,12 @@ async def restore_on_new_hosts(run: Run, move: Move, snapshot: Path) -> Sequence
 async def _delete_vanished(run: Run) -> list[str]:
     names = {host.name for host in run.spec.hosts}
     async with admin_client(run) as client:
-        await delete_replaced_nodes(client, run.provider.provider_ids)
         listed = await client.list(resources.NODES)
         gone = [node["metadata"]["name"] for node in listed["items"] if node["metadata"]["name"] not in names]
         for name in gone:
             run.progress.line("deleting the Node, because the host is no longer part of the cluster", name)
-            try:
+            with contextlib.suppress(NotFound):
                 await client.delete(resources.NODES, name)
-            except NotFound:
-                continue
-        await wait_nodes_ready(client, run.spec)
     return gone
 
 

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from cluster.clock import utc_now
 from cluster.snapshots.keep import Snapshot
+from cluster.wording import pluralize
 from inventory.model import HostSpec
 from provisioner.actions.etcd.snapshot import fetch_snapshot
 from provisioner.errors import InventoryError, ProvisionError
@@ -38,7 +39,7 @@ async def salvage(run: Run, host: HostSpec, others: Sequence[HostSpec]) -> Snaps
     Salvage the host's data, leaving its member stopped. An interrupted run starts over.
 
     Args:
-        others: Hosts whose members may still respond. If they have quorum, there is nothing to salvage.
+        others: The other hosts that stay members. If they have quorum, there is nothing to salvage.
 
     Raises:
         InventoryError: There is a quorum.
@@ -46,8 +47,9 @@ async def salvage(run: Run, host: HostSpec, others: Sequence[HostSpec]) -> Snaps
     """
     await connect_hosts(run, [host], booting=False)
     await _require_lost_quorum(run, [host, *others])
+    await connect_hosts(run, others, booting=False)  # the restore needs them, so fail before the member is stopped
     transport = run.transport(host)
-    async with locked_hosts(run, [host]):
+    async with locked_hosts(run, [host, *others]):
         with run.progress.phase("Salvage etcd's data"):
             await kill_unit(transport, "etcd")
             try:
@@ -58,7 +60,7 @@ async def salvage(run: Run, host: HostSpec, others: Sequence[HostSpec]) -> Snaps
                 async with alone as endpoint:
                     facts = await etcd.save_snapshot(transport, _TAKEN, endpoint=endpoint)
                     objects = await etcd.count_objects(transport, facts.revision, endpoint=endpoint)
-                reported = f"revision {facts.revision}, {objects} objects, {facts.bytes / 1e6:.1f} MB"
+                reported = f"revision {facts.revision}, {pluralize(objects, 'object')}, {facts.bytes / 1e6:.1f} MB"
                 run.progress.line(f"salvaged {reported}", host.name)
                 return await fetch_snapshot(run, transport, _TAKEN, facts, objects, utc_now())
             finally:

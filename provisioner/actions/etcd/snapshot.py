@@ -6,10 +6,12 @@ import datetime as dt
 from cluster.clock import utc_now
 from cluster.snapshots.keep import Snapshot, file_name, snapshots_in, surplus
 from cluster.snapshots.seal import SnapshotLabel, sealed
+from cluster.wording import pluralize
 from inventory.model import Role
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
-from provisioner.phases.connect import connect_hosts
+from provisioner.phases.connect import connect_hosts, require_matching_clocks
+from provisioner.phases.health_gate import require_no_alarm
 from provisioner.run import Run
 from provisioner.snapshots.fetch import fetch_file
 from provisioner.snapshots.keys import ensure_keys
@@ -18,17 +20,22 @@ from provisioner.transports.base import Transport
 ON_HOST = "/var/lib/hanse/snapshots/taking.db"
 
 
-async def take_snapshot(run: Run, *, keep: int) -> Snapshot:
+async def take_snapshot(run: Run, *, keep: int, despite_alarm: bool = False) -> Snapshot:
     """
     Take a snapshot from the first healthy member. It is verified on the host, encrypted, and written atomically.
 
     Args:
         keep: The number of this cluster's snapshots to keep. Others are deleted once the new one is stored.
+        despite_alarm: Whether to back up a full etcd. A change that begins with a snapshot needs writes, so it stops.
     """
     transport = await healthy_member(run)
+    # The time in a snapshot's name decides which one is restored and which ones are deleted.
+    await require_matching_clocks(run, [host for host in run.spec.hosts if host.name == transport.host])
+    if not despite_alarm:
+        await require_no_alarm(run)
     facts = await etcd.save_snapshot(transport, ON_HOST)
     objects = await etcd.count_objects(transport, facts.revision)
-    reported = f"took revision {facts.revision}, {objects} objects, {facts.bytes / 1e6:.1f} MB"
+    reported = f"took revision {facts.revision}, {pluralize(objects, 'object')}, {facts.bytes / 1e6:.1f} MB"
     run.progress.line(reported, transport.host)
     try:
         taken = await fetch_snapshot(run, transport, ON_HOST, facts, objects, utc_now())
@@ -51,13 +58,14 @@ async def fetch_snapshot(
     """Download a snapshot from a host and encrypt it. Raises ProvisionError if the download is incomplete."""
     target = run.home.snapshots / file_name(run.spec.name, taken, facts.revision)
     key = await asyncio.to_thread(ensure_keys, run.home.pki)
+    await asyncio.to_thread(run.home.checkpoint)  # colleagues need a new key to open the snapshot
     label = SnapshotLabel(run.spec.name, facts.revision, objects, taken.isoformat(timespec="seconds"))
     await fetch_file(transport, path, target, facts.bytes, through=lambda pieces: sealed(pieces, key, label))
     return Snapshot(target, run.spec.name, taken, facts.revision)
 
 
 async def healthy_member(run: Run) -> Transport:
-    """Return a connection to the first healthy member. Raises ProvisionError."""
+    """Return a connection to the first member that is in the quorum. Raises ProvisionError."""
     members = run.spec.with_role(Role.ETCD)
     why: list[str] = []
     for host in members:
@@ -66,7 +74,7 @@ async def healthy_member(run: Run) -> Transport:
         except ProvisionError as error:
             why.append(str(error))
             continue
-        if await etcd.is_healthy(run.transport(host)):
+        if await etcd.is_in_quorum(run.transport(host)):
             return run.transport(host)
         why.append(f"{host.name}: its member is not healthy")
     raise ProvisionError(

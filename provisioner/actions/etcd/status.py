@@ -45,7 +45,8 @@ async def _member(run: Run, host: HostSpec) -> MemberStatus:
 
 def snapshots_of(members: list[MemberStatus], interval: int, now: dt.datetime) -> Freshness:
     """Return the freshness of the hosts' automatic snapshots. Pure."""
-    return freshness({member.host: member.snapshots for member in members if member.snapshots}, interval, now)
+    known = {member.host: member.snapshots for member in members if member.snapshots}
+    return freshness(known, interval, now, unknown=[member.host for member in members if member.host not in known])
 
 
 def lag(members: list[MemberStatus]) -> dict[str, int]:

@@ -11,6 +11,7 @@ from cluster.snapshots.keep import Snapshot
 from cluster.snapshots.programs import EtcdPrograms
 from cluster.snapshots.seal import SealError, SnapshotLabel, label_of, opened
 from cluster.stored_formats import NewerFormatError
+from cluster.wording import pluralize
 from provisioner.actions.etcd.snapshot import healthy_member
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
@@ -42,7 +43,8 @@ async def verify_snapshots(run: Run, snapshots: Sequence[Snapshot]) -> list[Veri
     with run.progress.phase("Verify snapshots"):
         for snapshot in snapshots:
             verified = await _verify(run, transport, snapshot, key)
-            reported = verified.wrong or f"valid: {verified.label.objects if verified.label else 0} objects"
+            objects = verified.label.objects if verified.label else 0
+            reported = verified.wrong or f"valid: {pluralize(objects, 'object')}"
             run.progress.line(f"{snapshot.name}: {reported}")
             results.append(verified)
     return results
@@ -60,7 +62,7 @@ async def _verify(run: Run, transport: Transport, snapshot: Snapshot, key: bytes
     except ProvisionError as error:
         return Verified(snapshot.name, None, f"{error.what}: {error.why}")
     if objects != label.objects:
-        return Verified(snapshot.name, label, f"it contains {objects} objects, expected {label.objects}")
+        return Verified(snapshot.name, label, f"it contains {pluralize(objects, 'object')}, expected {label.objects}")
     return Verified(snapshot.name, label)
 
 

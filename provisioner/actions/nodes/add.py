@@ -22,7 +22,7 @@ from provisioner.machines.base import MachineState
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.operations.node_taints import taint_steps
 from provisioner.phases.configure_hosts import BatchedFiles, expecting_files
-from provisioner.phases.connect import connect_hosts, locked_hosts
+from provisioner.phases.connect import connect_hosts, locked_hosts, require_matching_clocks
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates
 from provisioner.phases.join_nodes import (
@@ -57,6 +57,7 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
     ledger = Ledger(run.home.ledger, plan.verb)
     if not run.spec.provider.makes_machines:  # a foreign host must not enter the record
         await connect_hosts(run, new, booting=False)
+        await require_matching_clocks(run, new)
     if isinstance(run.provider, CloudMachines):
         await asyncio.to_thread(run.provider.require_quota, run.spec.hosts)
     async with expecting_files(run), admin_client(run) as client, contextlib.AsyncExitStack() as locks:

@@ -17,7 +17,7 @@ from provisioner.actions.pending_change import PendingChange, forget_pending, wr
 from provisioner.facts.ownership import raise_if_foreign
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.choose_bastion import with_reachable_bastion
-from provisioner.phases.connect import try_connect_hosts
+from provisioner.phases.connect import require_matching_clocks, try_connect_hosts
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.phases.require_dead import require_dead
 from provisioner.pools.record import without_hosts
@@ -134,6 +134,7 @@ async def execute_change(
         return None
     if not run.spec.provider.makes_machines:  # a foreign host must not enter the pending change
         raise_if_foreign(await try_connect_hosts(run, change.coming))
+    await require_matching_clocks(run, [host for host in change.after.hosts if host.name in run.transports])
     write_pending(run.home, pending)
     plan, pending, next_run = await _with_endpoints(run, plan, pending)
     await change_control_plane(run, next_run, plan, drain_timeout=drain_timeout)

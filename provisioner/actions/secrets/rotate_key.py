@@ -6,6 +6,7 @@ interrupted run. Retired keys are kept on the operator's machine for older snaps
 """
 
 import asyncio
+import contextlib
 import hashlib
 from functools import partial
 
@@ -39,6 +40,7 @@ from provisioner.phases.encryption_keys import (
     write_keys,
 )
 from provisioner.phases.gather_facts import gather_facts
+from provisioner.phases.health_gate import require_no_alarm
 from provisioner.polling import still_pending
 from provisioner.run import Run
 
@@ -72,6 +74,7 @@ async def rotate_key(run: Run, plan: ActionPlan, target: str) -> None:
     """
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run), admin_client(run) as client:
+        await require_no_alarm(run)
         work = _KeyRotationSteps(run, client, target)
         with run.progress.phase("Rotate the Secret encryption key"), ledger.running("rotate the Secret encryption key"):
             await execute_plan(plan, work.steps(), ledger, on_entry=log_actions(run))
@@ -84,7 +87,7 @@ def masters_of(run: Run) -> list[HostSpec]:
 async def read_key_usage(run: Run, wanted: str) -> KeyUsage:
     """Read which keys encrypt the Secrets, from the first healthy member. Raises ProvisionError."""
     for host in run.spec.with_role(Role.ETCD):
-        if await etcd.is_healthy(run.transport(host)):
+        if await etcd.is_in_quorum(run.transport(host)):
             return await scan_secrets(run.transport(host), wanted)
     raise ProvisionError(
         "cannot read Secrets from etcd",
@@ -168,15 +171,8 @@ class _KeyRotationSteps:
 
 
 async def _rewrite_unchanged(client: ApiClient, namespace: str, name: str) -> None:
-    while True:
-        try:
-            secret = await client.get(resources.SECRETS, name, namespace=namespace)
-            await client.update(resources.SECRETS, secret)
-        except Conflict:
-            continue  # reread: the concurrent write may have happened before the new key was active
-        except NotFound:
-            pass
-        return
+    with contextlib.suppress(Conflict, NotFound):  # the next scan finds it if a concurrent write used the old key
+        await client.update(resources.SECRETS, await client.get(resources.SECRETS, name, namespace=namespace))
 
 
 async def _wait_read(run: Run, host: HostSpec, wanted: str) -> None:

@@ -2,8 +2,7 @@
 
 import asyncio
 import datetime as dt
-from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 from cluster.api import resources
@@ -12,86 +11,36 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.validity import read_validity
+from cluster.snapshots.keep import snapshots_in
 from inventory.model import HostSpec, Role
+from provisioner.actions.certs.status import invalid_authorities, read_certificates
 from provisioner.actions.status.controllers import read_stuck_controllers
+from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus
 from provisioner.actions.status.sandboxes import read_sandbox_failures
-from provisioner.actions.status.unfinished import Unfinished, unfinished_work
-from provisioner.actions.upgrade.state import UpgradeState, upgrade_state
+from provisioner.actions.status.unfinished import unfinished_work
+from provisioner.actions.upgrade.state import upgrade_state
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.errors import ProvisionError
-from provisioner.facts.host_facts import HostFacts, read_facts, units_of
+from provisioner.facts.host_facts import ETCD_UNIT, HostFacts, read_facts, units_of
 from provisioner.machines.base import MachineState
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import operator_tls, readiness
-from provisioner.operations.host_snapshots import Freshness, HostSnapshots, freshness, read_host_snapshots
+from provisioner.operations.host_snapshots import HostSnapshots, freshness, read_host_snapshots
 from provisioner.operations.prometheus_probe import Monitoring, monitoring
 from provisioner.phases.join_nodes import not_ready
 from provisioner.phases.served_certificates import in_use, record_served_certificates
 from provisioner.releases import read_release_state
 from provisioner.run import Run
+from provisioner.sharing.bucket import BucketError
+from provisioner.sharing.link import read_link
+from provisioner.sharing.session import SharedState
+from provisioner.state import ClusterHome
+from provisioner.transports.base import Transport
 from provisioner.transports.ssh import connect
 
 HOST_TIMEOUT = 8.0  # seconds until a host counts as unreachable
 CHECKS_TIMEOUT = 30.0  # seconds for the checks of a host or an API server that has responded, and may be busy
-
-
-@dataclass(slots=True)
-class HostStatus:
-    """The status of one host. An empty string means no problem, or that the host does not have the role."""
-
-    name: str
-    address: str
-    roles: list[str]
-    machine: str
-    reachable: str = ""
-    """The reason why the host is unreachable; empty if it is reachable."""
-    release: str = ""
-    """The digest of the running release; empty if unknown."""
-    components: dict[str, str] = field(default_factory=dict)
-    """The version of each component in that release."""
-    idle_units: list[str] = field(default_factory=list)
-    etcd: str = ""
-    """healthy, unhealthy, or empty without the role."""
-    apiserver: str = ""
-    """ready, or the error; empty without the role."""
-    node: str = ""
-    """Ready, or the reason why not; empty without the role."""
-    since: str = ""
-    """RFC 3339 time since which the Node has been NotReady or a service has been stopped; empty if unknown."""
-    takes_no_pods: bool = False
-    """Whether the Node is cordoned."""
-    certificates_days_left: float | None = None
-    """Days until the host's first certificate expires."""
-    not_renewed: list[str] = field(default_factory=list)
-    """A message for each certificate whose renewal is overdue."""
-    sandboxes: str = ""
-    """The reason why the node cannot create Pod sandboxes; empty if no Pod is waiting for that reason."""
-    stuck_controllers: list[str] = field(default_factory=list)
-    """The controllers of the host's controller manager that make no progress."""
-
-
-@dataclass(slots=True)
-class ClusterStatus:
-    name: str
-    kind: str
-    """cluster or federation."""
-    provider: str
-    healthy: bool
-    etcd_members: list[str]
-    hosts: list[HostStatus]
-    monitoring: Monitoring | None = None
-    """The status reported by Prometheus; None if monitoring is disabled."""
-    snapshots: Freshness | None = None
-    """The freshness of the hosts' automatic etcd snapshots; None without etcd."""
-    upgrade: UpgradeState | None = None
-    """The unfinished upgrade, if any."""
-    unfinished: list[Unfinished] = field(default_factory=list)
-    """All unfinished operations, including upgrades."""
-    worked_on_by: str = ""
-    """The process and command that are currently changing the cluster."""
-
-    def to_json(self) -> dict[str, object]:
-        return asdict(self)
+MAX_COPY_AGE = dt.timedelta(hours=24)
 
 
 async def read_status(run: Run) -> ClusterStatus:
@@ -99,14 +48,10 @@ async def read_status(run: Run) -> ClusterStatus:
     machines = await asyncio.to_thread(run.provider.observe, run.spec.hosts)
     taken: dict[str, HostSnapshots] = {}
     hosts = await asyncio.gather(*(_host_status(run, host, machines[host.name], taken) for host in run.spec.hosts))
-    members = await _etcd_members(run)
+    members = await _etcd_members(run, taken)
     monitored = await _monitoring(run, hosts)
     nodes, sandbox_failures = await _nodes(run, hosts)
-    why = (
-        {host.name: "the API does not respond" for host in run.spec.hosts}
-        if nodes is None
-        else not_ready(run.spec, nodes, strict=True)
-    )
+    why = {host.name: NO_API for host in run.spec.hosts} if nodes is None else not_ready(run.spec, nodes, strict=True)
     for status, host in zip(hosts, run.spec.hosts, strict=True):
         if host.has(Role.NODE):
             status.node = why.get(host.name) or status.node or "Ready"
@@ -123,16 +68,55 @@ async def read_status(run: Run) -> ClusterStatus:
         and s.node in ("", "Ready")
         for s in hosts
     ) and (monitored is None or not monitored.fault)
-    kept = None
+    now, home, kept = utc_now(), run.home, None
     if run.spec.with_role(Role.ETCD):
-        kept = freshness(taken, run.spec.etcd.snapshot_interval, utc_now())
-    upgrade = upgrade_state(run.home, read_release_state(run.home), {status.name: status.release for status in hosts})
-    reported = run.spec.name, run.spec.kind, run.spec.provider.value
+        unknown = [host.name for host in run.spec.with_role(Role.ETCD) if host.name not in taken]
+        kept = freshness(taken, run.spec.etcd.snapshot_interval, now, unknown=unknown)
+    upgrade = upgrade_state(home, read_release_state(home), {status.name: status.release for status in hosts})
     present = [status.name for status in hosts if status.node == "Ready" and not status.takes_no_pods]
-    open_work = unfinished_work(run.home, upgrade=upgrade, present=present)
+    holder, lock_id = await asyncio.to_thread(read_lock_holder, home, run.progress.line)
+    open_work = unfinished_work(home, upgrade=upgrade, present=present)
+    authorities = [entry.name for entry in invalid_authorities(home.pki, now)]
     return ClusterStatus(
-        *reported, healthy, members, list(hosts), monitored, kept, upgrade, open_work, run.home.lock_holder()
+        run.spec.name,
+        run.spec.kind,
+        run.spec.provider.value,
+        healthy,
+        members,
+        list(hosts),
+        monitoring=monitored,
+        snapshots=kept,
+        upgrade=upgrade,
+        unfinished=[work.while_locked() for work in open_work] if holder else open_work,
+        worked_on_by=holder,
+        lock_id=lock_id,
+        was_created=run.spec.quorum_formed,
+        invalid_authorities=authorities,
+        invalid_certificates=[
+            f"{entry.name} of {entry.host or 'the operator'}"
+            for entry in read_certificates(run.spec, home.pki, now)
+            # An unfinished operation issues those that are missing.
+            if entry.is_invalid and entry.renewal and run.spec.quorum_formed
+            if entry.days_left is not None or not open_work
+        ],
+        lacks_snapshot_copy=bool(kept and kept.taken)
+        and all(now - snapshot.taken > MAX_COPY_AGE for snapshot in snapshots_in(home.snapshots)),
     )
+
+
+def read_lock_holder(home: ClusterHome, report: Callable[[str], None]) -> tuple[str, str]:
+    """Return who is changing the cluster, and the ID of the shared lock if that is another machine."""
+    holder, link = home.lock_holder(), read_link(home)
+    if holder or link is None:
+        return holder, ""
+    try:
+        lock = SharedState(home, link, report).read().lock
+    except BucketError as error:
+        report(f"warning: another operator may be changing the {home.kind}: {error.what}: {error.why}")
+        return "", ""
+    if lock is None or lock.id == link.lock_id:  # this machine's lock without a process is that of a killed run
+        return "", ""
+    return f"{lock.holder}, since {lock.since}", lock.id
 
 
 async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: dict[str, HostSnapshots]) -> HostStatus:
@@ -150,13 +134,14 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
             timed_out = f"SSH login succeeds, but the checks take more than {CHECKS_TIMEOUT:g} s"
             async with asyncio.timeout(CHECKS_TIMEOUT):
                 facts = await read_facts(transport, host)
+                status.clock_skew = round(facts.clock_skew, 1)
                 status.release, status.components = facts.release, _components(facts)
                 record_served_certificates(run.home.pki, host.name, facts.certificates)
                 status.idle_units = [unit for unit in units_of(host) if not facts.unit(unit).active]
                 status.node = "; ".join(f"{name}: {unit.error}" for name, unit in facts.units.items() if unit.error)
                 status.since = min(filter(None, (facts.unit(unit).ended for unit in status.idle_units)), default="")
                 if host.has(Role.ETCD):
-                    status.etcd = "healthy" if await etcd.is_healthy(transport) else "unhealthy"
+                    await _add_etcd_status(status, transport)
                     taken[host.name] = await read_host_snapshots(transport, run.spec.name)
                 if host.has(Role.CONTROL_PLANE):
                     status.stuck_controllers = await read_stuck_controllers(transport)
@@ -165,9 +150,20 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
         except TimeoutError:
             status.reachable = timed_out
     if host.has(Role.ETCD) and not status.etcd:
-        status.etcd = "unhealthy"
+        status.etcd = UNKNOWN if status.is_unknown else "unhealthy"
     add_certificate_status(status, run.home.pki / "hosts" / host.name, utc_now())
     return status
+
+
+async def _add_etcd_status(status: HostStatus, transport: Transport) -> None:
+    if await etcd.is_healthy(transport):
+        status.etcd = "healthy"
+        return
+    status.etcd = "unhealthy"
+    if ETCD_UNIT in status.idle_units:
+        status.etcd_lacks_data = not await etcd.has_data(transport)
+    elif state := await etcd.state(transport):
+        status.alarms = list(state.alarms)
 
 
 def _components(facts: HostFacts) -> dict[str, str]:
@@ -189,13 +185,12 @@ async def _monitoring(run: Run, hosts: Sequence[HostStatus]) -> Monitoring | Non
         return None
     ready = {status.name for status in hosts if status.apiserver == "ready"}
     url = next((host.api_url for host in run.spec.masters if host.name in ready), "")
-    return await monitoring(url, operator_tls(run.home.pki)) if url else Monitoring("the API does not respond")
+    return await monitoring(url, operator_tls(run.home.pki)) if url else Monitoring(NO_API)
 
 
-async def _etcd_members(run: Run) -> list[str]:
+async def _etcd_members(run: Run, responding: Collection[str]) -> list[str]:
     for host in run.spec.with_role(Role.ETCD):
-        transport = run.transports.get(host.name)
-        if transport is not None and (members := await etcd.members(transport)):
+        if host.name in responding and (members := await etcd.members(run.transport(host))):
             return [f"{m.name or m.id}{' (learner)' if m.is_learner else ''}" for m in members]
     return []
 

@@ -1,11 +1,11 @@
-"""Format a ClusterStatus as lines of text. Pure."""
+"""Format a ClusterStatus and its advice as lines of text or as JSON. Pure."""
+
+from dataclasses import asdict
 
 from cluster.wording import pluralize
-from inventory.model import Role
-from provisioner.actions.status.read import ClusterStatus, HostStatus
-from provisioner.machines.base import MachineState
+from provisioner.actions.status.advice import advise
+from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus
 from provisioner.operations.prometheus_probe import Monitoring
-from provisioner.state import CLUSTER
 
 _COLUMNS = ("HOST", "ADDRESS", "ROLES", "MACHINE", "ETCD", "APISERVER", "NODE", "RELEASE", "CERTIFICATES")
 _SHOWN_TARGETS = 5
@@ -25,20 +25,23 @@ _COMPONENTS = {
 _SHORT_ROLES = {"control_plane": "master"}
 
 
+def status_json(status: ClusterStatus) -> dict[str, object]:
+    return {**asdict(status), "advice": [asdict(advice) for advice in advise(status)]}
+
+
 def status_lines(status: ClusterStatus) -> list[str]:
     rows = [_COLUMNS, *(_row(host) for host in status.hosts)]
     widths = [max(len(row[i]) for row in rows) for i in range(len(_COLUMNS))]
     table = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
     remarks = [f"{host.name}: {remark}" for host in status.hosts for remark in _remarks(status, host)]
     verdict = "healthy" if status.healthy else "not healthy"
-    members = ", ".join(status.etcd_members) or "no response"
+    members = ", ".join(status.etcd_members) or UNKNOWN
     keeps = (
         f"etcd members: {members}" if any(host.etcd for host in status.hosts) else "Data is stored on its single host."
     )
     snapshots = [status.snapshots.said, *status.snapshots.warnings] if status.snapshots else []
     title = f"{status.kind.capitalize()} {status.name} ({status.provider}) is {verdict}. {keeps}"
     monitored = [_monitored(status.monitoring), *_alerts(status.monitoring)] if status.monitoring else []
-    working = [f"Process {status.worked_on_by} is changing it right now."] if status.worked_on_by else []
     return [
         title,
         *table,
@@ -46,8 +49,8 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *remarks,
         *monitored,
         *snapshots,
-        *working,
         *(work.said for work in status.unfinished),
+        *_advice_lines(status),
     ]
 
 
@@ -66,7 +69,7 @@ def _monitored(reported: Monitoring) -> str:
 def _alerts(reported: Monitoring) -> list[str]:
     more = len(reported.alerts) - _SHOWN_ALERTS
     return [f"Alert {alert}" for alert in reported.alerts[:_SHOWN_ALERTS]] + (
-        [f"{more} more alerts."] if more > 0 else []
+        [f"{pluralize(more, 'more alert')}."] if more > 0 else []
     )
 
 
@@ -90,30 +93,33 @@ def _row(host: HostStatus) -> tuple[str, ...]:
         host.name,
         host.address,
         ",".join(_SHORT_ROLES.get(role, role) for role in host.roles),
-        "unreachable" if host.reachable else host.machine,
+        "unreachable" if host.is_unknown else host.machine,
         host.etcd or "-",
         "-" if not host.apiserver else "ready" if host.apiserver == "ready" else "not ready",
-        "-" if not host.node else "Ready" if host.node == "Ready" else "NotReady",
+        "-" if not host.node else {"Ready": "Ready", NO_API: UNKNOWN}.get(host.node, "NotReady"),
         host.release or "-",
         pluralize(round(days), "day") if days is not None else "none",
     )
 
 
 def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
-    """Describe the host's problems, when they started, and what to do."""
+    """Describe the host's problems and when they started."""
     since = f" (since {host.since})" if host.since else ""
+    certificates = [f"{'; '.join(host.not_renewed)}."] if host.not_renewed else []
     if host.reachable:
-        return [f"{host.reachable}{since}. {_recovery_advice(status, host)}", *_certificates(status, host)]
+        return [f"{host.reachable}{since}.", *certificates]
     remarks = []
     if host.idle_units:
-        remarks.append(f"not running{since}: {', '.join(host.idle_units)}. {_restart_advice(status)}")
+        remarks.append(f"not running{since}: {', '.join(host.idle_units)}.")
     elif host.apiserver not in ("", "ready"):
-        remarks.append(f"API server: {host.apiserver}. {_diagnosis_advice(status)}")
-    if host.etcd == "unhealthy" and "etcd" not in host.idle_units:
-        remarks.append(f"the etcd member is not healthy. See `{_command(status, 'etcd status')}` for details.")
-    remarks += _certificates(status, host)
-    if host.node not in ("", "Ready") and not host.idle_units:
-        remarks.append(f"node{since}: {host.node}. {_diagnosis_advice(status)}")
+        remarks.append(f"API server: {host.apiserver}.")
+    if host.alarms:
+        remarks.append(f"the etcd member has raised the {' and '.join(host.alarms)} alarm.")
+    elif host.etcd == "unhealthy" and "etcd" not in host.idle_units:
+        remarks.append("the etcd member is not healthy.")
+    remarks += certificates
+    if host.node not in ("", "Ready", NO_API) and not host.idle_units:
+        remarks.append(f"node{since}: {host.node}.")
     if host.sandboxes:
         remarks.append(f"cannot create Pod sandboxes: {host.sandboxes}. Check /etc/cni/net.d and /opt/cni/bin.")
     if host.stuck_controllers:
@@ -126,47 +132,8 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
     return remarks
 
 
-def _recovery_advice(status: ClusterStatus, host: HostStatus) -> str:
-    """Return advice for recovering an unreachable host."""
-    lost = ""
-    if status.kind == CLUSTER:
-        page = "replace_master" if Role.CONTROL_PLANE in host.roles else "replace_worker"
-        lost = f"if it is permanently lost, see `provision runbook show {page}`."
-    if host.machine == MachineState.STOPPED:
-        boots = f"`{_command(status, 'machines start' if lost else 'start')} {host.name}` boots it"
-        return f"{boots}; {lost}" if lost else f"{boots}."
-    if host.machine == MachineState.ABSENT:
-        return f"{_restart_advice(status)[:-1]}; {lost}" if lost else _restart_advice(status)
-    return f"Check its power and network; {lost}" if lost else "Check its power and network."
-
-
-def _restart_advice(status: ClusterStatus) -> str:
-    if status.worked_on_by:
-        return "Another run is in progress."
-    if status.unfinished:
-        return f"`{status.unfinished[0].command}` resumes the unfinished operation."
-    return f"`{_reconcile_command(status)}` starts the stopped services."
-
-
-def _diagnosis_advice(status: ClusterStatus) -> str:
-    """Return advice on finding the cause when all services are running."""
-    if status.unfinished:
-        return "Finish the unfinished operation first."
-    return (
-        f"`provision diagnose {status.name}` collects troubleshooting data."
-        if status.kind == CLUSTER
-        else "Check its log for the cause."
-    )
-
-
-def _certificates(status: ClusterStatus, host: HostStatus) -> list[str]:
-    renewing = f"`{_command(status, 'certs rotate')} --due` renews them."
-    return [f"{'; '.join(host.not_renewed)}. {renewing}"] if host.not_renewed else []
-
-
-def _command(status: ClusterStatus, verb: str) -> str:
-    return f"provision {'' if status.kind == CLUSTER else 'federation '}{verb} {status.name}"
-
-
-def _reconcile_command(status: ClusterStatus) -> str:
-    return f"provision {'cluster' if status.kind == CLUSTER else 'federation init'} {status.name}"
+def _advice_lines(status: ClusterStatus) -> list[str]:
+    lines = []
+    for number, advice in enumerate(advise(status), 1):
+        lines += [f"{number}. {advice.reason} {advice.manual_step}".rstrip(), f"   {advice.command}"]
+    return ["What to do:", *lines] if lines else []

@@ -6,10 +6,11 @@ import pathlib
 import pytest
 
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.certs.status import advice, discard_leaves, lines, pending_leaves, read_certificates
+from provisioner.actions.certs.status import advice, lines, read_certificates, require_valid_authorities
 from provisioner.errors import ProvisionError
 from provisioner.phases import ca_generations as rotation
-from provisioner.phases.issue_certificates import issue_certificates
+from provisioner.phases.issue_certificates import issue_certificates, pending_certificates
+from provisioner.phases.served_certificates import record_served_certificates
 from provisioner.state import ClusterHome
 
 SPEC = local_cluster("dev", 3, "10.89.0.0/24", "/key")
@@ -48,9 +49,7 @@ def test_rotation_reissues_leaves_and_keeps_cas(tmp_path: pathlib.Path) -> None:
     issue_certificates(SPEC, tmp_path, MADE)
     cas = {path: path.read_bytes() for path in tmp_path.rglob("*ca.*")}
     before = {path: path.read_bytes() for path in tmp_path.rglob("*.crt") if path not in cas}
-    count = discard_leaves(SPEC, tmp_path, MADE)
-    assert count == len(before)
-    issue_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=1))
+    assert issue_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=1), renew_all=True) == len(before)
     assert all(path.read_bytes() == content for path, content in cas.items())
     assert all(path.read_bytes() != content for path, content in before.items())
 
@@ -58,13 +57,13 @@ def test_rotation_reissues_leaves_and_keeps_cas(tmp_path: pathlib.Path) -> None:
 def test_certificates_that_expire_soon_are_reported_with_advice(tmp_path: pathlib.Path) -> None:
     issue_certificates(SPEC, tmp_path, MADE)
     assert advice(read_certificates(SPEC, tmp_path, MADE), ClusterHome(tmp_path, "dev")) == ""
-    assert pending_leaves(SPEC, tmp_path, MADE) == 0
+    assert pending_certificates(SPEC, tmp_path, MADE) == []
     soon = read_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=80))
     assert all(certificate.expires_soon for certificate in soon if certificate.host)
     assert "expires soon" in "\n".join(lines(soon))
     assert "certs rotate --due dev" in advice(soon, ClusterHome(tmp_path, "dev"))
     assert (
-        pending_leaves(SPEC, tmp_path, MADE + dt.timedelta(days=80))
+        len(pending_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=80)))
         == sum(bool(certificate.host) for certificate in soon) + 1
     )
 
@@ -84,16 +83,29 @@ def test_both_ca_generations_are_listed_during_a_rotation(tmp_path: pathlib.Path
     assert names[:2] == ["ca", "ca, trusted too"]
 
 
-def test_no_leaf_is_discarded_if_it_cannot_be_reissued(tmp_path: pathlib.Path) -> None:
+@pytest.mark.parametrize(("days", "problem"), [(4000, "has expired"), (-1, "is not yet valid")])
+def test_invalid_ca_is_rejected_before_anything_is_issued(tmp_path: pathlib.Path, days: int, problem: str) -> None:
+    home = ClusterHome(tmp_path, "dev")
+    issue_certificates(SPEC, home.pki, MADE)
+    with pytest.raises(ProvisionError, match=rf"etcd-ca, front-proxy-ca {problem}.*rotate-ca dev"):
+        require_valid_authorities(home, MADE + dt.timedelta(days=days))
+
+
+def test_certificates_from_a_clock_that_was_ahead_are_due(tmp_path: pathlib.Path) -> None:
     issue_certificates(SPEC, tmp_path, MADE)
-    before = sorted(tmp_path.rglob("*.crt"))
-    with pytest.raises(ProvisionError, match=r"etcd-ca, front-proxy-ca has expired.*rotate-ca dev"):
-        discard_leaves(SPEC, tmp_path, MADE + dt.timedelta(days=4000))
-    assert sorted(tmp_path.rglob("*.crt")) == before
+    served = {"/etc/kubernetes/pki/apiserver.crt": (tmp_path / "hosts/dev-1/apiserver.crt").read_text()}
+    count = issue_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=70))
+    record_served_certificates(tmp_path, "dev-1", served)  # this one was not installed yet
+
+    statuses = read_certificates(SPEC, tmp_path, MADE)
+
+    assert [(entry.why, entry.due) for entry in statuses if entry.is_invalid] == [("not yet valid", True)] * (count - 1)
+    assert "certs rotate --due dev" in advice(statuses, ClusterHome(tmp_path, "dev"))
+    assert issue_certificates(SPEC, tmp_path, MADE) == count
 
 
 def test_missing_certificate_counts_as_expired(tmp_path: pathlib.Path) -> None:
     issue_certificates(SPEC, tmp_path, MADE)
     (tmp_path / "hosts" / "dev-3" / "kubelet-client.crt").unlink()
     certificates = read_certificates(SPEC, tmp_path, MADE)
-    assert [(entry.host, entry.why) for entry in certificates if entry.has_expired] == [("dev-3", "missing")]
+    assert [(entry.host, entry.why) for entry in certificates if entry.is_invalid] == [("dev-3", "missing")]

@@ -43,6 +43,11 @@ def test_host_output_is_parsed_and_unrelated_files_are_ignored() -> None:
     assert parse_host_snapshots("", "dev").newest == ""
 
 
+def test_snapshots_of_unreachable_hosts_are_unknown() -> None:
+    assert freshness({}, 15, NOW, unknown=["a", "b"]).said == "The snapshots on a, b are unknown."
+    assert freshness({"a": has(since=10)}, 15, NOW, unknown=["b"]).said.startswith("No reachable host has taken")
+
+
 @pytest.mark.parametrize(
     ("snapshots", "said", "warnings"),
     [

@@ -13,7 +13,8 @@ from cluster.pki.issue import issue_key_pair
 from cluster.store import encryption_config
 from inventory.model import ClusterSpec, ControlPlaneSettings, FederationSettings
 from inventory.sources.nspawn import local_cluster, local_federation
-from provisioner.actions.status.read import HostStatus, add_certificate_status
+from provisioner.actions.status.model import HostStatus
+from provisioner.actions.status.read import add_certificate_status
 from provisioner.phases.issue_certificates import (
     host_files,
     hosts_with_certificates,

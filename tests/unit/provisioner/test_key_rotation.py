@@ -112,6 +112,6 @@ def test_restore_adds_the_retired_keys(tmp_path: pathlib.Path) -> None:
     keys_file.retire(tmp_path, KEYS[:1])
     assert [key.name for key in keys_file.with_retired(tmp_path, KEYS[1:])] == ["key2", "key10", "key1"]
     spec = local_cluster("dev", 3, "10.89.0.0/24", "/key")
-    plan = {action.id: action for action in plan_restore(spec, "a.snap", "r", dropped_keys=["key1"])}
+    plan = {action.id: action for action in plan_restore(spec, "a.snap", dropped_keys=["key1"])}
     assert "control-plane/keys" in plan["control-plane/start"].after
-    assert "control-plane/keys" not in {action.id for action in plan_restore(spec, "a.snap", "r")}
+    assert "control-plane/keys" not in {action.id for action in plan_restore(spec, "a.snap")}

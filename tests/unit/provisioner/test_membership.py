@@ -134,7 +134,7 @@ def test_step_order(members: tuple[Member, ...], coming: tuple[str, ...], going:
         (ONE_DEAD, ("d", "e"), (), "etcd accepts no new member while member a is down"),
         (ONE_DEAD, (), ("a", "b"), ""),
         ((*ONE_DEAD, Member("d"), Member("e", healthy=False)), (), ("b", "c"), "2 of 4 members would respond"),
-        ((*ONE_DEAD[:1], Member("b", healthy=False), Member("c")), ("d",), ("a",), "1 of 3 members respond"),
+        ((*ONE_DEAD[:1], Member("b", healthy=False), Member("c")), ("d",), ("a",), "1 of 3 members responded"),
         (tuple(Member(f"m{index}") for index in range(7)), ("n", "o"), (), "more than 7"),
     ],
 )  # fmt: skip

@@ -8,7 +8,7 @@ import pytest
 from inventory.model import Role
 from provisioner.actions.describe import ClusterOptions, describe_options, describe_record
 from provisioner.actions.inventory_file import InventoryFile
-from provisioner.actions.status.read import ClusterStatus
+from provisioner.actions.status.model import ClusterStatus
 from provisioner.actions.status.text import status_lines
 from provisioner.facts.host_facts import MONITORING_UNITS, NODE_EXPORTER_UNIT, UnitFacts, units_of
 from provisioner.operations.prometheus_probe import Monitoring

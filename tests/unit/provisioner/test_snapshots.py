@@ -10,7 +10,7 @@ from inventory.sources.nspawn import local_cluster, local_federation
 from provisioner.actions import describe
 from provisioner.actions.etcd.plan_restore import plan_restore, without_hosts
 from provisioner.actions.etcd.restore import BUMP, bump, check_snapshot
-from provisioner.actions.etcd.restore_on_new_hosts import note_move, planned_move
+from provisioner.actions.etcd.restore_on_new_hosts import kept_workers, note_move, planned_move
 from provisioner.errors import InventoryError
 from provisioner.snapshots.keys import PRIVATE_FILE, PUBLIC_FILE, ensure_keys, keys_pending, private_key
 from provisioner.state import ClusterHome, ClusterRecord
@@ -45,7 +45,7 @@ def test_keys_are_created_once_and_readable_only_by_the_owner(tmp_path: pathlib.
 
 def test_nothing_is_stopped_before_every_member_has_the_snapshot() -> None:
     spec = local_cluster("dev", 5, "10.89.0.0/24", "/key")
-    plan = plan_restore(spec, "dev.snapshot", "one")
+    plan = plan_restore(spec, "dev.snapshot")
     ids = [action.id for action in plan]
     stop = next(action for action in plan if action.id == "control-plane/stop")
     assert set(stop.after) == {"dev-1/send", "dev-2/send", "dev-3/send"}
@@ -55,19 +55,19 @@ def test_nothing_is_stopped_before_every_member_has_the_snapshot() -> None:
         "dev-2/restore",
         "dev-3/restore",
     )
-    assert plan.digest != plan_restore(spec, "dev.snapshot", "two").digest
+    assert plan.digest != plan_restore(spec, "other.snapshot").digest
 
 
 def test_federation_services_are_stopped_and_started_like_masters() -> None:
     spec = local_federation("fed", 3, "10.89.0.0/24", "/key", FederationSettings(zone="fed.example.com"))
-    plan = plan_restore(without_hosts(spec, []), "fed.snapshot", "one")
+    plan = plan_restore(without_hosts(spec, []), "fed.snapshot")
     stop = next(action for action in plan if action.id == "control-plane/stop")
     assert (stop.what, len(stop.after)) == ("stop the control plane on 3 masters", 3)
 
 
 def test_release_is_switched_while_all_services_are_stopped() -> None:
     spec = local_cluster("dev", 5, "10.89.0.0/24", "/key")
-    plan = {action.id: action for action in plan_restore(spec, "a", "r", dropped_keys=["key1"], release="older")}
+    plan = {action.id: action for action in plan_restore(spec, "a", dropped_keys=["key1"], release="older")}
     restored = ("dev-1/restore", "dev-2/restore", "dev-3/restore")
     assert "release/push" in plan["control-plane/stop"].after, "nothing is away while an archive travels"
     assert plan["release/files"].after == restored
@@ -87,7 +87,7 @@ def test_revisions_never_go_back_however_often_the_same_snapshot_is_restored() -
 def test_excluded_hosts_are_not_restored() -> None:
     spec = local_cluster("dev", 3, "10.89.0.0/24", "/key")
     left = without_hosts(spec, ["dev-2", "dev-3"])
-    assert {action.host for action in plan_restore(left, "a.snapshot", "one")} == {"", "dev-1"}
+    assert {action.host for action in plan_restore(left, "a.snapshot")} == {"", "dev-1"}
     with pytest.raises(InventoryError, match=r"dev-9 is not a host"):
         without_hosts(spec, ["dev-9"])
     with pytest.raises(InventoryError, match=r"restore-on-new-hosts"):
@@ -103,6 +103,25 @@ def test_new_machines_stay_out_of_the_networks_that_the_cluster_keeps(
     record = ClusterRecord(provider="local", nodes=1, subnet=subnet, pod_cidr=pods, service_cidr=services)
     planned_move(ClusterHome(tmp_path, "dev"), record, None, tmp_path / "one.snapshot")
     assert {pods, services, subnet} <= {*avoided}
+
+
+def test_workers_are_kept_only_on_the_same_machine(tmp_path: pathlib.Path) -> None:
+    def inventory(**numbers: int) -> str:
+        roles = {"m": "control_plane, etcd", "w": "node"}
+        hosts = (f"{{name: {name}, address: 192.0.2.{n}, roles: [{roles[name[0]]}]}}" for name, n in numbers.items())
+        return f"hosts: [{', '.join(hosts)}]"
+
+    home, snapshot = ClusterHome(tmp_path, "dev"), tmp_path / "one.snapshot"
+    record = ClusterRecord(provider="static", inventory=inventory(m1=1, w1=2, w2=3, w3=4), inventory_name="old.yaml")
+    (tmp_path / "new.yaml").write_text(inventory(m2=5, w1=2, w2=6))
+    local = ClusterRecord(provider="local", nodes=2, masters=1, subnet="10.89.0.0/24")
+
+    moves = (
+        planned_move(home, record, tmp_path / "new.yaml", snapshot),
+        planned_move(home, local, None, snapshot, keeps_workers=True),
+    )
+
+    assert [[host.name for host in kept_workers(home, move)] for move in moves] == [["w1"], ["dev-2"]]
 
 
 def test_move_is_stable_until_it_is_finished(tmp_path: pathlib.Path) -> None:

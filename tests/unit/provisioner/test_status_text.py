@@ -10,7 +10,8 @@ import pytest
 from provisioner.actions.etcd.restore import Restore, record_restore
 from provisioner.actions.nodes.joining import begin_joining
 from provisioner.actions.pending_change import PendingChange, write_pending
-from provisioner.actions.status.read import ClusterStatus, HostStatus
+from provisioner.actions.settings import roll_out
+from provisioner.actions.status.model import ClusterStatus, HostStatus
 from provisioner.actions.status.text import status_lines
 from provisioner.actions.status.unfinished import unfinished_work
 from provisioner.actions.upgrade.state import describe_upgrade, upgrade_state
@@ -25,21 +26,18 @@ RECORD = ClusterRecord(provider="local", nodes=3, subnet="10.89.0.0/24")
 BEGAN = dt.datetime(2026, 1, 2, 3, 4, tzinfo=dt.UTC)
 
 
-@pytest.mark.parametrize(
-    ("kind", "roles", "words"),
-    [
-        ("cluster", ["control_plane", "etcd", "node"], ["`provision machines start c c-1`", "show replace_master`"]),
-        ("cluster", ["node"], ["`provision machines start c c-1`", "show replace_worker`"]),
-        ("federation", ["federation"], ["`provision federation start c c-1` boots it"]),
-    ],
-)
-def test_stopped_machine_is_reported_with_its_fix(kind: str, roles: list[str], words: list[str]) -> None:
-    host = HostStatus("c-1", "192.0.2.1", roles, "stopped", reachable="the machine is stopped")
+@pytest.mark.parametrize(("kind", "command"), [("cluster", "cluster c"), ("federation", "federation init c")])
+def test_stopped_machine_is_reported_with_its_fix(kind: str, command: str) -> None:
+    host = HostStatus("c-1", "192.0.2.1", ["etcd"], "stopped", reachable="the machine is stopped")
 
     lines = status_lines(ClusterStatus("c", kind, "local", False, [], [host]))
 
-    [line] = [line for line in lines if line.startswith("c-1: the machine is stopped. ")]
-    assert all(word in line for word in words)
+    assert lines[3:] == [
+        "c-1: the machine is stopped.",
+        "What to do:",
+        "1. c-1 is not running.",
+        f"   provision {command}",
+    ]
 
 
 def said(home: ClusterHome, **known: Any) -> list[str]:
@@ -49,18 +47,19 @@ def said(home: ClusterHome, **known: Any) -> list[str]:
 def test_unfinished_operations_are_listed_with_their_resume_command(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "c")
     home.write_record(RECORD)
+    begin_joining(home, ["provision", "nodes", "add", "c"], ["rejected"])
     assert said(home) == []
 
     record_restore(home, Restore("x", "s.db", floor=1, without=("c-3",)))
     write_pending(home, PendingChange("provision nodes replace c c-2", (), ("c-2",), (), RECORD))
-    begin_joining(home, ["provision", "nodes", "add", "c"], ["c-5", "c-4"])
+    begin_joining(home, ["provision", "nodes", "add", "c"], ["c-3", "c-2"])
     write_progress(home.pki, Progress(Stage.TRUST, whole=False))
     write_keys(home.pki, [make_key("key2"), make_key("key1")])
 
     assert said(home) == [
         "An etcd restore is unfinished: `provision etcd restore c s.db --without c-3` resumes it.",
         "A change of masters is unfinished: `provision nodes replace c c-2` resumes it.",
-        "c-4, c-5 did not finish joining: `provision nodes add c` resumes it.",
+        "c-2, c-3 did not finish joining: `provision nodes add c` resumes it.",
         "The rotation was interrupted before completing stage trust. Resume it with `provision certs rotate-ca c`.",
         "Several Secret encryption keys are in use: `provision secrets rotate-key c` removes all but one.",
     ]
@@ -102,6 +101,15 @@ def test_killed_run_is_reported_until_the_same_command_succeeds(
     with Ledger(home.ledger, verb).running(what):
         pass
     assert said(home) == []
+
+
+def test_failed_change_of_settings_is_not_advised_again(tmp_path: pathlib.Path) -> None:
+    home = ClusterHome(tmp_path, "c")
+    home.write_record(RECORD)
+    cut_off(home, "converge", "converge c", "cluster c --inventory=bad.yaml")
+    Ledger(home.ledger, "converge").write("run-failed", why=f"c-1: {roll_out.FAILED} and were rolled back")
+
+    assert [entry.command for entry in unfinished_work(home)] == ["provision cluster c"]
 
 
 def test_uncordoned_host_is_no_longer_reported_as_being_removed(tmp_path: pathlib.Path) -> None:

@@ -1,0 +1,201 @@
+"""
+Decide what to do about a ClusterStatus: commands with their reasons, in the order in which to run them. Pure.
+
+Running the first command, after its manual step if it has one, removes the problem that it names. A host that does not
+respond is unknown, not lost, so no command is advised that would replace it or lose data because of it.
+"""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from cluster.wording import are
+from inventory.model import Role
+from provisioner.actions.status.model import ClusterStatus, HostStatus
+from provisioner.machines.base import MachineState
+from provisioner.operations.clock import describe_skew, is_skewed
+from provisioner.operations.etcd import CORRUPT, NOSPACE
+from provisioner.state import CLUSTER
+
+
+@dataclass(frozen=True, slots=True)
+class Advice:
+    command: str
+    """A complete command line for the operator's machine."""
+    reason: str
+    """One or more sentences."""
+    manual_step: str = ""
+    """What a person must do before the command, because no command can."""
+
+
+def advise(status: ClusterStatus) -> list[Advice]:
+    """Return the advice, with each command once. It is empty if there is nothing to do."""
+    if blocking := _lock(status) or _clocks(status):
+        return blocking
+    if exclusive := [Advice(work.command, work.summary) for work in status.unfinished if work.is_exclusive]:
+        return [*_alarms(status), *exclusive]
+    lost_members = list(_lost_members(status))
+    advice = [
+        *_invalid_certificates(status),
+        *_alarms(status),
+        *lost_members,
+        *_unknown_hosts(status),
+        *_resumptions(status),
+        *(() if lost_members else _stopped(status)),
+    ]
+    advice = advice or list(_other_faults(status))
+    advice += _upkeep(status)
+    by_command: dict[str, Advice] = {}
+    for entry in advice:
+        by_command.setdefault(entry.command, entry)
+    return list(by_command.values())
+
+
+def _lock(status: ClusterStatus) -> list[Advice]:
+    if not status.worked_on_by:
+        return []
+    wait = "Wait until that run finishes."
+    if status.lock_id:
+        wait += f" If it was killed, run `{_command(status, 'state unlock')} --id {status.lock_id}`."
+    holder = status.worked_on_by if status.lock_id else f"process {status.worked_on_by}"
+    return [Advice(_command(status, "status"), f"The {status.kind} is being changed by {holder}.", wait)]
+
+
+def _clocks(status: ClusterStatus) -> list[Advice]:
+    """Every change is rejected until the clocks match, and certificates may only seem to be invalid."""
+    if not (skewed := [host for host in status.hosts if is_skewed(host.clock_skew)]):
+        return []
+    reason = f"{skewed[0].name}: {describe_skew(skewed[0].clock_skew)}."
+    manual_step = f"Compare `date -u` here and on {_names(skewed)}, and correct the clock that is wrong."
+    return [Advice(_command(status, "status"), reason, manual_step)]
+
+
+def _resumptions(status: ClusterStatus) -> Iterator[Advice]:
+    # Only `provision cluster` starts machines, and the other commands need all hosts.
+    if status.unfinished and any(host.machine == MachineState.STOPPED for host in status.hosts):
+        yield from _stopped(status)
+    yield from (Advice(work.command, work.summary) for work in status.unfinished)
+
+
+def _invalid_certificates(status: ClusterStatus) -> Iterator[Advice]:
+    if status.invalid_authorities:
+        names = status.invalid_authorities
+        yield Advice(_command(status, "certs rotate-ca"), f"CA {', '.join(names)} {are(len(names))} not valid.")
+    elif status.invalid_certificates and (_has_unknown_host(status) or not any(_stopped(status))):
+        # Otherwise `provision cluster` is advised, which renews them too.
+        reason = f"Certificate {status.invalid_certificates[0]} has expired, is not yet valid or is damaged."
+        yield Advice(f"{_command(status, 'certs rotate')} --due", reason)
+
+
+def _alarms(status: ClusterStatus) -> Iterator[Advice]:
+    for host in status.hosts:
+        if CORRUPT in host.alarms:
+            reason = f"etcd has raised the CORRUPT alarm: the data of {host.name} differs from the others'."
+            yield Advice(f"{_command(status, 'etcd replace')} {host.name}", reason)
+    if any(NOSPACE in host.alarms for host in status.hosts):
+        yield Advice(
+            _command(status, "etcd repair"),
+            "etcd has raised the NOSPACE alarm and rejects writes. If it is still full afterwards, raise "
+            "`etcd.quota_bytes` in the inventory.",
+        )
+
+
+def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
+    """Advise on members whose data is known to be gone: the machine was deleted, or the data directory is empty."""
+    members = [host for host in status.hosts if Role.ETCD in host.roles]
+    deleted = [host for host in members if host.machine == MachineState.ABSENT]
+    empty = [host for host in members if host.etcd_lacks_data]
+    if not status.was_created or not (deleted or empty):
+        return
+    others = [host for host in members if host not in (*deleted, *empty)]
+    reason = f"etcd has lost its data on {_names((*deleted, *empty))}."
+    if stopped := [host for host in others if host.machine == MachineState.STOPPED]:
+        start = "machines start" if status.kind == CLUSTER else "start"
+        for host in stopped:
+            yield Advice(f"{_command(status, start)} {host.name}", f"{reason} {host.name} is needed for the recovery.")
+    elif any(host.reachable for host in others) and 2 * sum(not host.reachable for host in others) <= len(members):
+        return  # the right recovery depends on the members that are unknown
+    elif status.kind != CLUSTER and deleted:
+        manual_step = "Restore the host from a backup, or create the federation again."
+        yield Advice(_command(status, "status"), reason, manual_step)
+    elif 2 * len(others) > len(members):
+        if deleted:
+            yield Advice(f"{_command(status, 'nodes replace')} {_names(deleted, ' ')} --dead", reason)
+        yield from (Advice(f"{_command(status, 'etcd replace')} {host.name}", reason) for host in empty)
+    elif len(deleted) == len(members):
+        yield Advice(_command(status, "etcd restore-on-new-hosts"), f"{reason} Writes after the snapshot are lost.")
+    else:
+        source = f" --from-data-dir {others[0].name}" if others else ""
+        without = "".join(f" --without {host.name}" for host in deleted)
+        loss = "" if others else " Writes after the snapshot are lost."
+        yield Advice(f"{_command(status, 'etcd restore')}{source}{without}", f"{reason}{loss}")
+
+
+def _has_unknown_host(status: ClusterStatus) -> bool:
+    return any(host.is_unknown for host in status.hosts)
+
+
+def _unknown_hosts(status: ClusterStatus) -> Iterator[Advice]:
+    unknown = [host for host in status.hosts if host.is_unknown]
+    serving = [host for host in unknown if "Ready" in (host.node, host.apiserver.capitalize())]
+    silent = [host for host in unknown if host not in serving]
+    reasons, steps = [], []
+    if serving:
+        reasons.append(f"SSH to {_names(serving)} fails, although the API reports no problem there.")
+        steps.append(f"Check the SSH access to {_names(serving)}.")
+    if silent:
+        reasons.append(f"The state of {_names(silent)} is unknown.")
+        steps.append(f"Check the power, the network and the SSH access of {_names(silent)}.")
+        if status.kind == CLUSTER:
+            steps.append(f"After a permanent loss, see `provision runbook show {_runbook(status, silent)}`.")
+    if unknown:
+        yield Advice(_command(status, "status"), " ".join(reasons), " ".join(steps))
+
+
+def _runbook(status: ClusterStatus, lost: list[HostStatus]) -> str:
+    members = [host for host in status.hosts if Role.ETCD in host.roles]
+    left = sum(host not in lost and host.machine != MachineState.ABSENT for host in members)
+    if members and not left:
+        return "restore_on_new_hosts"
+    if members and 2 * left <= len(members):
+        return "lost_quorum"
+    return (
+        "replace_master" if any({Role.ETCD, Role.CONTROL_PLANE} & {*host.roles} for host in lost) else "replace_worker"
+    )
+
+
+def _stopped(status: ClusterStatus) -> Iterator[Advice]:
+    if off := [host for host in status.hosts if host.machine != MachineState.RUNNING]:
+        yield Advice(_reconcile_command(status), f"{_names(off)} {are(len(off))} not running.")
+    elif idle := [host for host in status.hosts if host.idle_units]:
+        yield Advice(_reconcile_command(status), f"Services are not running on {_names(idle)}.")
+
+
+def _other_faults(status: ClusterStatus) -> Iterator[Advice]:
+    """Advise on faults without a known cause."""
+    if not status.healthy:
+        yield Advice(_reconcile_command(status), "It repairs changed files and restarts services that report an error.")
+        if status.kind == CLUSTER:
+            yield Advice(_command(status, "diagnose"), "If the problem remains, it collects troubleshooting data.")
+
+
+def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
+    if late := [host for host in status.hosts if host.not_renewed]:
+        yield Advice(f"{_command(status, 'certs rotate')} --due", f"Certificates of {_names(late)} were not renewed.")
+    if status.lacks_snapshot_copy:
+        yield Advice(
+            _command(status, "etcd collect"),
+            "This machine has no snapshot from the last 24 hours, and those on the hosts are lost with them. Unless "
+            "another machine collects them, run this from a timer.",
+        )
+
+
+def _names(hosts: Iterable[HostStatus], separator: str = ", ") -> str:
+    return separator.join(host.name for host in hosts)
+
+
+def _command(status: ClusterStatus, verb: str) -> str:
+    return f"provision {'' if status.kind == CLUSTER else 'federation '}{verb} {status.name}"
+
+
+def _reconcile_command(status: ClusterStatus) -> str:
+    return f"provision {'cluster' if status.kind == CLUSTER else 'federation init'} {status.name}"

@@ -1,0 +1,88 @@
+"""What `provision status` observes. The field names are the keys of its JSON output."""
+
+from dataclasses import dataclass, field
+
+from provisioner.actions.status.unfinished import Unfinished
+from provisioner.actions.upgrade.state import UpgradeState
+from provisioner.machines.base import MachineState
+from provisioner.operations.host_snapshots import Freshness
+from provisioner.operations.prometheus_probe import Monitoring
+
+UNKNOWN = "unknown"
+NO_API = "the API does not respond"
+
+
+@dataclass(slots=True)
+class HostStatus:
+    """The status of one host. An empty string means no problem, or that the host does not have the role."""
+
+    name: str
+    address: str
+    roles: list[str]
+    machine: str
+    reachable: str = ""
+    """The reason why the host is unreachable; empty if it is reachable."""
+    release: str = ""
+    """The digest of the running release; empty if unknown."""
+    components: dict[str, str] = field(default_factory=dict)
+    """The version of each component in that release."""
+    idle_units: list[str] = field(default_factory=list)
+    etcd: str = ""
+    """healthy, unhealthy, unknown, or empty without the role."""
+    apiserver: str = ""
+    """ready, or the error; empty without the role."""
+    node: str = ""
+    """Ready, or the reason why not; empty without the role."""
+    since: str = ""
+    """RFC 3339 time since which the Node has been NotReady or a service has been stopped; empty if unknown."""
+    takes_no_pods: bool = False
+    """Whether the Node is cordoned."""
+    certificates_days_left: float | None = None
+    """Days until the host's first certificate expires."""
+    not_renewed: list[str] = field(default_factory=list)
+    """A message for each certificate whose renewal is overdue."""
+    sandboxes: str = ""
+    """The reason why the node cannot create Pod sandboxes; empty if no Pod is waiting for that reason."""
+    stuck_controllers: list[str] = field(default_factory=list)
+    """The controllers of the host's controller manager that make no progress."""
+    alarms: list[str] = field(default_factory=list)
+    """The alarms of the host's etcd member."""
+    etcd_lacks_data: bool = False
+    """Whether the stopped member's data directory was seen to be empty."""
+    clock_skew: float = 0.0
+    """Seconds that the host's clock is ahead of this machine's; 0 if unknown."""
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether the checks over SSH failed on a machine that is not known to be off."""
+        return bool(self.reachable) and self.machine == MachineState.RUNNING
+
+
+@dataclass(slots=True)
+class ClusterStatus:
+    name: str
+    kind: str
+    """cluster or federation."""
+    provider: str
+    healthy: bool
+    etcd_members: list[str]
+    hosts: list[HostStatus]
+    monitoring: Monitoring | None = None
+    """The status reported by Prometheus; None if monitoring is disabled."""
+    snapshots: Freshness | None = None
+    """The freshness of the hosts' automatic etcd snapshots; None without etcd."""
+    upgrade: UpgradeState | None = None
+    """The unfinished upgrade, if any."""
+    unfinished: list[Unfinished] = field(default_factory=list)
+    """All unfinished operations, including upgrades."""
+    worked_on_by: str = ""
+    """The process and command that are currently changing the cluster, on this machine or another."""
+    lock_id: str = ""
+    """The ID of the shared state's lock, if another machine holds it."""
+    was_created: bool = True
+    """Whether etcd has been bootstrapped."""
+    invalid_authorities: list[str] = field(default_factory=list)
+    invalid_certificates: list[str] = field(default_factory=list)
+    """The CAs and the other certificates that are expired, not yet valid, missing or corrupt."""
+    lacks_snapshot_copy: bool = False
+    """Whether the hosts have snapshots, but this machine has no recent one."""
