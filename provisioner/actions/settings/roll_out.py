@@ -4,7 +4,7 @@ Apply changed settings to a running cluster one host at a time, and undo them if
 The cluster's record and stored files keep the previous settings until every host has passed. After an interruption,
 the same command therefore continues the change, and a run without the new inventory undoes it.
 
-Only a check that a host passed before the change can undo it, because the change may be the cure for the others.
+Only a check that a host passed before the change can undo it, because the change may be the fix for the others.
 """
 
 import contextlib
