@@ -52,7 +52,7 @@ class SimulatedHost(StubHost):
                 await asyncio.Event().wait()
             case ["python3", "-IB", "-"]:
                 return 0, json.dumps(self._call(given.removeprefix(host_commands.SCRIPT).decode()))
-            case ["python3", *_]:
+            case ["python3" | "date", *_]:
                 return await super()._run(argv, given)
             case ["sh", "-c", *_, "snapshot", "status", _, "-w", "json"]:
                 return 0, json.dumps({"hash": 1, "revision": 1, "totalKey": 1})
