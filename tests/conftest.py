@@ -22,15 +22,17 @@ from tests.event_loop import LeakCheckingLoop
 pytest.register_assert_rewrite("tests.federations", "tests.integration", "tests.machines", "tests.unit")
 
 IS_WORKER = "PYTEST_XDIST_WORKER" in os.environ
+HYPOTHESIS_PROFILE = os.environ.get("HANSE_HYPOTHESIS", "steady")
 TEARDOWN_SECONDS = 60.0  # seconds; xdist itself would kill its workers after ten
 
 settings.register_profile(
     "steady", deadline=None, derandomize=True, database=None, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.register_profile("searching", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile(os.environ.get("HANSE_HYPOTHESIS", "steady"))
-# Hypothesis would draw constants from the modules imported so far, which depend on the files that a worker ran before.
-providers._get_local_constants = providers.Constants
+settings.load_profile(HYPOTHESIS_PROFILE)
+if HYPOTHESIS_PROFILE == "steady":
+    # Hypothesis draws constants from the modules imported so far, which depend on the files that a worker ran before.
+    providers._get_local_constants = providers.Constants
 
 
 @pytest.fixture(scope="module", autouse=True)

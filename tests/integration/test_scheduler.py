@@ -78,7 +78,7 @@ def second_scheduler(plane: ControlPlane, configuration: Path) -> Iterator[None]
         yield
     finally:
         process.terminate()
-        assert process.wait(60) == 0
+        assert process.wait(20) == 0
 
 
 def test_second_scheduler_uses_its_own_profiles(tmp_path: Path) -> None:

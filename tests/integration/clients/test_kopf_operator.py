@@ -27,7 +27,7 @@ spec: {{crop: {crop}}}
 def operator(plane: ControlPlane, run_as_user: Run, namespace: str, tmp_path: pathlib.Path) -> Iterator[pathlib.Path]:
     """Run `kopf run` in the namespace and yield its log file."""
     run_as_user("kubectl", "apply", "-f", HERE / "greenhouse.yaml")
-    run_as_user("kubectl", "wait", "--for=condition=Established", "crd/greenhouses.kopf.hanse.test", "--timeout=60s")
+    run_as_user("kubectl", "wait", "--for=condition=Established", "crd/greenhouses.kopf.hanse.test", "--timeout=20s")
     log = tmp_path / "operator.log"
     environment = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "KUBECONFIG": str(plane.kubeconfig)}
     argv = [sys.executable, "-m", "kopf", "run", "--standalone", "-n", namespace, str(HERE / "greenhouse_operator.py")]
@@ -36,7 +36,7 @@ def operator(plane: ControlPlane, run_as_user: Run, namespace: str, tmp_path: pa
             yield log
         finally:
             process.terminate()
-            process.wait(60)
+            process.wait(20)
     assert "Traceback" not in log.read_text()
 
 
@@ -64,7 +64,7 @@ def test_operator_handles_full_object_lifecycle(run_as_user: Run, namespace: str
     run_as_user("kubectl", "create", "-n", namespace, "-f", "-", stdin=json.dumps(hello))
     eventually(lambda: "annotations" in read("configmap", "hello")["metadata"], "the new ConfigMap is greeted")
 
-    run_as_user("kubectl", "delete", "gh", "south", "-n", namespace, "--timeout=60s")
+    run_as_user("kubectl", "delete", "gh", "south", "-n", namespace, "--timeout=20s")
     assert read("configmap", "south-goodbye") is not None
     eventually(lambda: read("configmap", "south") is None, "the child follows its owner")
     assert "Planted" in {event["reason"] for event in read("events")["items"]}

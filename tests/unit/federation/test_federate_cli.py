@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import psutil
 import pytest
 from click.testing import CliRunner
 
@@ -18,6 +19,7 @@ from federation.errors import FederateError
 from federation.host.control_plane import check_alive
 from federation.host.home import FederationConfig, Home, checked_zone
 from federation.host.processes import Processes, Service
+from tests.waiting import eventually
 
 SLEEP = Service("sleeper", (sys.executable, "-c", "import time; time.sleep(60)"))
 
@@ -101,6 +103,22 @@ def test_a_process_is_started_once_and_stopped(tmp_path: Path) -> None:
         assert processes.stop("sleeper")
     assert processes.running("sleeper") is None
     assert not processes.stop("sleeper")
+
+
+def test_process_runs_until_its_last_thread_has_exited(tmp_path: Path) -> None:
+    script = (
+        "import ctypes, threading, time; threading.Thread(target=time.sleep, args=[600]).start();"
+        " ctypes.CDLL(None).pthread_exit(0)"
+    )
+    processes = Processes(tmp_path)
+    processes.start(Service("threads", (sys.executable, "-c", script)))
+    process = psutil.Process(json.loads((tmp_path / "threads.pid").read_text())["pid"])
+    try:
+        eventually(lambda: process.status() == psutil.STATUS_ZOMBIE, "the main thread has exited")
+        assert processes.running("threads") is not None
+    finally:
+        process.kill()
+    eventually(lambda: processes.running("threads") is None, "all threads have exited")
 
 
 def test_reused_pid_is_not_signalled(tmp_path: Path) -> None:
