@@ -12,6 +12,7 @@ from pathlib import Path
 
 from cluster import settings
 from cluster.generated_files import REINSTALL_HINT, missing_generated
+from cluster.process.environment import collect_garbage_rarely
 from cluster.process.error_messages import messages_of
 from cluster.process.flag_values import address, port
 from cluster.process.open_files import raise_limit
@@ -114,8 +115,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     from cluster.machinery.status_errors import ServiceUnavailable, Timeout
 
     raise_limit()  # each watch needs a descriptor for the client and one for the server
-    # As in the API server: most objects are long-lived and have no reference cycles.
-    gc.set_threshold(50_000, 20, 100)
+    collect_garbage_rarely()
     failed = False
     try:
         uvloop.run(serve(flags))

@@ -11,6 +11,7 @@ import uvloop
 
 from cluster.apiserver.flags import options
 from cluster.process import open_files
+from cluster.process.environment import collect_garbage_rarely
 
 if TYPE_CHECKING:
     from cluster.apiserver.profile import Profile
@@ -43,9 +44,8 @@ def run(
     memory_release.use_one_heap()
     open_files.raise_limit()
     selected = profile(parsed) if profile is not None else CLUSTER
-    # Objects here are long-lived and not cyclic, so frequent full collections would only cost time.
     gc.freeze()
-    gc.set_threshold(50_000, 20, 100)
+    collect_garbage_rarely()
     gc.enable()
     count = parsed.workers or (1 if selected is not CLUSTER else worker_count.for_this_host())
     if count == 1:

@@ -23,8 +23,13 @@ def set_up_process() -> None:
         os.execve(sys.executable, again, {**os.environ, "PYTHONUTF8": "1"})  # noqa: S606 - the variable is for children
     os.umask(UMASK)
     # Imports leave little garbage. Collecting it during the start and at the exit takes a quarter of a short command.
-    gc.set_threshold(50_000, 20, 100)
+    collect_garbage_rarely()
     atexit.register(gc.freeze)
+
+
+def collect_garbage_rarely() -> None:
+    """Raise the collector's thresholds. Most of Hanse's objects are long-lived or have no reference cycles."""
+    gc.set_threshold(50_000, 20, 100)
 
 
 def _open_standard_streams() -> None:

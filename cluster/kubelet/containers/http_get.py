@@ -16,6 +16,7 @@ from cluster.kubelet.containers.probe_urls import Url, action_url
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 from cluster.net.connection_errors import dial, why
+from cluster.net.server_verification import unverified_context
 from cluster.settings import KUBERNETES_MINOR
 
 MAX_BODY = 10 * 1024
@@ -27,9 +28,7 @@ _VALID_HOST = re.compile(r"[\w!$%&'()*+,.:;=\[\]~-]*", re.ASCII)
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
 """The reasons that versions of OpenSSL give for a response that is not TLS."""
 
-_UNVERIFIED_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-_UNVERIFIED_TLS.check_hostname = False
-_UNVERIFIED_TLS.verify_mode = ssl.CERT_NONE
+_UNVERIFIED_TLS = unverified_context()
 
 Purpose = Literal["probe", "lifecycle"]
 Headers = Mapping[str, list[str]]

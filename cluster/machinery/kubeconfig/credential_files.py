@@ -14,7 +14,7 @@ from pathlib import Path
 from cluster import text_file
 from cluster.clock import monotonic
 from cluster.machinery.kubeconfig.client_config import ClientConfig
-from cluster.net.server_verification import verifying_context
+from cluster.net.server_verification import unverified_context, verifying_context
 
 CHECK_INTERVAL = 5.0  # seconds between file checks; each check is three stat calls
 
@@ -36,9 +36,7 @@ def _as_file(path: Path | None, data: bytes) -> Iterator[str]:
 def build_context(config: ClientConfig) -> ssl.SSLContext:
     """Build the client's TLS context. Raises OSError or ssl.SSLError if a file is missing or not PEM."""
     if config.insecure:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
+        context = unverified_context()
     else:
         context = verifying_context(cafile=None if config.ca_data else config.ca_file, cadata=config.ca_data)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
