@@ -1,20 +1,22 @@
 """The test CSI driver on a cluster's hosts, and an attacher that attaches each volume to one node at a time."""
 
 import contextlib
+import importlib.metadata
 import io
 import json
-import pathlib
 import subprocess
 import tarfile
+import tempfile
 import threading
 import traceback
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-import grpc
-
+from provisioner.bundle.contents import PYTHON
 from tests import csi_driver
 from tests.machines.conftest import Operator, on_host, shell_on
+from tests.packages import UV, call
+from tests.waiting import eventually
 
 FOLDER = "/var/tmp/csi-driver"
 FINALIZER = "external-attacher/tests"
@@ -93,9 +95,12 @@ class Attacher(threading.Thread):
 def _files() -> bytes:
     """Return an archive of the driver and the grpc library, which hosts lack."""
     buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w") as archive:
+    with tarfile.open(fileobj=buffer, mode="w") as archive, tempfile.TemporaryDirectory() as packages:
+        # The hosts' Python is not the one that runs the tests.
+        grpcio = f"grpcio=={importlib.metadata.version('grpcio')}"
+        call(UV, "pip", "install", f"--python-version={PYTHON}", f"--target={packages}", "--only-binary=:all:", grpcio)
+        archive.add(packages, ".")
         archive.add(csi_driver.__file__, "tests/csi_driver.py")
-        archive.add(pathlib.Path(grpc.__file__).parent, "grpc")
         entry = tarfile.TarInfo("driver.py")
         entry.size = len(PROGRAM)
         archive.addfile(entry, io.BytesIO(PROGRAM.encode()))
@@ -105,6 +110,12 @@ def _files() -> bytes:
 def state_of_driver(cluster: Operator, number: int) -> Any:
     """Return a host's driver state: `staged`, `published` and `refusals` as in DirectoryDriver, and the steps `met`."""
     return json.loads(on_host(cluster, number, f"cat {FOLDER}/state"))
+
+
+def _wait_for_driver(cluster: Operator, number: int) -> None:
+    """Wait until the driver serves, and fail with its log if it exits."""
+    script = f"systemctl --quiet is-active csi-driver || {{ journalctl -u csi-driver >&2; exit 1; }}; ls {FOLDER}"
+    eventually(lambda: "state" in on_host(cluster, number, script).split(), "the CSI driver serves", timeout=60)
 
 
 @contextlib.contextmanager
@@ -125,6 +136,7 @@ def attached_volumes(cluster: Operator, numbers: Iterable[int], *, kills: int = 
             subprocess.run([*shell_on(cluster, number), unpack], input=files, check=True, timeout=120)
             program = f"/opt/hanse/current/runtime/bin/python3 -I {FOLDER}/driver.py $(hostname) {kills}"
             on_host(cluster, number, f"systemd-run --quiet --collect --unit=csi-driver {program}")
+            _wait_for_driver(cluster, number)
         attacher.start()
         undo.callback(attacher.end)
         yield attacher
