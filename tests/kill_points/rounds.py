@@ -49,7 +49,7 @@ def play(
         home: The operator's home, whose cache is reused.
         rounds: The number of rounds after the baseline.
         wanted: The commands to kill; all if empty.
-        seconds: No new round starts after this time; 0 for no limit.
+        seconds: No round but the first starts after this time; 0 for no limit.
         most: Maximum random terminations per command; 0 terminates it at each failpoint in order.
     """
     home.mkdir(parents=True, exist_ok=True)
@@ -61,7 +61,7 @@ def play(
     site.provision("destroy", site.name, "--purge")
     try:
         for number in range(1 if report.edges else 0, rounds + 1):
-            if seconds and number and time.monotonic() - began > seconds:
+            if seconds and number > 1 and time.monotonic() - began > seconds:
                 break
             rng = random.Random(f"{seed} {masters} {number}")
             world = World(site, masters)
