@@ -23,7 +23,7 @@ unit=/etc/systemd/system/kube-controller-manager.service
 mkdir -p $unit.d /etc/systemd/system/renew-certificates.timer.d
 start=$(sed -e ':a' -e '/\\\\$/{{N;s/\\\\\\n//;ta' -e '}}' $unit | grep ^ExecStart=)
 printf '[Service]\\nExecStart=\\n%s --cluster-signing-duration={LIFE}s\\n' "$start" > $unit.d/short.conf
-printf '[Timer]\\nOnUnitInactiveSec=\\nOnUnitInactiveSec=15s\\nAccuracySec=1s\\n' \
+printf '[Timer]\\nOnActiveSec=1s\\nOnUnitInactiveSec=15s\\nAccuracySec=1s\\n' \
   > /etc/systemd/system/renew-certificates.timer.d/short.conf
 systemctl daemon-reload
 systemctl restart kube-controller-manager.service renew-certificates.timer
