@@ -131,7 +131,9 @@ def test_etcd_is_upgraded_last_and_a_watch_continues(three: Operator, older: str
 
     assert done.code == 0, done.err
     print(writes)
-    assert (releases(three), set(etcd_versions(three))) == ({installed}, {"3.5.16"})
+    assert releases(three) == {installed}
+    [version] = set(etcd_versions(three))
+    assert planned.out.count(f"etcd: {OLDER} -> {version}") == 3
     assert writes.lost == []
     assert continued
     begun = writes.acknowledged[0][0] + 5  # the watch may have started after the first write
