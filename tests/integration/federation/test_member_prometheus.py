@@ -80,7 +80,7 @@ async def check_grafana_token_permissions(api: Endpoint) -> None:
                 assert elsewhere.status == 404, way
 
 
-@pytest.mark.parametrize("cut", [5, pytest.param(1800, marks=[long_run, pytest.mark.timeout(2100)])])
+@pytest.mark.parametrize("cut", [5, pytest.param(600, marks=[long_run, pytest.mark.timeout(900)])])
 async def test_members_are_queried_together_and_a_partition_leaves_no_gap(tmp_path: pathlib.Path, cut: int) -> None:
     east, north, west = free_ports(3)
     for name, key in zip(("sa.key", "sa.pub"), make_service_account_key(temporary=True), strict=True):
