@@ -77,6 +77,15 @@ class PhaseStatus:
             raise
         self.finish(host)
 
+    @contextlib.contextmanager
+    def waiting(self, reason: str) -> Iterator[None]:
+        """Show a reason during a block that may take long."""
+        self.waiting_for = reason
+        try:
+            yield
+        finally:
+            self.waiting_for = ""
+
     def add_bytes(self, count: int) -> None:
         with self._lock:
             self.transferred += count

@@ -7,29 +7,42 @@ been installed on the operator's machine.
     clusters/NAME/release.json                 the current and previous release, and an upgrade in progress
     clusters/NAME/bundle/DIGEST.tar.zst        their archives for amd64
     clusters/NAME/bundle/DIGEST.arm64.tar.zst  their archives for arm64
+    clusters/NAME/bundle/ARCHIVE.sha256        the checksum of an archive that differs from the recorded one
+    clusters/NAME/release-contents/ARCHIVE     the content digest that verifies a copy from a host
+
+`bundle/` is not shared with colleagues. A machine that lacks an archive gets one with the same files, but other bytes.
 """
 
 import contextlib
 import os
 import shutil
 import tempfile
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import overload
 
+from cluster.process.atomic_file import write_atomically
 from cluster.stored_formats import RELEASES, Content
 from inventory.model import ComponentBuild
 from provisioner.bundle.architectures import Architecture, architecture_of
-from provisioner.bundle.build import built_bundle, ensure_bundle, ensure_runtime_archive
+from provisioner.bundle.archive import content_digest
+from provisioner.bundle.build import built_bundle, ensure_bundle, ensure_runtime_archive, expected_digest
 from provisioner.bundle.download import file_sha256
 from provisioner.bundle.files import imported, imported_digests
 from provisioner.bundle.layers import Report
-from provisioner.bundle.model import Bundle
+from provisioner.bundle.model import Bundle, archive_name
 from provisioner.bundle.versions import UNKNOWN_VERSIONS, ReleaseVersions
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.state import ClusterHome
 from provisioner.state_files import read_stored, write_stored
+
+CopyRelease = Callable[[str, Architecture], None]
+"""Copy the release with this digest from a host and pass it to `store_copy`, or report why that is not possible."""
+
+
+def copy_nothing(_digest: str, _architecture: Architecture) -> None:
+    """A `CopyRelease` that asks no host."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,9 +90,47 @@ def keep_release(home: ClusterHome, bundle: Bundle) -> None:
         earlier = state.earlier if state.current.digest == bundle.digest else state.current
     release = _store_archives(home, bundle)
     _write(home, ReleaseState(release, earlier))
-    for path in _archives(home).glob("*"):
+    for path in (*_archives(home).glob("*"), *_contents(home).glob("*")):
         if path.name.partition(".")[0] not in (release.digest, earlier and earlier.digest):
             path.unlink()
+
+
+def record_contents(home: ClusterHome) -> None:
+    """Record the content digests of the intact archives, for other machines. It takes seconds for each new archive."""
+    state = read_release_state(home)
+    for release in filter(None, (state.current, state.earlier) if state else ()):
+        for architecture in release.architectures:
+            archive = release.archive(architecture)
+            target = _contents(home) / archive.name
+            if target.exists() or _own_checksum(archive).exists():
+                continue
+            if file_sha256(archive) == release.checksums[architecture]:
+                write_atomically(target, f"{content_digest(archive)}\n".encode())
+
+
+def recorded_contents(home: ClusterHome, digest: str, architecture: Architecture) -> str:
+    """Return the content digest of an archive, or "" if no machine that has the archive has recorded it."""
+    path = _contents(home) / archive_name(digest, architecture)
+    return path.read_text().strip() if path.exists() else ""
+
+
+@contextlib.contextmanager
+def scratch_files(home: ClusterHome, *names: str) -> Iterator[list[Path]]:
+    """Yield paths among the cluster's archives, where `keep_release` deletes what a killed run left."""
+    _archives(home).mkdir(parents=True, exist_ok=True)
+    paths = [_archives(home) / name for name in names]
+    try:
+        yield paths
+    finally:
+        for path in paths:
+            path.unlink(missing_ok=True)
+
+
+def store_copy(home: ClusterHome, digest: str, architecture: Architecture, archive: Path) -> None:
+    """Move a file from `scratch_files` into place as this machine's archive of a release."""
+    target = _archives(home) / archive_name(digest, architecture)
+    write_atomically(_own_checksum(target), file_sha256(archive).encode())
+    archive.replace(target)
 
 
 def begin_upgrade(home: ClusterHome, bundle: Bundle, *, back: bool = False) -> None:
@@ -186,10 +237,9 @@ def bundle_of(
         return find_bundle(home, initial_release, {})
     if recorded is None and build:
         return ensure_bundle(home.cache, report, architectures, components)
-    installed = built_bundle(home.cache, components)
     if recorded is None:
-        return installed
-    if installed is None or installed.digest != recorded.digest:
+        return built_bundle(home.cache, components)
+    if expected_digest(home.cache, components) != recorded.digest:
         report(
             f"{home.kind} {home.name} stays on its release {recorded.digest}; "
             f"run `{home.command('upgrade')}` to upgrade it to the installed one"
@@ -203,40 +253,72 @@ def with_architectures(
     architectures: Collection[Architecture],
     components: Sequence[ComponentBuild],
     report: Report,
+    copy: CopyRelease = copy_nothing,
 ) -> Bundle:
     """
-    Return the same release with archives for these architectures. They are imported ones, or are built now.
+    Return the same release with archives for these architectures. Missing ones are imported, copied or built.
 
-    Raise ProvisionError if an archive is missing and the release is not the installed one.
+    Raise ProvisionError if an archive is missing, no host provides it, and the release is not the installed one.
     """
-    missing = set(architectures) - set(bundle.architectures)
-    if not missing:
-        return bundle
-    source = imported(home.cache, bundle.digest)
-    if source is None or missing - set(source.architectures):
-        source = built_bundle(home.cache, components)
-        if source is None or source.digest != bundle.digest:
-            raise ProvisionError(
-                f"release {bundle.digest} is not available for {', '.join(sorted(missing))}",
-                why=f"{bundle.archive(min(missing))} does not exist, and a host needs it",
-                next_step=f"Import it with `provision bundle import FILE`, or run `{home.command('upgrade')}` to move "
-                "to the installed release, which can be built for every architecture.",
-            )
-        source = ensure_bundle(home.cache, report, missing, components)
-    _link_archives(home, bundle)
-    _link_archives(home, source)
-    checksums = {
-        **source.checksums,
-        **{architecture: bundle.checksums[architecture] for architecture in bundle.architectures},
-    }
+    for architecture in sorted(architectures):
+        if architecture not in _as_stored(home, bundle).architectures:
+            _link_archives(home, _as_stored(home, bundle))
+            bundle = replace(bundle, directory=_archives(home))
+            bundle = _with_archive(home, bundle, architecture, components, report, copy)
+    return _as_stored(home, bundle)
+
+
+def _with_archive(
+    home: ClusterHome,
+    bundle: Bundle,
+    architecture: Architecture,
+    components: Sequence[ComponentBuild],
+    report: Report,
+    copy: CopyRelease,
+) -> Bundle:
+    """Store a missing archive with the cluster, from the source that costs least."""
+    source = _cached(
+        bundle.digest, architecture, imported(home.cache, bundle.digest), built_bundle(home.cache, components)
+    )
+    if source is None and _may_be_on_hosts(bundle, architecture):
+        copy(bundle.digest, architecture)
+        if architecture in _as_stored(home, bundle).architectures:
+            return bundle
+    if source is None and expected_digest(home.cache, components) == bundle.digest:
+        source = _cached(bundle.digest, architecture, ensure_bundle(home.cache, report, [architecture], components))
+    if source is None:
+        raise ProvisionError(
+            f"release {bundle.digest} is not available for {architecture}",
+            why="this machine lacks its archive, no host provided it, and the installed Hanse builds another release",
+            next_step=f"Import it with `provision bundle import FILE`, or run `{home.command('upgrade')}` to move "
+            "to the installed release, which can be built for every architecture.",
+        )
+    checksum = source.checksums[architecture]
+    # The recorded checksum stays, because a colleague's archive has it.
+    checksums = {architecture: checksum, **bundle.checksums}
+    own_checksum = _own_checksum(bundle.archive(architecture))
+    if checksums[architecture] != checksum or own_checksum.exists():
+        write_atomically(own_checksum, checksum.encode())
+    _link_archives(home, replace(source, checksums={architecture: checksum}))
     if (state := read_release_state(home)) and state.current.digest == bundle.digest:
-        _write(home, replace(state, current=replace(state.current, checksums=checksums)))
-    return replace(bundle, directory=_archives(home), checksums=checksums)
+        recorded = {architecture: checksum, **state.current.checksums}
+        _write(home, replace(state, current=replace(state.current, checksums=recorded)))
+    return replace(bundle, checksums=checksums)
 
 
-def runtime_archive(home: ClusterHome, machine: str, report: Report) -> Path | None:
+def _cached(digest: str, architecture: Architecture, *candidates: Bundle | None) -> Bundle | None:
+    matching = (bundle for bundle in candidates if bundle and bundle.digest == digest)
+    return next((bundle for bundle in matching if architecture in bundle.architectures), None)
+
+
+def _may_be_on_hosts(bundle: Bundle, architecture: Architecture) -> bool:
+    """A release without checksums is known only from the hosts, for example after an adoption."""
+    return architecture in bundle.checksums or not bundle.checksums
+
+
+def runtime_archive(home: ClusterHome, machine: str, report: Report, copy: CopyRelease = copy_nothing) -> Path | None:
     """
-    Return a runtime for a host without Python or zstd, preferably from a release that needs no download.
+    Return a runtime for a host without Python or zstd, preferably from a release that needs no mirror.
 
     `machine` is the output of `uname -m`. Return None for an unsupported architecture.
     """
@@ -244,39 +326,41 @@ def runtime_archive(home: ClusterHome, machine: str, report: Report) -> Path | N
         return None
     state = read_release_state(home)
     candidates = [
-        state.current if state else None,
+        _as_stored(home, state.current) if state else None,
         built_bundle(home.cache),
         *(imported(home.cache, digest) for digest in imported_digests(home.cache)),
     ]
-    return ensure_runtime_archive(
-        home.cache, architecture, [candidate for candidate in candidates if candidate], report
-    )
+    releases = [release for release in candidates if release and architecture in release.architectures]
+    if state and not releases and _may_be_on_hosts(state.current, architecture):
+        copy(state.current.digest, architecture)
+        releases = [_as_stored(home, state.current)]
+    return ensure_runtime_archive(home.cache, architecture, releases, report)
 
 
 def find_bundle(
     home: ClusterHome,
     digest: str,
-    everywhere: Mapping[str, ReleaseVersions],
+    on_hosts: Mapping[str, ReleaseVersions],
     components: Sequence[ComponentBuild] = (),
 ) -> Bundle:
     """
-    Find a release by digest: stored with the cluster, imported, unpacked on all hosts, or built here.
+    Find a release by digest: stored with the cluster, imported, unpacked on hosts, or built here.
 
-    `everywhere` has the versions of the releases that all hosts have. Raise InventoryError if there is no such release.
+    `on_hosts` has the versions of the releases that the hosts can provide. Raise InventoryError if there is no such release.
     """
     state = read_release_state(home)
     for release in (state.current, state.earlier) if state else ():
-        if release and release.digest == digest and (release.architectures or digest in everywhere):
-            return replace(release, versions=everywhere.get(digest, release.versions))
+        if release and release.digest == digest and (release.architectures or digest in on_hosts):
+            return replace(release, versions=on_hosts.get(digest, release.versions))
     if bundle := imported(home.cache, digest):
         return bundle
     if (installed := built_bundle(home.cache, components)) is not None and installed.digest == digest:
         return installed
-    if digest in everywhere:
-        return unpacked_bundle(home, digest, everywhere[digest])
+    if digest in on_hosts:
+        return unpacked_bundle(home, digest, on_hosts[digest])
     raise InventoryError(
         f"there is no release {digest}",
-        why=f"it is not in {home.cache / 'imported'}, and not unpacked on every host",
+        why=f"it is not in {home.cache / 'imported'}, and the hosts cannot provide it",
         next_step="Import it with `provision bundle import FILE`.",
     )
 
@@ -336,6 +420,23 @@ def _write(home: ClusterHome, state: ReleaseState) -> None:
 
 def _state_file(home: ClusterHome) -> Path:
     return home.path / "release.json"
+
+
+def _contents(home: ClusterHome) -> Path:
+    return home.path / "release-contents"
+
+
+def _own_checksum(archive: Path) -> Path:
+    return archive.with_name(f"{archive.name}.sha256")
+
+
+def _as_stored(home: ClusterHome, bundle: Bundle) -> Bundle:
+    """Return the release with the checksums of this machine's archives."""
+    if bundle.directory != _archives(home):
+        return bundle
+    files = {architecture: _own_checksum(bundle.archive(architecture)) for architecture in Architecture}
+    own = {architecture: path.read_text() for architecture, path in files.items() if path.exists()}
+    return replace(bundle, checksums={**bundle.checksums, **own})
 
 
 def _archives(home: ClusterHome) -> Path:

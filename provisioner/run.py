@@ -10,6 +10,7 @@ from provisioner.ansible_runs import Ansible
 from provisioner.facts.host_facts import FRESH, HostFacts
 from provisioner.machines.base import MachineProvider
 from provisioner.progress import Progress
+from provisioner.releases import CopyRelease, copy_nothing
 from provisioner.state import ClusterHome
 from provisioner.transports.base import Transport
 from provisioner.transports.login import SshAccess
@@ -30,6 +31,8 @@ class Run:
     """Host name -> release that its etcd member runs, if it differs from the host's."""
     initial_release: str = ""
     """The release digest for a new cluster; empty for the installed release."""
+    copy_release: CopyRelease = copy_nothing
+    """Gets a release that this machine lacks from a host."""
     skipped_checks: frozenset[str] = frozenset()
     """IDs of the preflight checks to skip."""
     zone_keys: Mapping[str, bytes] | None = field(default=None, repr=False)

@@ -11,6 +11,7 @@ from inventory.model import Provider
 from provisioner.actions import user_kubeconfigs
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.progress import Progress
+from provisioner.releases import record_contents
 from provisioner.sharing import archive
 from provisioner.sharing.archive import Archive, StateKey
 from provisioner.sharing.bucket import BucketError, Lock, StateObject, Stored
@@ -36,6 +37,7 @@ def locked_state(home: ClusterHome, progress: Progress) -> Iterator[None]:
         with shared.locked(_lock_timeout()), progress.between_phases(shared.upload):
             _refresh_logins(home, shared)
             yield
+            record_contents(home)
 
 
 def refresh_state(home: ClusterHome, progress: Progress) -> None:
@@ -60,6 +62,7 @@ def refresh_state(home: ClusterHome, progress: Progress) -> None:
 def export_state(home: ClusterHome, passphrase: Passphrase) -> bytes:
     """Return the encrypted state. The caller holds the lock."""
     _require_portable(home)
+    record_contents(home)
     return archive.encrypt(Archive(home.kind, home.name, archive.read_files(home)), StateKey.derive(passphrase()))
 
 
@@ -85,6 +88,7 @@ def share_state(home: ClusterHome, url: str, endpoint: str, passphrase: Passphra
     _require_unshared(home)
     target = StateObject(home, url, endpoint)
     existing = target.read()
+    record_contents(home)
     stored, files = None, archive.read_files(home)
     if existing is None or not existing.archive:
         key = StateKey.derive(passphrase())

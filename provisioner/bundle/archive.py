@@ -7,11 +7,15 @@ segments followed by the end marker of tar. A change to one layer therefore does
 
 import contextlib
 import gzip
+import hashlib
+import io
+import json
+import posixpath
 import shutil
 import stat
 import subprocess
 import tarfile
-from collections.abc import Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Sequence
 from pathlib import Path
 from typing import IO
 
@@ -22,6 +26,7 @@ from provisioner.bundle.errors import BundleBuildError
 
 _CHUNK = 1 << 20
 _LEVEL = 6
+_FAST_LEVEL = 3
 _END_MARKER = bytes(2 * tarfile.BLOCKSIZE)
 
 
@@ -57,6 +62,36 @@ def read_members(archive: Path) -> Generator[tuple[tarfile.TarInfo, IO[bytes] | 
                 yield member, tar.extractfile(member) if member.isreg() else None
     except zstandard.ZstdError as error:
         raise tarfile.ReadError(str(error)) from error
+
+
+def content_digest(archive: Path, keep: Callable[[tarfile.TarInfo, IO[bytes]], None] = lambda *_: None) -> str:
+    """
+    Return a SHA-256 of what an archive unpacks to, which does not depend on its order, times, owners or compression.
+
+    `keep` receives each entry, reduced to the attributes that the digest covers. Raise TarError or OSError.
+    """
+    entries = set()
+    for member, content in read_members(archive):
+        if (path := posixpath.normpath(member.name)) == ".":
+            continue
+        data = content.read() if content else b""
+        plain = tarfile.TarInfo(f"./{path}")
+        plain.type, plain.size = tarfile.REGTYPE if content else member.type, len(data)
+        plain.linkname = "" if content else member.linkname
+        plain.mode = 0o755 if content is None or member.mode & stat.S_IXUSR else 0o644
+        entries.add((path, plain.type.hex(), plain.mode, plain.linkname, hashlib.sha256(data).hexdigest()))
+        keep(plain, io.BytesIO(data))
+    return hashlib.sha256(json.dumps(sorted(entries)).encode()).hexdigest()
+
+
+def repack(untrusted: Path, target: Path) -> str:
+    """Write an archive with only what the content digest covers, and return the digest. Raise TarError or OSError."""
+    compressor = zstandard.ZstdCompressor(level=_FAST_LEVEL, threads=-1, write_checksum=True)
+    with (
+        compressor.stream_writer(target.open("wb")) as compressed,
+        tarfile.open(fileobj=compressed, mode="w|", format=tarfile.GNU_FORMAT) as tar,
+    ):
+        return content_digest(untrusted, tar.addfile)
 
 
 def unpack_archive(archive: Path, target: Path, launcher: Sequence[str] = ()) -> None:

@@ -7,7 +7,6 @@ The archive for an architecture is built when a host first needs it.
 
 import contextlib
 import dataclasses
-import fcntl
 import json
 import shutil
 import tempfile
@@ -30,6 +29,7 @@ from provisioner.bundle.errors import BundleBuildError
 from provisioner.bundle.layers import Layers, Report, hash_files, hash_of, recipe
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import versions_in
+from provisioner.file_lock import file_lock
 
 _SCRATCH = "building-"
 
@@ -55,7 +55,7 @@ def ensure_bundle(
     _require_generated()
     sources = _sources_hash()
     index = _index_path(cache, sources, components)
-    with _locked(cache):
+    with _locked(cache, report):
         bundle = _read_index(index)
         for architecture in sorted(architectures) or [local_architecture() or Architecture.AMD64]:
             if bundle is None or architecture not in bundle.architectures:
@@ -69,6 +69,12 @@ def ensure_bundle(
 def built_bundle(cache: Path, components: Sequence[ComponentBuild] = ()) -> Bundle | None:
     """Return the release of the installed Hanse if it has been built for any architecture."""
     return _read_index(_index_path(cache, _sources_hash(), components))
+
+
+def expected_digest(cache: Path, components: Sequence[ComponentBuild] = ()) -> str:
+    """Return the digest of the installed release without building it. If it is unbuilt, assume the locked packages."""
+    index = _index_path(cache, _sources_hash(), components)
+    return bundle.digest if (bundle := _read_index(index)) else hash_of(index.stem, {})
 
 
 def ensure_runtime_archive(cache: Path, architecture: Architecture, releases: Sequence[Bundle], report: Report) -> Path:
@@ -88,7 +94,7 @@ def ensure_runtime_archive(cache: Path, architecture: Architecture, releases: Se
         yield layer.path.name, layer.segment
 
     directory = cache / "runtimes" / architecture
-    with _locked(cache):
+    with _locked(cache, report):
         directory.mkdir(parents=True, exist_ok=True)
         for name, source in sources():
             target, partial = directory / f"{name}.tar.gz", directory / "partial"
@@ -178,10 +184,6 @@ def _write_index(index: Path, bundle: Bundle) -> None:
         path.unlink()
 
 
-@contextlib.contextmanager
-def _locked(cache: Path) -> Iterator[None]:
-    """Allow one build at a time. The kernel releases the lock when its holder exits."""
-    cache.mkdir(parents=True, exist_ok=True)
-    with (cache / "lock").open("w") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        yield
+def _locked(cache: Path, report: Report) -> contextlib.AbstractContextManager[None]:
+    """Allow one build at a time."""
+    return file_lock(cache / "lock", "the cache of releases", report)

@@ -64,6 +64,16 @@ def recipe() -> str:
     return hash_files(Path(__file__).parent.rglob("*.py"))
 
 
+def _runtime_recipe() -> str:
+    """
+    Return a hash of the code that changes the runtime after its key is computed.
+
+    Every program contains the key. If unrelated code changed it, upgrades would have to send all programs again.
+    """
+    names = ("architectures.py", "bytecode.py", "elf.py", "runtime.py")
+    return hash_files(Path(__file__).with_name(name) for name in names)
+
+
 class Layers:
     """Each layer is built when it is first used. The caller holds the lock of the cache."""
 
@@ -146,7 +156,7 @@ class Layers:
 
     def _build_runtime(self, tree: Path) -> None:
         directory = tree / runtime.DIRECTORY
-        _write_files(directory, runtime.build_runtime(self._root, recipe()).files, runtime.is_executable)
+        _write_files(directory, runtime.build_runtime(self._root, _runtime_recipe()).files, runtime.is_executable)
         compiler = find_compiler(directory) if self.architecture is local_architecture() else self.compiler
         compile_modules(compiler, directory / "lib")
 

@@ -39,6 +39,7 @@ from provisioner.cli.secret_input import ASK_PASS, secret_in_file, ssh_password
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import disconnect
+from provisioner.phases.distribution.from_hosts import ReleaseCopier
 from provisioner.preflight.run import require_known
 from provisioner.progress import PROMPTING, Display, JsonProgress, LiveProgress, PlainProgress, Progress
 from provisioner.releases import runtime_archive
@@ -192,15 +193,18 @@ def new_run(
         accept_new_host_keys=how.accept_new_host_keys,
         password=ssh_password(),
         become_password=how.password or password_in_file(),
-        runtime_archive=lambda machine: runtime_archive(home, machine, progress.line),
+        runtime_archive=lambda machine: runtime_archive(home, machine, progress.line, copy_release),
     )
+    spec = with_reachable_bastion(cluster.spec)
+    copy_release = ReleaseCopier(home, spec.hosts, access, progress)
     return Run(
-        spec=with_reachable_bastion(cluster.spec),
+        spec=spec,
         home=home,
         provider=machine_provider(home, cluster.record),
         access=access,
         progress=progress,
         initial_release=cluster.record.release,
+        copy_release=copy_release,
         skipped_checks=frozenset(how.skipped),
         zone_keys=zone_keys,
     )

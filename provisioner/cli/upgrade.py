@@ -20,8 +20,9 @@ from provisioner.actions.upgrade.apply import (
     upgrade as apply_upgrade,
 )
 from provisioner.actions.upgrade.state import describe_upgrade, upgrade_state
+from provisioner.background import in_background
 from provisioner.bundle.architectures import Architecture
-from provisioner.bundle.build import ensure_bundle
+from provisioner.bundle.build import ensure_bundle, expected_digest
 from provisioner.bundle.files import export_bundle, forget_imported, import_bundle, imported_digests
 from provisioner.bundle.model import Bundle
 from provisioner.cli.frame import (
@@ -36,7 +37,7 @@ from provisioner.cli.frame import (
 )
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.execution.actions import ActionPlan
-from provisioner.phases.gather_facts import find_releases, releases_on_all_hosts
+from provisioner.phases.gather_facts import find_releases
 from provisioner.phases.push_bundle import architectures_of
 from provisioner.releases import earlier_release, find_bundle, read_release_state
 from provisioner.run import Run
@@ -145,18 +146,25 @@ async def _upgrade(
     """
     with run.progress.phase("Inspect the current state"):
         await find_releases(run)
-        if release:
-            bundle = find_bundle(run.home, release, releases_on_all_hosts(run), run.spec.components)
-        else:
-            architectures = architectures_of(run, run.spec.hosts)
-            bundle = await asyncio.to_thread(
-                ensure_bundle, run.home.cache, run.progress.line, architectures, run.spec.components
-            )
+        bundle = await in_background(lambda: _target(run, release))
     check_versions(run, bundle)
     plan = planned_upgrade(run, bundle, options) if needs_upgrade(run, bundle) else ActionPlan("upgrade", run.spec.name)
     if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
         return bundle, None
     return bundle, await apply_upgrade(run, bundle, options) if len(plan) else plan
+
+
+def _target(run: Run, release: str) -> Bundle:
+    """Return the release with this digest, by default the installed one. Blocks. Raises ProvisionError."""
+    cache, components = run.home.cache, run.spec.components
+    masters = [run.facts_of(host) for host in run.spec.hosts if host.serves_api]
+    on_hosts = {digest: versions for facts in masters for digest, versions in facts.releases.items()}
+    is_elsewhere = release in on_hosts or release in imported_digests(cache)
+    if not release or (not is_elsewhere and release == expected_digest(cache, components)):
+        installed = ensure_bundle(cache, run.progress.line, architectures_of(run, run.spec.hosts), components)
+        if not release:
+            return installed
+    return find_bundle(run.home, release, on_hosts, components)
 
 
 @click.group()

@@ -7,20 +7,23 @@ either fails, the host gets the whole archive from the operator's machine.
 
 import asyncio
 import contextlib
+import functools
 import os
 import secrets
 import shutil
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from cluster import settings
 from inventory.model import HostSpec
+from provisioner.background import in_background
 from provisioner.bundle import runtime
 from provisioner.bundle.architectures import Architecture, architecture_of, local_architecture
 from provisioner.bundle.archive import unpack_archive
 from provisioner.bundle.model import Bundle
 from provisioner.errors import HostUnfitError
 from provisioner.execution.fan_out import for_each, retry_on_connection_loss
+from provisioner.phase_status import current_phase
 from provisioner.phases.distribution.host_commands import (
     STORED_PREFIX,
     NoSpaceError,
@@ -32,7 +35,7 @@ from provisioner.phases.distribution.host_script import hash_files
 from provisioner.phases.distribution.payload import Payload, write_delta
 from provisioner.phases.distribution.relay import Relay
 from provisioner.phases.gather_facts import gather_facts
-from provisioner.releases import with_architectures
+from provisioner.releases import scratch_files, with_architectures
 from provisioner.run import Run
 
 _OLD_RELEASE_CHECK = ("/usr/bin/python3", "-c", "import sys; sys.exit(sys.version_info[:2] != (3, 11))")
@@ -77,8 +80,9 @@ def _fresh_partial(target: Path) -> Path:
 
 async def bundle_for(run: Run, bundle: Bundle, architectures: set[Architecture]) -> Bundle:
     """Return the release with archives for these architectures. Raise ProvisionError if one is not available."""
-    return await asyncio.to_thread(
-        with_architectures, run.home, bundle, architectures, run.spec.components, run.progress.line
+    components, report = run.spec.components, run.progress.line
+    return await in_background(
+        functools.partial(with_architectures, run.home, bundle, architectures, components, report, run.copy_release)
     )
 
 
@@ -174,20 +178,11 @@ class ReleaseSender:
         async with self._preparing:
             if (whole, base) not in self._deltas:
                 transport = self._run.transport(host)
-                installed = await call_script(transport, hash_files, release=f"{settings.RELEASES}/{base}")
-                scratch = self._cleanup.enter_context(self._scratch())
-                self._deltas[whole, base] = await asyncio.to_thread(write_delta, whole, base, installed, scratch)
+                [scratch] = self._cleanup.enter_context(scratch_files(self._run.home, f"delta-{len(self._deltas)}"))
+                with current_phase().waiting(f"finding the changes since release {base}"):
+                    installed = await call_script(transport, hash_files, release=f"{settings.RELEASES}/{base}")
+                    self._deltas[whole, base] = await asyncio.to_thread(write_delta, whole, base, installed, scratch)
         return self._deltas[whole, base]
-
-    @contextlib.contextmanager
-    def _scratch(self) -> Iterator[Path]:
-        """Yield a path among the cluster's archives, where `keep_release` deletes what a killed run left."""
-        path = self._run.home.path / "bundle" / f"delta-{len(self._deltas)}"
-        path.parent.mkdir(parents=True, exist_ok=True)
-        try:
-            yield path
-        finally:
-            path.unlink(missing_ok=True)
 
     def _relay(self, payload: Payload) -> Relay:
         if payload not in self._relays:

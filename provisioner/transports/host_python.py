@@ -5,7 +5,6 @@ The helper process uses the host's own Python if that is suitable, and otherwise
 A host with neither gets a copy of a runtime in a temporary directory, which is deleted when the connection ends.
 """
 
-import asyncio
 import contextlib
 import gzip
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
@@ -13,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from cluster import settings
+from provisioner.background import in_background
 from provisioner.errors import HostUnfitError, HostUnreachableError
 from provisioner.transports.base import CHUNK_SIZE, CommandResult, file_chunks
 
@@ -67,7 +67,7 @@ async def provide_runtime(shell: Shell, archives: RuntimeArchives) -> HostRuntim
     machine, gzip_program, installed = [*probe.stdout.splitlines(), "", "", ""][:3]
     if installed:
         return HostRuntime(installed)
-    archive = await asyncio.to_thread(archives, machine)
+    archive = await in_background(lambda: archives(machine))
     if archive is None:
         raise HostUnfitError(
             "the host has no Python, and Hanse has none for its architecture",

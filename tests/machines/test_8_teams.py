@@ -1,6 +1,7 @@
 """Operators with separate state directories create, share, import and adopt one cluster."""
 
 import base64
+import dataclasses
 import json
 import re
 
@@ -24,9 +25,15 @@ def old_secret(person):
 
 
 @pytest.fixture(scope="module")
-def hosts(operator):
-    with plain_hosts(operator, TEAM, 1) as created:
+def both_hosts(operator):
+    with plain_hosts(operator, TEAM, 2) as created:
         yield created
+
+
+@pytest.fixture(scope="module")
+def hosts(both_hosts):
+    """The cluster's host. The other one joins it only for one test."""
+    return dataclasses.replace(both_hosts, spec=dataclasses.replace(both_hosts.spec, hosts=both_hosts.spec.hosts[:1]))
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +53,7 @@ def people(operator, folder):
         "AWS_DEFAULT_REGION": "us-east-1",
         "AWS_EC2_METADATA_DISABLED": "true",
     }
-    with new_operators(operator, TEAM, 4, env) as operators:
+    with new_operators(operator, TEAM, 5, env) as operators:
         yield operators
 
 
@@ -115,6 +122,26 @@ def test_colleague_imports_an_exported_state(creator, people, folder):
     people[3].provision("state", "import", str(folder / "state"))
 
     assert "Keys: key2;" in people[3].provision("secrets", "status", TEAM)
+
+
+def test_colleague_with_an_empty_cache_adds_a_node(creator, people, both_hosts, folder):
+    colleague, new = people[4], both_hosts.spec.hosts[1]
+    (colleague.home / "cache").unlink()
+    creator.provision("state", "export", TEAM, str(folder / "handed-over"))
+    colleague.provision("state", "import", str(folder / "handed-over"))
+    inventory = both_hosts.write_inventory(folder / "both.yaml", more=f"name: {TEAM}")
+
+    added = colleague.try_provision("nodes", "add", TEAM, f"--inventory={inventory}", "--accept-new-host-keys")
+
+    assert added.code == 0, added.err
+    try:
+        assert added.err.count("copying release") == 1, added.err
+        assert not re.search("not verified|Downloading|stays on its release", added.err), added.err
+        assert " Ready " in colleague.kubectl("get", "node", new.name)
+    finally:
+        # Unlike `nodes remove`, this leaves the master's files as the other operators' states describe them.
+        both_hosts.machines.kill(new)
+        colleague.kubectl("delete", "node", new.name)
 
 
 def test_new_host_key_is_accepted_by_its_fingerprint(creator, hosts):

@@ -18,6 +18,8 @@ from provisioner.phases.distribution import host_script
 
 SCRIPT_IN_DELTA = f"{host_script.DELTA_DIRECTORY}/complete.py"
 _LEVEL = 6
+_MIN_REUSED_SHARE = 1 / 3
+"""With fewer unchanged bytes, compressing the others again takes longer than the smaller upload saves."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,28 +40,29 @@ def write_delta(whole: Payload, base: str, installed: Mapping[str, str], target:
     """
     Write a delta archive for hosts whose release `base` has the files `installed`, given as SHA-256 by path.
 
-    Return None if it would not be smaller, or if `whole` is damaged. Sending `whole` then reports the damage.
+    Return None if it would save little, or if `whole` is damaged. Sending `whole` then reports the damage.
     """
     if file_sha256(whole.path) != whole.sha256:
         return None
-    reused = []
+    reused, reused_size, total_size = {}, 0, 0
+    for member, content in read_members(whole.path):
+        path = posixpath.normpath(member.name)
+        total_size += member.size
+        if content and path in installed and hashlib.sha256(content.read()).hexdigest() == installed[path]:
+            reused[member.name] = (path, member.mode, member.mtime, installed[path])
+            reused_size += member.size
+    if reused_size < total_size * _MIN_REUSED_SHARE:
+        return None
     compressor = zstandard.ZstdCompressor(level=_LEVEL, threads=-1, write_checksum=True)
     with (
         compressor.stream_writer(target.open("wb")) as compressed,
         tarfile.open(fileobj=compressed, mode="w|", format=tarfile.GNU_FORMAT) as tar,
     ):
         for member, content in read_members(whole.path):
-            path = posixpath.normpath(member.name)
-            if content is None or path not in installed:
+            if member.name not in reused:
                 tar.addfile(member, content)
-                continue
-            data = content.read()
-            if hashlib.sha256(data).hexdigest() == installed[path]:
-                reused.append((path, member.mode, member.mtime, installed[path]))
-            else:
-                tar.addfile(member, io.BytesIO(data))
         _add(tar, SCRIPT_IN_DELTA, inspect.getsource(host_script))
-        _add(tar, f"{host_script.DELTA_DIRECTORY}/{host_script.REUSED_FILE}", json.dumps(reused))
+        _add(tar, f"{host_script.DELTA_DIRECTORY}/{host_script.REUSED_FILE}", json.dumps(list(reused.values())))
     return Payload(target, file_sha256(target), base) if target.stat().st_size < whole.size else None
 
 

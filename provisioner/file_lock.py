@@ -1,0 +1,47 @@
+"""Take turns with the other `provision` processes on this machine."""
+
+import contextlib
+import fcntl
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import IO
+
+from cluster.clock import monotonic
+from provisioner.errors import ProvisionError
+from provisioner.phase_status import current_phase
+
+TIMEOUT = 3600.0  # seconds
+_POLL_INTERVAL = 0.05  # seconds
+
+
+@contextlib.contextmanager
+def file_lock(path: Path, what: str, report: Callable[[str], None] = lambda _: None) -> Iterator[None]:
+    """
+    Hold an exclusive lock, which the kernel releases if the process dies. Blocks. Raises ProvisionError after TIMEOUT.
+
+    `what` names what the lock protects, such as `the cache`. `report` is called once if the lock is taken.
+    """
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open("w") as file:
+        if not _try_lock(file):
+            reason, deadline = f"another run is using {what}", monotonic() + TIMEOUT
+            report(f"waiting: {reason}")
+            with current_phase().waiting(reason):
+                while not _try_lock(file):
+                    if monotonic() > deadline:
+                        raise ProvisionError(
+                            reason,
+                            why=f"it has held {path} for more than {TIMEOUT:g} s",
+                            next_step="Wait until that run finishes, or stop it. Then run the same command again.",
+                        )
+                    time.sleep(_POLL_INTERVAL)
+        yield
+
+
+def _try_lock(file: IO[str]) -> bool:
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
