@@ -16,14 +16,14 @@ _POLL_INTERVAL = 0.05  # seconds
 
 
 @contextlib.contextmanager
-def file_lock(path: Path, what: str, report: Callable[[str], None] = lambda _: None) -> Iterator[None]:
+def file_lock(path: Path, what: str, report: Callable[[str], None] = lambda _: None) -> Iterator[IO[str]]:
     """
-    Hold an exclusive lock, which the kernel releases if the process dies. Blocks. Raises ProvisionError after TIMEOUT.
+    Lock a file and yield it. The kernel unlocks it if the process dies. Blocks. Raises ProvisionError after TIMEOUT.
 
     `what` names what the lock protects, such as `the cache`. `report` is called once if the lock is taken.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
-    with path.open("w") as file:
+    with path.open("a+") as file:
         if not _try_lock(file):
             reason, deadline = f"another run is using {what}", monotonic() + TIMEOUT
             report(f"waiting: {reason}")
@@ -36,7 +36,7 @@ def file_lock(path: Path, what: str, report: Callable[[str], None] = lambda _: N
                             next_step="Wait until that run finishes, or stop it. Then run the same command again.",
                         )
                     time.sleep(_POLL_INTERVAL)
-        yield
+        yield file
 
 
 def _try_lock(file: IO[str]) -> bool:

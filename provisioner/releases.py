@@ -346,7 +346,7 @@ def find_bundle(
     """
     Find a release by digest: stored with the cluster, imported, unpacked on hosts, or built here.
 
-    `on_hosts` has the versions of the releases that the hosts can provide. Raise InventoryError if there is no such release.
+    `on_hosts` has the versions of the hosts' releases. Raise InventoryError if there is no such release.
     """
     state = read_release_state(home)
     for release in (state.current, state.earlier) if state else ():

@@ -184,6 +184,6 @@ def _write_index(index: Path, bundle: Bundle) -> None:
         path.unlink()
 
 
-def _locked(cache: Path, report: Report) -> contextlib.AbstractContextManager[None]:
+def _locked(cache: Path, report: Report) -> contextlib.AbstractContextManager[object]:
     """Allow one build at a time."""
     return file_lock(cache / "lock", "the cache of releases", report)

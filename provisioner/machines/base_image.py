@@ -5,17 +5,15 @@ mmdebstrap builds it once (about 25 s, 210 MB), and it is cached under a hash of
 overlay on top and never writes to the image.
 """
 
-import contextlib
-import fcntl
 import hashlib
 import json
 import os
 import shutil
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from provisioner.bundle.debian.mirrors import MIRROR_VARIABLE
+from provisioner.file_lock import file_lock
 from provisioner.machines.base import Report
 from provisioner.machines.programs import killed_with_parent, run_program
 
@@ -63,7 +61,7 @@ def ensure_base_image(cache: Path, report: Report, image: BaseImage = DEFAULT_IM
     if root.exists():
         return root
     cache.mkdir(parents=True, exist_ok=True)
-    with _lock(cache / "machine.lock"):
+    with file_lock(cache / "machine.lock", "the base image"):
         if root.exists():
             return root
         report(f"Building the machines' base image (Debian {image.suite}, about half a minute, once)")
@@ -94,10 +92,3 @@ def _prepare(root: Path) -> None:
     (root / "etc/machine-id").write_text("")
     for leftover in ("etc/hostname", "etc/resolv.conf"):
         (root / leftover).unlink(missing_ok=True)
-
-
-@contextlib.contextmanager
-def _lock(path: Path) -> Iterator[None]:
-    with path.open("w") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        yield

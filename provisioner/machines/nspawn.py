@@ -8,12 +8,11 @@ killed run are found by name and reused or removed.
 
 import asyncio
 import contextlib
-import fcntl
 import hashlib
 import os
 import shutil
 import uuid
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from cluster import settings
@@ -21,6 +20,7 @@ from cluster.net.families import IPV4, IPV6
 from cluster.process.atomic_file import write_atomically
 from inventory.model import HostSpec
 from provisioner.errors import HostUnfitError
+from provisioner.file_lock import file_lock
 from provisioner.journal import Journal, JournalEntry
 from provisioner.machines import local_network, nspawn_process
 from provisioner.machines.base import MachineState, Report
@@ -330,9 +330,6 @@ def _require_real_filesystem(path: Path) -> None:
         )
 
 
-@contextlib.contextmanager
-def _machine_wide_lock() -> Iterator[None]:
+def _machine_wide_lock() -> contextlib.AbstractContextManager[object]:
     """Serialize changes to the network interfaces and nftables tables, which all $HANSE_HOMEs share."""
-    with Path("/run/hanse-local.lock").open("w") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        yield
+    return file_lock(Path("/run/hanse-local.lock"), "the network of the local machines")

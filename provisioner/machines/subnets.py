@@ -6,7 +6,6 @@ reboot by the cluster's record.
 """
 
 import contextlib
-import fcntl
 import ipaddress
 import json
 import os
@@ -16,6 +15,7 @@ from pathlib import Path
 import psutil
 
 from provisioner.errors import ProvisionError
+from provisioner.file_lock import file_lock
 from provisioner.machines.programs import run_program
 
 POOL = ipaddress.ip_network("10.89.0.0/16")
@@ -66,8 +66,7 @@ def _reservations(path: Path) -> Iterator[dict[str, tuple[int, float]]]:
     if not os.access(path.parent, os.W_OK):
         yield {}  # a user without write access cannot create machines and is only planning
         return
-    with path.open("a+") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
+    with file_lock(path, "the list of reserved subnets") as file:
         file.seek(0)
         try:
             reported = json.loads(file.read() or "{}")

@@ -140,7 +140,7 @@ def test_colleague_with_an_empty_cache_adds_a_node(creator, people, both_hosts, 
         assert " Ready " in colleague.kubectl("get", "node", new.name)
     finally:
         # Unlike `nodes remove`, this leaves the master's files as the other operators' states describe them.
-        both_hosts.machines.kill(new)
+        both_hosts.machines.kill(new.name)
         colleague.kubectl("delete", "node", new.name)
 
 
