@@ -30,6 +30,7 @@ from provisioner.errors import HostUnfitError, HostUnreachableError, ProvisionEr
 from provisioner.execution.fan_out import raise_together
 from provisioner.phase_status import current_phase
 from provisioner.remove_tree import remove_tree
+from provisioner.transports.base import COMMAND_TIMEOUT
 
 PLAYBOOKS = Path(playbooks.__path__[0])
 
@@ -40,6 +41,7 @@ _PROGRAM = Path(__file__).with_name("start_ansible.py")
 _UTF8_LOCALE = "en_US.UTF-8" if sys.platform == "darwin" else "C.UTF-8"  # macOS before 15 has no C.UTF-8
 _PREFIX = "hanse-ansible-"
 _PLAIN = re.compile(r"[\w./-]+", re.ASCII)
+_DISCONNECT_TIMEOUT = 10.0  # seconds
 _SHORT = 50
 """The maximum length of the directory's path. A socket path is limited to 108 characters."""
 
@@ -119,7 +121,14 @@ class Ansible:
         phase, hosts = current_phase(), list(_host_names(inventory))
         phase.expect(hosts)
         try:
-            status, output = await asyncio.shield(self._ended)
+            await asyncio.wait([self._ended], timeout=COMMAND_TIMEOUT)
+            if not self._ended.done():
+                raise ProvisionError(
+                    f"the playbook {self._playbook} did not finish",
+                    why=f"it was stopped after {COMMAND_TIMEOUT:g} s",
+                    next_step="Check the hosts for processes and file systems that hang, then run again.",
+                )
+            status, output = self._ended.result()
         finally:
             for name in hosts:
                 phase.finish(name, self._results[name].failed if self._ended.done() else "not finished")
@@ -254,7 +263,11 @@ def _end_connections(folder: Path) -> None:
         for path in (folder / "cp").glob("*")
     ]
     for process in ending:
-        process.wait()
+        try:
+            process.wait(_DISCONNECT_TIMEOUT)
+        except subprocess.TimeoutExpired:  # the connection then ends when it has been idle for a minute
+            process.kill()
+            process.wait()
 
 
 def _run(

@@ -25,6 +25,7 @@ from provisioner.polling import still_pending
 from provisioner.run import Run
 from provisioner.transports.base import Transport
 
+_PATCH_ATTEMPTS = 20
 PROXY_UNIT = "kube-proxy"
 INGRESS_KEEPER = "cluster-ingress"
 INGRESS_FOLDERS = ("/var/lib/hanse/ingress", "/run/hanse-ingress")
@@ -161,10 +162,15 @@ async def label_nodes(client: ApiClient, spec: ClusterSpec, previous: ClusterSpe
     """Reconcile the inventory's labels and taints, and set the labels that kubelets may not set on themselves."""
     before = {host.name: host for host in previous.hosts} if previous else {}
     for host in spec.with_role(Role.NODE):
-        while patch := node_change(await client.get(resources.NODES, host.name), host, before.get(host.name)).patch:
-            with contextlib.suppress(Conflict):
-                await client.patch(resources.NODES, host.name, patch)
+        for attempts_left in reversed(range(_PATCH_ATTEMPTS)):
+            node = await client.get(resources.NODES, host.name)
+            try:
+                if patch := node_change(node, host, before.get(host.name)).patch:
+                    await client.patch(resources.NODES, host.name, patch)
                 break
+            except Conflict:
+                if not attempts_left:
+                    raise
     for name, labels in (await _missing(client, spec)).items():
         await client.patch(resources.NODES, name, {"metadata": {"labels": labels}})
 

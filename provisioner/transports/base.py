@@ -5,6 +5,8 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+COMMAND_TIMEOUT = 4 * 3600.0
+"""Seconds after which a command is killed, for example on a host whose file system hangs. Callers may set less."""
 CHUNK_SIZE = 1 << 20
 """Bytes per write. paramiko takes quadratic time for larger writes, and smaller ones cost round trips."""
 
@@ -26,7 +28,7 @@ class Transport(Protocol):
     """
     A connection to one host.
 
-    Only `run` has a timeout, of hours. Wrap calls in `asyncio.timeout`; cancelling one also kills the remote command.
+    Only `run` has a limit, COMMAND_TIMEOUT. Wrap calls in `asyncio.timeout`; cancelling one kills the remote command.
     """
 
     host: str

@@ -12,14 +12,12 @@ from typing import TypeVar
 
 from provisioner.errors import ConnectionLostError, HostUnreachableError, ProvisionError
 from provisioner.phase_status import current_phase
-from provisioner.transports.base import CommandResult
+from provisioner.transports.base import COMMAND_TIMEOUT, CommandResult
 from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.ssh import SshTransport
 
 RECONNECT_TIMEOUT = 60.0
 """Seconds to wait for a host after the connection is lost."""
-COMMAND_TIMEOUT = 4 * 3600.0
-"""Seconds after which a command is killed, for example on a host whose file system hangs. Callers may set less."""
 _RETRY_INTERVAL = 1.0  # seconds
 _MAX_ATTEMPTS = 5
 """The maximum number of attempts. A command that is interrupted this often may itself break the connection."""
