@@ -8,6 +8,7 @@ import re
 import boto3
 import pytest
 
+from inventory.topology import CONTROL_PLANE_TAINT
 from tests.long_runs import long_run
 from tests.machines.conftest import Kubectl
 from tests.machines.separate_operators import new_operators, plain_hosts
@@ -125,7 +126,7 @@ def test_colleague_imports_an_exported_state(creator, people, folder):
 
 
 def test_colleague_with_an_empty_cache_adds_a_node(creator, people, both_hosts, folder):
-    colleague, new = people[4], both_hosts.spec.hosts[1]
+    colleague, (master, new) = people[4], both_hosts.spec.hosts
     (colleague.home / "cache").unlink()
     creator.provision("state", "export", TEAM, str(folder / "handed-over"))
     colleague.provision("state", "import", str(folder / "handed-over"))
@@ -142,6 +143,7 @@ def test_colleague_with_an_empty_cache_adds_a_node(creator, people, both_hosts, 
         # Unlike `nodes remove`, this leaves the master's files as the other operators' states describe them.
         both_hosts.machines.kill(new.name)
         colleague.kubectl("delete", "node", new.name)
+        colleague.kubectl("taint", "node", master.name, f"{CONTROL_PLANE_TAINT}-")
 
 
 def test_new_host_key_is_accepted_by_its_fingerprint(creator, hosts):
