@@ -65,10 +65,36 @@ def _fields_added(content: Content) -> Content:
     return content
 
 
+def _options_as_edits(record: Content) -> Content:
+    """Format 2 stores each option in its own field, and a version number instead of the defaults."""
+    rest = dict(record)
+    version, logs, monitoring = rest.pop("defaults_version", 0), rest.pop("logs", None), rest.pop("monitoring", None)
+    network = {key: cidr for key in ("service_cidr", "pod_cidr") if (cidr := rest.pop(key, ""))}
+    edits: Content = {"network": {**network, "ingress": rest.pop("ingress", False)}}
+    if logs and logs["to"]:
+        edits["logs"] = {key: value for key, value in logs.items() if value}
+    if addons := rest.pop("addons", None):
+        edits["addons"] = addons
+    if monitoring is not None:
+        edits["monitoring"] = monitoring
+    defaults = {
+        "hardening": "standard" if version >= 1 else "none",
+        "audit": version >= 1,
+        "addon_subdirectories": version >= 2,
+        "feature_gates": version >= 3,
+        "image_verification": "NeverVerifyPreloadedImages" if version >= 3 else "NeverVerify",
+    }
+    return {**rest, "edits": edits, "defaults": defaults}
+
+
+def _records_with_edits(content: Content) -> Content:
+    return content | {key: _options_as_edits(content[key]) for key in ("before", "after") if key in content}
+
+
 HOME = Format("the layout of $HANSE_HOME")
-CLUSTER = Format("a cluster's inventory", (_fields_added,))
-CHANGE = Format("a pending change", (_fields_added,))
-MOVE = Format("a restore on new hosts", (_fields_added,))
+CLUSTER = Format("a cluster's inventory", (_fields_added, _options_as_edits))
+CHANGE = Format("a pending change", (_fields_added, _records_with_edits))
+MOVE = Format("a restore on new hosts", (_fields_added, _records_with_edits))
 RESTORE = Format("an etcd restore")
 JOINING = Format("the list of joining hosts")
 ADOPTION = Format("the stage of an adoption")

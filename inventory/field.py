@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,3 +33,5 @@ class Field:
     """Whether a section also accepts `true` (enabled with defaults) and `false` (disabled)."""
     shorthand: str = ""
     """The key of a section that a plain string stands for."""
+    hidden: Literal["", "value", "url"] = ""
+    """What `provision inventory` hides: the whole value, or the credentials in a URL."""

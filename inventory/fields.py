@@ -4,11 +4,13 @@ The type, default and description of every inventory field.
 The loader, the JSON Schema and the docs all use this table.
 """
 
+import dataclasses
 from collections.abc import Mapping
 from typing import Final
 
 from inventory.field import Field as Field
 from inventory.hardening.fields import HARDENING
+from inventory.machine_fields import MACHINES
 from inventory.pool_fields import POOLS
 from inventory.settings import fields as settings
 from inventory.snapshot_times import LONGEST
@@ -239,6 +241,7 @@ MONITORING: Final[Mapping[str, Field]] = {
         kind="words",
         pattern=r"https?://[^\s\"'{}]+",
         pattern_help="an http or https URL",
+        hidden="url",
         description="Remote write endpoints that also receive every sample, such as "
         "`http://HOST:8086/api/v1/prom/write?db=NAME` for InfluxDB 1.x. The URL may include a user and password.",
     ),
@@ -250,6 +253,7 @@ LOGS: Final[Mapping[str, Field]] = {
         required=True,
         pattern=r"(?=[a-z])[a-z+]+://[A-Za-z0-9._:,\[\]/?=&~+-]+",
         pattern_help="an address like kafka://HOST:9092/TOPIC, without a password",
+        hidden="url",
         description="The receiver: `kafka://HOST:9092,HOST:9092/TOPIC`, `gelf://HOST:12201`, `loki://HOST:3100`, "
         "`opensearch://HOST:9200/INDEX` or `http://HOST/PATH`. `+tls`, `+https`, `+udp` select the transport, as in "
         "`loki+https://`.",
@@ -278,6 +282,7 @@ DOWNLOAD: Final[Mapping[str, Field]] = {
         required=True,
         pattern=r"(https?|file)://\S+",
         pattern_help="an http, https or file URL",
+        hidden="url",
         description="Where the operator's machine downloads the file.",
     ),
     "sha256": Field(
@@ -321,10 +326,15 @@ CLUSTER: Final[Mapping[str, Field]] = {
     "kubernetes_version": Field(
         kind="string", default="1.36", choices=("1.36",), description="The Kubernetes API version to serve."
     ),
-    "hosts": Field(
-        kind="sections", required=True, section=HOST, description="The machines, unless the file has `pools`."
+    "base_directory": Field(
+        kind="string",
+        description="The directory that relative paths start from. Defaults to the directory of the inventory file.",
     ),
-    "pools": POOLS,
+    "hosts": Field(
+        kind="sections", required=True, section=HOST, description="Existing machines. Omitted with `machines`."
+    ),
+    "machines": MACHINES,
+    "pools": dataclasses.replace(POOLS, description="Short for `machines.pools`."),
     "ssh": Field(kind="section", section=SSH, description="Default SSH settings for all hosts."),
     "etcd": Field(kind="section", section=ETCD, description="etcd settings."),
     "network": Field(kind="section", section=NETWORK, description="Pod and Service networking."),
@@ -350,6 +360,10 @@ CLUSTER: Final[Mapping[str, Field]] = {
         kind="words",
         description="Manifest files or directories that the cluster keeps applied. Paths are relative to the "
         "inventory file.",
+    ),
+    "addon_subdirectories": Field(
+        kind="boolean",
+        description="Whether an addon directory includes its subdirectories. New clusters default to `true`.",
     ),
     "monitoring": Field(
         kind="section",

@@ -27,16 +27,14 @@ def inventory_schema() -> dict[str, Any]:
     """Return the schema in JSON Schema draft 2020-12."""
     cluster = _section(fields.CLUSTER)
     del cluster["required"]
-    only_pools = {"propertyNames": {"enum": ["name", "pools"]}}
     return _with_host_names(
         {
             "$schema": "https://json-schema.org/draft/2020-12/schema",
             "title": "Hanse inventory",
             "description": "A cluster and its hosts.",
             **cluster,
-            "if": {"required": ["pools"]},
-            "then": only_pools,
-            "else": {"required": ["hosts"]},
+            "if": {"required": ["hosts"]},
+            "then": {"properties": {"machines": False, "pools": False}},
         }
     )
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from inventory import fields, topology
+from inventory.edits import Edits, edited
 from inventory.errors import FieldError, InvalidInventoryError, Path, did_you_mean, not_allowed
 from inventory.fields import Field
 from inventory.hardening.fields import hardening_settings
@@ -64,6 +65,7 @@ def load_cluster(
     masters: int | None = None,
     etcd_members: int | None = None,
     federation: FederationSettings | None = None,
+    edits: Edits | None = None,
 ) -> ClusterSpec:
     """
     Parse and validate an inventory.
@@ -75,21 +77,21 @@ def load_cluster(
         masters: Number of masters, if the hosts specify no roles.
         etcd_members: Number of etcd members, if the hosts specify no roles.
         federation: Set if the hosts form a federation's control plane. They must not specify roles then.
+        edits: The changes that options have made to the document.
 
     Raises:
         InvalidInventoryError: Lists every error.
     """
-    document = parse(text)
-    checker = _Checker()
-    values = checker.section(document.value, fields.CLUSTER, ()) if not document.faults else {}
-    errors = [*document.faults, *checker.faults]
+    document, values, errors = checked_document(text, edits or {}, fields.CLUSTER)
+    if "machines" in values:
+        errors.append(FieldError(("machines",), "a cluster has either `hosts` or `machines`, and cannot change that"))
     if "pools" in values:
         errors.append(FieldError(("pools",), _NO_POOLS))
     spec = None
     if not errors:
         errors += settings.reference_errors(values, is_federation=federation is not None)
     if not errors:
-        spec = _build(values, name)
+        spec = build_spec(values, name)
         if federation:
             errors += [FieldError(("hosts", n, "roles"), _NO_ROLES) for n, host in enumerate(spec.hosts) if host.roles]
             spec = topology.with_federation_roles(dataclasses.replace(spec, federation=federation))
@@ -103,6 +105,16 @@ def load_cluster(
         raise InvalidInventoryError(source, with_positions(errors, document))
     assert spec is not None  # noqa: S101 - without errors, the spec was built
     return spec
+
+
+def checked_document(
+    text: str, edits: Edits, known: Mapping[str, Field]
+) -> tuple[Document, dict[str, Any], list[FieldError]]:
+    """Parse and edit a document, and return it with its checked values and its errors."""
+    document = parse(text)
+    if document.faults:
+        return document, {}, list(document.faults)
+    return document, *checked_section(edited(document.value, edits), known)
 
 
 def with_positions(errors: Iterable[FieldError], document: Document) -> list[FieldError]:
@@ -283,7 +295,8 @@ class _Checker:
         self.faults.append(FieldError(path, f"expected {_KIND_NAMES[kind]}, got {shown}"))
 
 
-def _build(values: Mapping[str, Any], name: str) -> ClusterSpec:
+def build_spec(values: Mapping[str, Any], name: str) -> ClusterSpec:
+    """Build the spec from checked values. Its hosts have only the roles that they state."""
     network = dict(values.get("network", {}))
     if "pod_network" in network:
         network["pod_network"] = PodNetwork(network["pod_network"])
@@ -294,7 +307,7 @@ def _build(values: Mapping[str, Any], name: str) -> ClusterSpec:
         control_plane["extra_names"] = tuple(control_plane["extra_names"])
     return ClusterSpec(
         name=name or values.get("name", "dev"),
-        hosts=tuple(_build_host(host, values) for host in values["hosts"]),
+        hosts=tuple(_build_host(host, values) for host in values.get("hosts", ())),
         provider=Provider.STATIC,
         kubernetes_version=values.get("kubernetes_version", "1.36"),
         etcd=EtcdSettings(**values.get("etcd", {})),
@@ -302,6 +315,7 @@ def _build(values: Mapping[str, Any], name: str) -> ClusterSpec:
         control_plane=ControlPlaneSettings(**control_plane),
         logs=LogSettings(**values.get("logs", {})),
         addons=tuple(values.get("addons", [])),
+        addon_subdirectories=values.get("addon_subdirectories"),
         hooks={hook: tuple(playbooks) for hook, playbooks in values.get("hooks", {}).items()},
         monitoring=_monitoring(values["monitoring"]) if values.get("monitoring") is not None else None,
         bgp=_bgp(values["bgp"]) if "bgp" in values else None,

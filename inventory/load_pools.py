@@ -3,16 +3,14 @@
 from collections.abc import Mapping
 from typing import Any
 
-from inventory import fields
-from inventory.errors import FieldError, InvalidInventoryError
-from inventory.load import checked_section, with_positions
+from inventory.errors import FieldError, InvalidInventoryError, Path
+from inventory.load import checked_section
+from inventory.pool_fields import POOLS
 from inventory.pools.model import POOL_LABEL, MachineSettings, NodePool
 from inventory.settings.build import merged_taints
 from inventory.sources.cloud import REGION_LABEL, TYPE_LABEL, ZONE_LABEL
 from inventory.validate import label_and_taint_errors
-from inventory.yaml_tree import parse
 
-_KEYS = {key: fields.CLUSTER[key] for key in ("name", "pools")}
 _RESERVED_LABELS = (
     POOL_LABEL,
     REGION_LABEL,
@@ -25,24 +23,10 @@ _RESERVED_LABELS = (
 )
 
 
-def declares_pools(text: str) -> bool:
-    """Return whether an inventory describes pools instead of existing hosts."""
-    value = parse(text).value
-    return isinstance(value, dict) and "pools" in value and "hosts" not in value
-
-
-def load_pools(text: str, source: str) -> tuple[NodePool, ...]:
-    """Return the pools of an inventory, with their machines unresolved. Raises InvalidInventoryError."""
-    document = parse(text)
-    pools, errors = ((), list(document.faults)) if document.faults else _checked(document.value)
-    if errors:
-        raise InvalidInventoryError(source, with_positions(errors, document))
-    return pools
-
-
 def pool_from_options(name: str, given: Mapping[str, Any]) -> NodePool:
     """Return the pool that these inventory keys describe. Raises InvalidInventoryError."""
-    pools, errors = _checked({"pools": {name: dict(given)}})
+    values, errors = checked_section({"pools": {name: dict(given)}}, {"pools": POOLS})
+    pools, errors = ((), errors) if errors else checked_pools(values["pools"], ("pools",))
     if errors:
         raise InvalidInventoryError("command line", errors)
     return pools[0]
@@ -64,15 +48,12 @@ def as_declared(pool: NodePool) -> dict[str, Any]:
     }
 
 
-def _checked(value: Any) -> tuple[tuple[NodePool, ...], list[FieldError]]:
-    for_hosts = [key for key in value if key in fields.CLUSTER and key not in _KEYS]
-    values, errors = checked_section({key: setting for key, setting in value.items() if key not in for_hosts}, _KEYS)
-    errors += [FieldError((key,), "this key applies only to an inventory with `hosts`") for key in for_hosts]
-    if errors:
-        return (), errors
-    pools = tuple(_pool(name, pool_fields) for name, pool_fields in values.get("pools", {}).items())
+def checked_pools(declared: Mapping[str, Any], parent: Path) -> tuple[tuple[NodePool, ...], list[FieldError]]:
+    """Return the pools, with their machines unresolved, from values that have the right format."""
+    errors: list[FieldError] = []
+    pools = tuple(_pool(name, pool_fields) for name, pool_fields in declared.items())
     for pool in pools:
-        path = ("pools", pool.name)
+        path = (*parent, pool.name)
         errors += label_and_taint_errors(pool.labels, pool.taints, path)
         errors += [
             FieldError((*path, "labels", key), "Hanse sets this label itself")

@@ -12,6 +12,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from inventory.hardening_model import HardeningSettings
+from inventory.settings.defaults import OLDEST, Defaults
 from inventory.settings_model import ClusterSettings, NodeSettings
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -366,6 +367,7 @@ class ClusterSpec:
     logs: LogSettings = LogSettings()
     addons: tuple[str, ...] = ()
     """Manifest files or directories on the operator's machine that the masters keep applied."""
+    addon_subdirectories: bool | None = None
     federation: FederationSettings | None = None
     """None for a cluster."""
     monitoring: MonitoringSettings | None = None
@@ -381,8 +383,12 @@ class ClusterSpec:
     """Whether etcd has been bootstrapped. If so, a member without data joins instead of forming a new etcd cluster."""
     settings: ClusterSettings = field(default_factory=ClusterSettings)
     hardening: HardeningSettings = field(default_factory=HardeningSettings)
-    defaults_version: int = 0
-    """Which defaults apply: see `inventory.settings.defaults`."""
+    defaults: Defaults = OLDEST
+    """The defaults that the cluster was created with."""
+
+    @property
+    def reads_addon_subdirectories(self) -> bool:
+        return self.defaults.addon_subdirectories if self.addon_subdirectories is None else self.addon_subdirectories
 
     @property
     def kind(self) -> str:

@@ -41,6 +41,5 @@ POOLS: Final = Field(
     section=POOL,
     pattern=r"[a-z]([-a-z0-9]{0,18}[a-z0-9])?",
     pattern_help="up to 20 lower-case letters, digits and hyphens, starting with a letter",
-    description="Node pools by name, for local or cloud machines. An inventory with `pools` has no other key "
-    "than `name`.",
+    description="Node pools by name.",
 )

@@ -74,7 +74,7 @@ class ClusterSettings:
     """The settings that are the same for all hosts."""
 
     directory: str = ""
-    """The inventory file's directory, against which file names are resolved."""
+    """The directory against which file names are resolved."""
     registries: Mapping[str, Registry] = field(default_factory=dict)
     pull_proxy: PullProxy | None = None
     image_archives: tuple[str, ...] = ()

@@ -5,6 +5,7 @@ This is the only inventory parser. It limits size, nesting, values and aliases b
 because PyYAML's recursive C composer crashes on 60 kB of `[`, and nested aliases expand without bound.
 """
 
+import json
 from dataclasses import dataclass, field
 
 import yaml
@@ -53,6 +54,11 @@ def parse(text: str) -> Document:
         return document
     _Builder(document).build(node)
     return document
+
+
+def to_yaml(value: Value) -> str:
+    """Return a document that `parse` reads as this value. It has no aliases, whose number `parse` limits."""
+    return yaml.safe_dump(json.loads(json.dumps(value)), sort_keys=False, allow_unicode=True, width=120)
 
 
 def _unsafe(text: str) -> FieldError | None:

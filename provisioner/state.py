@@ -3,7 +3,7 @@ The state on the operator's machine: `$HANSE_HOME`, with one directory per clust
 
     format.json                  the layout version; each file below has its own format version
     cache/                       bundles and the local machines' base image; safe to delete
-    clusters/NAME/cluster.json   the requested options, so that status, verify and destroy need no arguments
+    clusters/NAME/cluster.json   the inventory and the machines, so that status, verify and destroy need no arguments
     clusters/NAME/pki/           CA keys and certificates, 0600 in a 0700 directory
     clusters/NAME/files/         the last read copy of the operator's files for the hosts
     clusters/NAME/known_hosts    pinned host keys
@@ -32,8 +32,10 @@ import click
 from cluster import stored_formats
 from cluster.cli_support import home_layout
 from cluster.cli_support.operator_files import state_folder
-from inventory.model import LogSettings, ZoneSettings
+from inventory.edits import Edits
+from inventory.model import ZoneSettings
 from inventory.pools.model import NO_POOLS, NodePools, machine_from_json, pools_from_json
+from inventory.settings.defaults import OLDEST, Defaults
 from inventory.sources.cloud import CloudSettings, ExistingNetwork
 from provisioner.errors import ProvisionError
 from provisioner.remove_tree import remove_tree
@@ -53,18 +55,22 @@ class LockedError(ProvisionError):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClusterRecord:
-    """The requested settings of a cluster. `inventory` is the text of a static cluster's inventory file."""
+    """A cluster's inventory, and the state that results from applying it."""
 
+    inventory: str = ""
+    """The text of the inventory file; empty if there were only options."""
+    inventory_name: str = ""
+    edits: Edits = field(default_factory=dict)
+    """The changes that options have made to the inventory."""
+    defaults: Defaults = OLDEST
+    """The defaults that the cluster was created with."""
     provider: str
     nodes: int = 0
+    """The number of machines ever created outside pools. Their numbers are not reused."""
     masters: int | None = None
     etcd_members: int | None = None
+    """How many of the first hosts got these roles; None for the default."""
     subnet: str = ""
-    service_cidr: str = ""
-    pod_cidr: str = ""
-    """The CIDRs from the command line for local machines; empty for the defaults."""
-    inventory: str = ""
-    inventory_name: str = ""
     dns_zone: str = ""
     """The DNS zone of a federation."""
     served: ZoneSettings = field(default_factory=ZoneSettings)
@@ -76,24 +82,14 @@ class ClusterRecord:
     """The location and type of cloud machines."""
     release: str = ""
     """The digest of the imported release it was created with; empty for the release installed at that time."""
-    logs: LogSettings = field(default_factory=LogSettings)
-    """The log receiver from the command line."""
-    addons: tuple[str, ...] = ()
-    """Manifest files or directories from the command line."""
     absent: tuple[str, ...] = ()
     """Removed hosts, which the inventory still lists."""
     roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Host name -> roles after hosts were added or removed. They override the inventory."""
-    ingress: bool = False
-    """Whether the nodes serve Ingresses."""
     quorum_formed: bool = False
     """Whether the etcd cluster has been bootstrapped."""
-    monitoring: bool | None = None
-    """Whether monitoring is enabled, if set on the command line. None defers to the inventory."""
     destroying: bool = False
     """Whether a destroy has started. The cluster may have lost quorum, so only another destroy may follow."""
-    defaults_version: int = 0
-    """The version of the defaults that it was created with; see `inventory.settings.defaults`."""
     earlier_issuers: tuple[str, ...] = ()
     """Former issuers of ServiceAccount tokens, which stay accepted unless the inventory lists the accepted ones."""
     pools: NodePools = NO_POOLS
@@ -275,9 +271,8 @@ def record_of(reported: Any) -> ClusterRecord:
         cloud["machine_of_host"] = {host: machine_from_json(machine) for host, machine in machines.items()}
     read = {
         "absent": tuple(reported.get("absent") or ()),
-        "addons": tuple(reported.get("addons") or ()),
+        "defaults": Defaults(**reported.get("defaults", {})),
         "earlier_issuers": tuple(reported.get("earlier_issuers") or ()),
-        "logs": LogSettings(**(reported.get("logs") or {})),
         "pools": pools_from_json(reported.get("pools") or {}),
         "roles": roles,
         "served": ZoneSettings(**served),

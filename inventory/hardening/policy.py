@@ -5,7 +5,6 @@ from typing import Final
 
 from inventory.hardening_model import Profile
 from inventory.model import ClusterSpec, HostSpec
-from inventory.settings import defaults
 from inventory.settings_model import Audit
 
 POD_PIDS_LIMIT: Final = 4096
@@ -29,7 +28,7 @@ def policy_of(spec: ClusterSpec, *, is_old_release: bool) -> Policy:
     if is_old_release:
         return Policy()
     hardening = spec.hardening
-    profile = hardening.profile or (Profile.STANDARD if spec.defaults_version >= defaults.HARDENING else Profile.NONE)
+    profile = hardening.profile or Profile(spec.defaults.hardening)
     default = profile is not Profile.NONE
     return Policy(
         profile,

@@ -27,13 +27,13 @@ def reference_errors(cluster: Given, *, is_federation: bool) -> list[FieldError]
     groups = cluster.get("groups", {})
     errors = [
         FieldError(("hosts", number, "groups", index), f'`groups` has no group "{name}"{did_you_mean(name, groups)}')
-        for number, host in enumerate(cluster["hosts"])
+        for number, host in enumerate(cluster.get("hosts", ()))
         for index, name in enumerate(host.get("groups", ()))
         if name not in groups
     ]
     layers: list[tuple[Path, Given]] = [((), cluster)]
     layers += [(("groups", name), group) for name, group in groups.items()]
-    layers += [(("hosts", number), host) for number, host in enumerate(cluster["hosts"])]
+    layers += [(("hosts", number), host) for number, host in enumerate(cluster.get("hosts", ()))]
     errors += [
         FieldError((*path, "files", index), 'specify either "source" or "content"')
         for path, layer in layers
@@ -53,6 +53,7 @@ def cluster_settings(cluster: Given) -> ClusterSettings:
     if "audit" in plane:
         audit = Audit(enabled=False) if plane["audit"] is None else Audit(**plane["audit"])
     return ClusterSettings(
+        directory=cluster.get("base_directory", ""),
         registries={host: Registry(**_frozen(values)) for host, values in cluster.get("registries", {}).items()},
         pull_proxy=PullProxy(**_frozen(cluster["pull_proxy"])) if "pull_proxy" in cluster else None,
         image_archives=tuple(cluster.get("image_archives", ())),

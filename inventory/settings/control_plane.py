@@ -3,7 +3,6 @@
 import yaml
 
 from inventory.model import ClusterSpec
-from inventory.settings import defaults
 from inventory.settings.host_file import HEADER, HostFile, stored_name
 from inventory.settings.service_accounts import service_account_flags
 from inventory.settings.service_flags import FEATURE_GATES
@@ -46,8 +45,12 @@ rules:
 
 def audit_of(spec: ClusterSpec) -> Audit | None:
     """Return the audit settings in effect, or None if the cluster writes no audit log."""
-    audit = spec.settings.audit or Audit(enabled=spec.defaults_version >= defaults.AUDIT_LOG)
+    audit = spec.settings.audit or Audit(enabled=spec.defaults.audit)
     return audit if audit.enabled else None
+
+
+def feature_gates_of(spec: ClusterSpec) -> dict[str, bool]:
+    return dict.fromkeys(FEATURE_GATES, spec.defaults.feature_gates) | dict(spec.settings.feature_gates)
 
 
 def apiserver_flags(spec: ClusterSpec) -> dict[str, str]:
@@ -55,9 +58,8 @@ def apiserver_flags(spec: ClusterSpec) -> dict[str, str]:
     settings = spec.settings
     flags = _oidc_flags(settings.oidc) if settings.oidc else {}
     flags |= service_account_flags(spec)
-    gates = dict.fromkeys(FEATURE_GATES, False) if spec.defaults_version < defaults.SECURITY_GATES else {}
-    if gates := gates | dict(settings.feature_gates):
-        flags["feature-gates"] = ",".join(f"{name}={str(enabled).lower()}" for name, enabled in gates.items())
+    if disabled_gates := [name for name, enabled in feature_gates_of(spec).items() if not enabled]:
+        flags["feature-gates"] = ",".join(f"{name}=false" for name in disabled_gates)  # the apiserver enables the rest
     if audit := audit_of(spec):
         flags |= {
             "audit-policy-file": _AUDIT_POLICY,

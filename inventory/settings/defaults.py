@@ -1,23 +1,38 @@
 """
-Versions of the defaults.
+The defaults that differ between clusters.
 
-A cluster records the version that was current when it was created and keeps those defaults, so that a new version of
-Hanse never changes its behavior unasked. An inventory field overrides the default in either direction.
+A cluster keeps the values that it was created with, in its record and on its masters, so that a new version of Hanse
+never changes its behavior unasked. An inventory field overrides a default in either direction.
 """
 
+from dataclasses import dataclass
 from typing import Final
 
-AUDIT_LOG: Final = 1
-"""From this version on, the apiserver writes an audit log."""
+ON_MASTERS: Final = "/etc/kubernetes/hanse-defaults.json"
+"""The copy that `provision adopt` reads."""
 
-HARDENING: Final = 1
-"""From this version on, the hardening profile is `standard`."""
 
-ADDON_SUBFOLDERS: Final = 2
-"""From this version on, an addon directory includes its subdirectories."""
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Defaults:
+    """The default of each field here is the behavior of the clusters that are older than the field."""
 
-SECURITY_GATES: Final = 3
-"""From this version on, kubelets verify image credentials, and the apiserver's feature gates are enabled."""
+    hardening: str = "none"
+    """For `hardening.profile`."""
+    audit: bool = False
+    """For `control_plane.audit`."""
+    feature_gates: bool = False
+    """For each of `control_plane.feature_gates`."""
+    image_verification: str = "NeverVerify"
+    """For `kubelet.imagePullCredentialsVerificationPolicy`."""
+    addon_subdirectories: bool = False
 
-CURRENT: Final = 3
-"""The version for new clusters. Clusters that were created before versions were recorded have version 0."""
+
+OLDEST: Final = Defaults()
+CURRENT: Final = Defaults(
+    hardening="standard",
+    audit=True,
+    feature_gates=True,
+    image_verification="NeverVerifyPreloadedImages",
+    addon_subdirectories=True,
+)
+"""The values for new clusters."""

@@ -9,7 +9,6 @@ The operator's text is quoted here, so templates insert these values as they are
 - inputs: service -> the paths of files whose change requires a restart.
 - containerd: `plugin_directories` and `runtimes` (TOML), and `logins` (a file on the operator's machine, or "").
 - kubelet: field of the KubeletConfiguration -> its value as JSON on one line.
-- defaults_version: see `inventory.settings.defaults`.
 - sysctls: name -> value. mounts: directory of a service -> the directory to mount there.
 """
 
@@ -45,7 +44,7 @@ def settings_variable(
     is_node, is_master = host.has(Role.NODE), host.has(Role.CONTROL_PLANE)
     own_files = _host_files(host)
     runtime_files = [*containerd.registry_files(spec), *containerd.proxy_files(spec)] if is_node else []
-    master_files = control_plane.apiserver_files(spec) if is_master else []
+    master_files = [*control_plane.apiserver_files(spec), _defaults_file(spec)] if is_master else []
     paths = {file.path for file in (*own_files, *master_files)}
     flags = _flags(spec, host)
     inputs = {
@@ -70,7 +69,6 @@ def settings_variable(
             "logins": locate(containerd.REGISTRY_LOGINS) if has_logins else "",
         },
         "kubelet": {name: json.dumps(value) for name, value in _kubelet_fields(spec, host).items() if is_node},
-        "defaults_version": spec.defaults_version,
         "sysctls": dict(host.settings.sysctls),
         "mounts": bind_mounts(host),
     }
@@ -86,10 +84,10 @@ def bind_mounts(host: HostSpec) -> dict[str, str]:
 
 
 def _kubelet_fields(spec: ClusterSpec, host: HostSpec) -> dict[str, Any]:
-    fields = dict(host.settings.kubelet)
-    if spec.defaults_version < defaults.SECURITY_GATES:
-        fields.setdefault(VERIFICATION_POLICY, "NeverVerify")
-    if fields.get(VERIFICATION_POLICY) in ("AlwaysVerify", ALLOWLISTED):
+    fields: dict[str, Any] = {VERIFICATION_POLICY: spec.defaults.image_verification, **host.settings.kubelet}
+    if fields[VERIFICATION_POLICY] == "NeverVerifyPreloadedImages":  # the kubelet's own default
+        del fields[VERIFICATION_POLICY]
+    elif fields[VERIFICATION_POLICY] in ("AlwaysVerify", ALLOWLISTED):
         # No registry has the release's images, so they cannot be verified.
         fields |= {VERIFICATION_POLICY: ALLOWLISTED, ALLOWLIST: [*fields.get(ALLOWLIST, ()), "hanse.local/*"]}
     return fields
@@ -120,6 +118,10 @@ def _host_files(host: HostSpec) -> list[HostFile]:
         unit = f"{HEADER}[Mount]\nWhat={source}\nWhere={target}\nType=none\nOptions=bind\n"
         files.append(HostFile(f"/etc/systemd/system/{target[1:].replace('/', '-')}.mount", unit))
     return files
+
+
+def _defaults_file(spec: ClusterSpec) -> HostFile:
+    return HostFile(defaults.ON_MASTERS, json.dumps(asdict(spec.defaults), indent=1) + "\n")
 
 
 def _audit_directories() -> list[dict[str, str]]:

@@ -84,6 +84,7 @@ PULL_PROXY: Final[Section] = {
         required=True,
         pattern=rf"(https?|socks5)://([-A-Za-z0-9._~%:!*+]+@)?{_ENDPOINT}/?",
         pattern_help="a URL such as http://proxy.example.com:3128",
+        hidden="url",
         description="The proxy for HTTP and HTTPS. It may include a percent-encoded user and password.",
     ),
     "no_proxy": Field(
@@ -303,7 +304,7 @@ RUNTIME: Final[Section] = {
 FILE: Final[Section] = {
     "path": _host_path("The file's path on the host.", required=True),
     "source": _file("File on the operator's machine. Use this for secrets."),
-    "content": Field(kind="text", description="The content, instead of `source`."),
+    "content": Field(kind="text", hidden="value", description="The content, instead of `source`."),
     "mode": Field(
         kind="string",
         default="0644",
@@ -354,5 +355,6 @@ GROUPS: Final = Field(
     section={**LABELS_AND_TAINTS, **NODE},
     pattern=r"[A-Za-z0-9][-A-Za-z0-9_]*",
     pattern_help="letters, digits, hyphens and underscores",
-    description="Settings for the hosts that list the group in their `groups`, by name.",
+    description="Settings for the hosts that list the group in their `groups`, by name. With `machines`, the name "
+    "selects the hosts: `masters`, `workers`, a pool or a machine.",
 )

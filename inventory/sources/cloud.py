@@ -18,6 +18,7 @@ from inventory.model import (
     ControlPlaneSettings,
     FederationSettings,
     HostSpec,
+    NetworkSettings,
     Provider,
     Role,
     SshSettings,
@@ -186,6 +187,7 @@ def cloud_cluster(
     etcd_members: int | None = None,
     federation: FederationSettings | None = None,
     pools: NodePools = NO_POOLS,
+    network: NetworkSettings | None = None,
 ) -> ClusterSpec:
     """
     Build the spec of a cluster of cloud instances.
@@ -200,6 +202,7 @@ def cloud_cluster(
         etcd_members: Overrides the default number of etcd members.
         federation: Set if the machines serve a federation; the two overrides do not apply then.
         pools: The node pools, whose members are added to `machines`.
+        network: Overrides the default Pod and Service networks.
 
     Raises:
         InvalidInventoryError: The options do not form a valid cluster.
@@ -218,6 +221,7 @@ def cloud_cluster(
         name=name,
         hosts=hosts,
         provider=provider,
+        network=network or NetworkSettings(),
         control_plane=ControlPlaneSettings(
             load_balancer=settings.dns_name or settings.load_balancer,
             extra_names=tuple(filter(None, [settings.load_balancer])) if settings.dns_name else (),

@@ -74,7 +74,7 @@ def local_cluster(
         hosts=_machines(name, machines, subnets, key, labels or {}),
         provider=Provider.LOCAL,
         network=network,
-        control_plane=ControlPlaneSettings(virtual_address=_last_address(subnets[0])),
+        control_plane=ControlPlaneSettings(virtual_address=_last_address(subnets[0]) if network.kube_proxy else ""),
     )
 
     def pool_host(member: PoolMember) -> HostSpec:

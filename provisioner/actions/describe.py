@@ -1,29 +1,36 @@
-"""Turn command-line options into a cluster spec, its machine provider and its connection settings."""
+"""
+Turn an inventory and command-line options into a cluster's record, and a record into its spec and machine provider.
+
+An option sets a key of the inventory. Keys of `machines` are resolved to the record's state of the machines, such as
+zones and an image ID. The other keys are stored as edits.
+"""
 
 import dataclasses
+import functools
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import yaml
 
 from cluster.settings import REGION_LABEL, ZONE_LABEL
-from inventory import topology
-from inventory.errors import InvalidInventoryError
-from inventory.load import load_cluster, section_faults
-from inventory.load_pools import declares_pools, load_pools
+from inventory import fields, topology
+from inventory.edits import Edits, edited, remaining_edits, without_empty
+from inventory.errors import FieldError, InvalidInventoryError
+from inventory.load import checked_section, load_cluster
+from inventory.load_machines import load_machines, requested_machines, require_known_groups
 from inventory.model import (
     ClusterSpec,
     FederationSettings,
     HostSpec,
     LogSettings,
-    MonitoringSettings,
     NetworkSettings,
     Provider,
     ZoneSettings,
 )
 from inventory.pools.model import NO_POOLS, NodePool
+from inventory.resolved import resolved_inventory
 from inventory.settings import defaults
 from inventory.settings.service_accounts import issuers_to_remember, with_earlier_issuers
 from inventory.sources.cloud import cloud_cluster
@@ -31,7 +38,15 @@ from inventory.sources.nspawn import local_cluster, local_federation
 from inventory.validate import validate_zone
 from provisioner.actions.describe_cloud import NO_CLOUD, cloud_record
 from provisioner.actions.immutable_fields import reject_immutable_changes, require_numbers
-from provisioner.actions.inventory_file import InventoryFile, located_errors, shown, with_absolute_paths
+from provisioner.actions.inventory_file import (
+    InventoryFile,
+    located_errors,
+    shown,
+    values_of,
+    with_absolute_paths,
+    with_stored_secrets,
+)
+from provisioner.actions.machines_section import cloud_options_of, machines_section
 from provisioner.actions.pending_change import require_no_pending_change
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.machines.base import MachineProvider
@@ -57,7 +72,7 @@ class ClusterOptions:
     """The zone label for the Nodes of local machines."""
     service_cidr: str = ""
     pod_cidr: str = ""
-    """The Service and Pod CIDRs of a cluster on local machines, single-stack or dual-stack."""
+    """The Service and Pod CIDRs, single-stack or dual-stack."""
     cloud: CloudOptions = NO_CLOUD
     """The location and type of cloud machines."""
     cloud_disks: bool | None = None
@@ -105,84 +120,152 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
             next_step="Run the same `provision adopt` command again.",
         )
     require_no_pending_change(home)
-    options, pools = _split_pools(home, known, options)
-    if options.cloud and not Provider(options.provider or (known.provider if known else "local")).is_cloud:
+    file = with_stored_secrets(options.inventory, known) if options.inventory else None
+    text, source = (file.text, file.source) if file else (known.inventory, known.inventory_name) if known else ("", "")
+    edits = _edits(known, options, file)
+    with located_errors(text, file.original if file else ""):
+        options, pools = dataclasses.replace(options, inventory=file), None
+        if _creates_machines(known, options):
+            requested = requested_machines(text, _source(source), edits)
+            if file:
+                options, pools = _with_section(options, requested.values, known), requested.pools
+            record = _machines_record(home, known, _with_numbers(home, options, known), requested.network)
+            record = dataclasses.replace(record, inventory=text, inventory_name=source)
+        else:
+            record = _static_record(home, known, _with_numbers(home, options, known))
+        if home.kind == FEDERATION:
+            served = options.served or (known.served if known else ZoneSettings())
+            record = dataclasses.replace(record, dns_zone=_dns_zone(home, known, options), served=served)
+        record = dataclasses.replace(
+            record,
+            edits=edits,
+            defaults=known.defaults if known else defaults.CURRENT,
+            release=_release(home, known, options),
+            pools=known.pools if known else NO_POOLS,
+            cloud_disks=_cloud_disks(Provider(record.provider), known, options),
+        )
+        if pools is not None:
+            record = _with_pools(home, record, pools)
+        spec = _spec_of(home, record)
+        if file and spec.provider.makes_machines:
+            names = [*(pool.name for pool in record.pools.pools), *(host.name for host in spec.hosts)]
+            require_known_groups(text, _source(source), names)
+    current = describe_record(home, known) if known else None
+    record = _with_ingress(record, spec.network, current)
+    if current:
+        reject_immutable_changes(home, current, spec)
+        record = dataclasses.replace(record, earlier_issuers=issuers_to_remember(current, spec))
+    require_numbers(home, spec, options.masters, options.etcd_members)
+    return DescribedCluster(describe_record(home, record), record)
+
+
+def with_inventory(record: ClusterRecord, file: InventoryFile) -> ClusterRecord:
+    """Return the record with an inventory that lists other hosts. The edits stay. Raises InvalidInventoryError."""
+    return dataclasses.replace(record, inventory=with_stored_secrets(file, record).text, inventory_name=file.source)
+
+
+def with_applied_settings(home: ClusterHome, record: ClusterRecord) -> ClusterRecord:
+    """Return the record to store before a rollout. A running cluster keeps its settings until hosts accept others."""
+    known = home.read_record()
+    if known is None or not known.quorum_formed:
+        return record
+    return dataclasses.replace(
+        record,
+        inventory=known.inventory,
+        inventory_name=known.inventory_name,
+        edits=known.edits,
+        earlier_issuers=known.earlier_issuers,
+    )
+
+
+def _source(inventory_name: str) -> str:
+    return shown(inventory_name) or "command line"
+
+
+def _edits(known: ClusterRecord | None, options: ClusterOptions, file: InventoryFile | None) -> Edits:
+    """Return the earlier edits that a new inventory leaves, and those of the options. Raises InvalidInventoryError."""
+    edits = dict(known.edits) if known else {}
+    if known and file:
+        edits = remaining_edits(edits, values_of(known.inventory), values_of(file.text))
+    network = {"service_cidr": options.service_cidr, "pod_cidr": options.pod_cidr, "ingress": options.ingress}
+    edits["network"] = edits.get("network", {}) | without_empty(network)
+    if options.logs is not None:
+        edits["logs"] = without_empty(dataclasses.asdict(options.logs)) if options.logs.to else None
+    if options.addons is not None:
+        edits["addons"] = list(options.addons)
+    if options.monitoring is not None:
+        edits["monitoring"] = options.monitoring
+    edits = without_empty(edits)
+    if errors := checked_section(edits, {key: fields.CLUSTER[key] for key in edits})[1]:
+        raise InvalidInventoryError("command line", errors)
+    return edits
+
+
+def _with_ingress(record: ClusterRecord, network: NetworkSettings, current: ClusterSpec | None) -> ClusterRecord:
+    """Store whether nodes serve Ingresses, because only new clusters get a default."""
+    default = bool(current.network.ingress) if current else bool(network.load_balancer_addresses)
+    ingress = default if network.ingress is None else network.ingress
+    edits = {**record.edits, "network": {**record.edits.get("network", {}), "ingress": ingress}}
+    return dataclasses.replace(record, edits=edits)
+
+
+def _creates_machines(known: ClusterRecord | None, options: ClusterOptions) -> bool:
+    """An inventory with only settings creates machines only if an option asks for them."""
+    if provider := options.provider or (known.provider if known else ""):
+        return Provider(provider).makes_machines
+    if options.inventory is None:
+        return not options.hosts
+    keys = values_of(options.inventory.text).keys()
+    return "hosts" not in keys and (options.nodes is not None or bool(keys & {"machines", "pools"}))
+
+
+def _with_section(options: ClusterOptions, section: Mapping[str, Any], known: ClusterRecord | None) -> ClusterOptions:
+    """Take from the inventory's `machines` what the command line does not say."""
+    keys = {"nodes": "count", "masters": "masters", "etcd_members": "etcd_members", "cloud_disks": "cloud_disks"}
+    keys |= {"provider": "provider", "region": "region", "zone": "zone"}
+    taken = {
+        name: section[key] for name, key in keys.items() if key in section and getattr(options, name) in (None, "")
+    }
+    cloud = cloud_options_of(section, options.cloud, known.cloud if known else None)
+    return dataclasses.replace(options, cloud=cloud, **taken)
+
+
+def _require_provider(
+    home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions, provider: Provider
+) -> None:
+    if options.cloud and not provider.is_cloud:
         raise InventoryError(
             "these options require a cloud provider",
             why="options marked Cloud or AWS in `provision cluster --help` apply only to cloud machines",
-            next_step="Remove them, or add --provider aws.",
+            next_step="Remove them, also from `machines` in the inventory, or add --provider aws.",
         )
-    provider = options.provider or (
-        known.provider if known else "static" if options.inventory or options.hosts else "local"
-    )
     if known and known.provider != provider:
         raise InventoryError(
             f"{home.kind} {home.name} cannot change its provider",
             why=f"it is {known.provider}, but you requested {provider}",
             next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
         )
-    if (options.service_cidr or options.pod_cidr) and not Provider(provider).is_local:
-        raise InventoryError(
-            "--service-cidr and --pod-network-cidr apply only to local machines",
-            why="a cloud cluster uses the default networks"
-            if Provider(provider).is_cloud
-            else "for existing hosts, the inventory specifies the networks",
-            next_step="Remove them."
-            if Provider(provider).is_cloud
-            else "Set `network: {service_cidr: …, pod_cidr: …}` in the inventory.",
-        )
-    record = _record(Provider(provider), home, known, _with_numbers(options, known))
+
+
+def _with_pools(home: ClusterHome, record: ClusterRecord, pools: Sequence[NodePool]) -> ClusterRecord:
     if home.kind == FEDERATION:
-        served = options.served or (known.served if known else ZoneSettings())
-        record = dataclasses.replace(record, dns_zone=_dns_zone(home, known, options), served=served)
-    addons = (known.addons if known else ()) if options.addons is None else options.addons
-    record = dataclasses.replace(
-        record,
-        release=_release(home, known, options),
-        logs=_logs(known, options),
-        addons=addons,
-        monitoring=_monitoring(known, options),
-        defaults_version=known.defaults_version if known else defaults.CURRENT,
-        pools=known.pools if known else NO_POOLS,
-        cloud_disks=_cloud_disks(Provider(provider), known, options),
-    )
-    if pools is not None:
-        record = with_declared_pools(home.name, record, pools)
-    with located_errors(record.inventory, options.inventory.original if options.inventory else ""):
-        network = describe_record(home, record).network
-    record = dataclasses.replace(record, ingress=_ingress(network, known, options))
-    spec = describe_record(home, record)
-    if known:
-        current = describe_record(home, known)
-        reject_immutable_changes(home, current, spec)
-        if earlier_issuers := issuers_to_remember(current, spec):
-            record = dataclasses.replace(record, earlier_issuers=earlier_issuers)
-            spec = with_earlier_issuers(spec, earlier_issuers)
-    require_numbers(home, spec, options.masters, options.etcd_members)
-    return DescribedCluster(spec, record)
-
-
-def _split_pools(
-    home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions
-) -> tuple[ClusterOptions, Sequence[NodePool] | None]:
-    """Return the options without an inventory that declares pools, and those pools. Raises InvalidInventoryError."""
-    file, provider = options.inventory, options.provider or (known.provider if known else "")
-    if file is None or not declares_pools(file.text):
-        return options, None
-    if home.kind == FEDERATION or (provider and not Provider(provider).makes_machines):
         raise InventoryError(
             f"{home.kind} {home.name} cannot have pools",
             why="pools are only for a cluster's local or cloud machines",
-            next_step=f"List `hosts` instead of `pools` in {file.shown}.",
+            next_step=f"Remove `pools` from {shown(record.inventory_name)}.",
         )
-    with located_errors(file.text, file.original):
-        return dataclasses.replace(options, inventory=None), load_pools(file.text, file.shown)
+    return with_declared_pools(home.name, record, pools)
 
 
-def _with_numbers(options: ClusterOptions, known: ClusterRecord | None) -> ClusterOptions:
-    """Fill in the recorded master and etcd member counts if the options omit them."""
+def _with_numbers(home: ClusterHome, options: ClusterOptions, known: ClusterRecord | None) -> ClusterOptions:
+    """Fill in the recorded master and etcd member counts if the options omit them, or state the current machines."""
     if known is None:
         return options
+    if Provider(known.provider).makes_machines:
+        current = machines_section(known, describe_record(home, known))
+        stated = {"count": options.nodes, "masters": options.masters, "etcd_members": options.etcd_members}
+        if all(number in (None, current.get(key)) for key, number in stated.items()):
+            options = dataclasses.replace(options, masters=None, etcd_members=None)
     return dataclasses.replace(
         options,
         masters=known.masters if options.masters is None else options.masters,
@@ -201,17 +284,6 @@ def _release(home: ClusterHome, known: ClusterRecord | None, options: ClusterOpt
     return options.release or (known.release if known else "")
 
 
-def _ingress(network: NetworkSettings, known: ClusterRecord | None, options: ClusterOptions) -> bool:
-    """
-    Return whether to serve Ingresses: the option, then the inventory, then the record. Only new clusters get a default.
-    """
-    if options.ingress is not None:
-        return options.ingress
-    if network.ingress is not None:
-        return network.ingress
-    return known.ingress if known else bool(network.load_balancer_addresses)
-
-
 def _cloud_disks(provider: Provider, known: ClusterRecord | None, options: ClusterOptions) -> bool:
     if options.cloud_disks and not provider.is_cloud:
         raise InventoryError(
@@ -220,22 +292,6 @@ def _cloud_disks(provider: Provider, known: ClusterRecord | None, options: Clust
             next_step="Remove it, and use the StorageClass `local`.",
         )
     return bool(known and known.cloud_disks) if options.cloud_disks is None else options.cloud_disks
-
-
-def _logs(known: ClusterRecord | None, options: ClusterOptions) -> LogSettings:
-    """Return the log settings. Raises InvalidInventoryError for a URL that is unsafe in a systemd unit."""
-    if options.logs is None:
-        return known.logs if known else LogSettings()
-    if errors := section_faults("logs", {"to": options.logs.to}):
-        raise InvalidInventoryError("command line", errors)
-    return options.logs
-
-
-def _monitoring(known: ClusterRecord | None, options: ClusterOptions) -> bool | None:
-    """Return the monitoring override. A newly given inventory resets it, unless the command line sets it."""
-    if options.monitoring is not None or options.inventory is not None:
-        return options.monitoring
-    return known.monitoring if known else None
 
 
 def _dns_zone(home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions) -> str:
@@ -260,6 +316,7 @@ def _dns_zone(home: ClusterHome, known: ClusterRecord | None, options: ClusterOp
 
 
 def _static_record(home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions) -> ClusterRecord:
+    _require_provider(home, known, options, Provider.STATIC)
     if options.region or options.zone:
         raise InventoryError(
             "--region and --zone do not apply to existing hosts",
@@ -308,72 +365,52 @@ def _static_record(home: ClusterHome, known: ClusterRecord | None, options: Clus
     )
 
 
-def _cloud_record(home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions) -> ClusterRecord:
-    if options.inventory is not None or options.hosts:
+def _machines_record(
+    home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions, networks: NetworkSettings
+) -> ClusterRecord:
+    provider = Provider(options.provider or (known.provider if known else Provider.LOCAL))
+    _require_provider(home, known, options, provider)
+    if options.hosts:
         raise InventoryError(
-            "--inventory and --hosts cannot be used with a cloud provider",
-            why="the provider creates the machines and assigns their addresses, so an inventory can list only `pools`",
+            f"--hosts cannot be used with {'a cloud provider' if provider.is_cloud else 'local machines'}",
+            why="the provider creates the machines and assigns their addresses",
             next_step="Use --nodes N, or --provider static.",
         )
+    if not provider.is_cloud:
+        return _local_record(home, known, options, networks)
     if options.zone:
         raise InventoryError(
             "--zone is for local machines",
             why="a cloud cluster spans several zones",
             next_step="Specify them with --zones.",
         )
-    provider = Provider(options.provider or (known.provider if known else ""))
     cloud_options = dataclasses.replace(options.cloud, region=options.region)
     numbers = {"nodes": options.nodes, "masters": options.masters, "etcd_members": options.etcd_members}
     return cloud_record(home, known, provider, cloud_options, **numbers)
 
 
-def _local_record(home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions) -> ClusterRecord:
-    if options.inventory is not None or options.hosts:
-        raise InventoryError(
-            "--inventory and --hosts cannot be used with local machines",
-            why="their addresses are assigned automatically, so an inventory can list only `pools`",
-            next_step="Use --nodes N, or --provider static.",
-        )
-    nodes = options.nodes if options.nodes is not None else known.nodes if known else 1
-    if options.nodes is not None and known and known.absent:
-        nodes += len(known.absent)  # the numbers of removed machines are not reused
+def _local_record(
+    home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions, networks: NetworkSettings
+) -> ClusterRecord:
     if known is None:
         require_programs()
-    networks = _networks(
-        options.service_cidr or (known.service_cidr if known else ""),
-        options.pod_cidr or (known.pod_cidr if known else ""),
-    )
-    if known:
-        current = _networks(known.service_cidr, known.pod_cidr)
-        if networks != current and networks.families == current.families:
-            raise InventoryError(
-                f"cluster {home.name} cannot change its networks",
-                why=f"it uses {current.service_cidr} for Services and {current.pod_cidr} for Pods",
-                next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
-            )
-    subnet = known.subnet if known else free_subnet(home, networks)
-    return ClusterRecord(
-        provider=Provider.LOCAL,
-        nodes=nodes,
+        known = ClusterRecord(provider=Provider.LOCAL, nodes=1, subnet=free_subnet(home, networks))
+    elif (current := describe_record(home, known).network).families == networks.families and (
+        current.service_networks != networks.service_networks or current.pod_networks != networks.pod_networks
+    ):
+        raise InventoryError(
+            f"cluster {home.name} cannot change its networks",
+            why=f"it uses {current.service_cidr} for Services and {current.pod_cidr} for Pods",
+            next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
+        )
+    return dataclasses.replace(
+        known,
+        nodes=known.nodes if options.nodes is None else options.nodes + len(known.absent),
         masters=options.masters,
         etcd_members=options.etcd_members,
-        subnet=subnet,
-        service_cidr=options.service_cidr or (known.service_cidr if known else ""),
-        pod_cidr=options.pod_cidr or (known.pod_cidr if known else ""),
-        region=options.region or (known.region if known else ""),
-        zone=options.zone or (known.zone if known else ""),
-        absent=known.absent if known else (),
-        roles=known.roles if known else {},
-        quorum_formed=known.quorum_formed if known else False,
+        region=options.region or known.region,
+        zone=options.zone or known.zone,
     )
-
-
-def _record(
-    provider: Provider, home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions
-) -> ClusterRecord:
-    if not provider.makes_machines:
-        return _static_record(home, known, options)
-    return (_local_record if provider.is_local else _cloud_record)(home, known, options)
 
 
 def free_subnet(home: ClusterHome, networks: NetworkSettings, *more: str) -> str:
@@ -390,76 +427,84 @@ def _listed(name: str, addresses: Sequence[str]) -> str:
 
 def describe_record(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
     """Build the spec of the cluster or federation in a record."""
-    described = with_earlier_issuers(_as_described(home, record), record.earlier_issuers)
-    described = dataclasses.replace(
-        described,
-        quorum_formed=record.quorum_formed,
-        defaults_version=record.defaults_version,
-        logs=record.logs if record.logs.to else described.logs,
-        addons=(*described.addons, *record.addons),
-    )
-    if record.monitoring is not None:
-        settings = (described.monitoring or MonitoringSettings()) if record.monitoring else None
-        described = dataclasses.replace(described, monitoring=settings)
-    if record.absent or record.roles:
-        described = topology.with_changes(described, record.absent, record.roles)
-    return topology.with_node_services(topology.with_monitoring(topology.with_ingress(described, record.ingress)))
+    with located_errors(record.inventory):
+        return with_earlier_issuers(_spec_of(home, record), record.earlier_issuers)
 
 
-def _as_described(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
-    federation = None
-    if home.kind == FEDERATION:
-        federation = FederationSettings(zone=record.dns_zone, served=record.served)
-    if federation and Provider(record.provider).is_local:
-        return local_federation(home.name, record.nodes, record.subnet, str(home.ssh_key), federation)
-    if Provider(record.provider).is_local:
-        return local_cluster(
-            home.name,
-            record.nodes,
-            record.subnet,
-            str(home.ssh_key),
+def current_inventory(home: ClusterHome, record: ClusterRecord) -> dict[str, Any]:
+    """Return the cluster's inventory with all values that are in effect, including secrets."""
+    spec = describe_record(home, record)
+    if not record.inventory:  # options store absolute paths
+        spec = dataclasses.replace(spec, settings=dataclasses.replace(spec.settings, directory=""))
+    return resolved_inventory(edited(values_of(record.inventory), record.edits), spec, machines_section(record, spec))
+
+
+def _spec_of(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
+    federation = FederationSettings(zone=record.dns_zone, served=record.served) if home.kind == FEDERATION else None
+    source = _source(record.inventory_name)
+    if Provider(record.provider).makes_machines:
+        machines = functools.partial(_provided_machines, home, record, federation)
+        spec = load_machines(record.inventory, source, record.edits, machines, record.roles)
+        _reject_second_etcd_disk(spec, record)
+    else:
+        spec = load_cluster(
+            record.inventory,
+            source,
+            name=home.name,
             masters=record.masters,
             etcd_members=record.etcd_members,
-            labels=_topology_labels(record),
-            network=_networks(record.service_cidr, record.pod_cidr),
-            pools=record.pools,
+            federation=federation,
+            edits=record.edits,
         )
+    spec = with_absolute_paths(spec, record.inventory_name)
+    spec = dataclasses.replace(spec, quorum_formed=record.quorum_formed, defaults=record.defaults)
+    if record.absent or record.roles:
+        spec = topology.with_changes(spec, record.absent, record.roles)
+    spec = topology.with_ingress(spec, bool(spec.network.ingress))
+    return topology.with_node_services(topology.with_monitoring(spec))
+
+
+def _provided_machines(
+    home: ClusterHome, record: ClusterRecord, federation: FederationSettings | None, network: NetworkSettings
+) -> ClusterSpec:
+    key = str(home.ssh_key)
     if record.cloud is not None:
         return cloud_cluster(
             home.name,
             record.nodes,
             record.cloud,
-            str(home.ssh_key),
+            key,
             provider=Provider(record.provider),
             masters=record.masters,
             etcd_members=record.etcd_members,
             federation=federation,
             pools=record.pools,
+            network=network,
         )
-    with located_errors(record.inventory):
-        spec = load_cluster(
-            record.inventory,
-            shown(record.inventory_name),
-            name=home.name,
-            masters=record.masters,
-            etcd_members=record.etcd_members,
-            federation=federation,
-        )
-    return with_absolute_paths(spec, record.inventory_name)
+    if federation:
+        return local_federation(home.name, record.nodes, record.subnet, key, federation)
+    return local_cluster(
+        home.name,
+        record.nodes,
+        record.subnet,
+        key,
+        masters=record.masters,
+        etcd_members=record.etcd_members,
+        labels=_topology_labels(record),
+        network=network,
+        pools=record.pools,
+    )
+
+
+def _reject_second_etcd_disk(spec: ClusterSpec, record: ClusterRecord) -> None:
+    if record.cloud and record.cloud.etcd_gib and any("etcd" in host.settings.data_directories for host in spec.hosts):
+        error = FieldError(("data_directories", "etcd"), "this provider mounts a dedicated disk there; remove this key")
+        raise InvalidInventoryError(_source(record.inventory_name), [error])
 
 
 def _topology_labels(record: ClusterRecord) -> dict[str, str]:
     labels = {REGION_LABEL: record.region, ZONE_LABEL: record.zone}
     return {key: value for key, value in labels.items() if value}
-
-
-def _networks(service_cidr: str, pod_cidr: str) -> NetworkSettings:
-    """Build the network settings. Raises InvalidInventoryError for an invalid CIDR."""
-    values = {"service_cidr": service_cidr, "pod_cidr": pod_cidr}
-    if errors := section_faults("network", values):
-        raise InvalidInventoryError("command line", errors)
-    default = NetworkSettings()
-    return NetworkSettings(service_cidr=service_cidr or default.service_cidr, pod_cidr=pod_cidr or default.pod_cidr)
 
 
 def machine_provider(home: ClusterHome, record: ClusterRecord) -> MachineProvider:

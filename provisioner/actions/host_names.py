@@ -40,7 +40,8 @@ def with_addresses(
     document: Any = parsed.value
     if parsed.faults or not isinstance(document, dict) or not isinstance(document.get("hosts"), list):
         return file
-    resolver = _Resolver(file, document.get("ssh") or {}, known, access, warn)
+    folder = Path(file.source).parent / Path(str(document.get("base_directory") or "")).expanduser()
+    resolver = _Resolver(folder, document.get("ssh") or {}, known, access, warn)
     with ThreadPoolExecutor(_MAX_LOGINS) as pool:
         hosts = list(pool.map(resolver.resolved, document["hosts"]))
     return file if hosts == document["hosts"] else file.rewritten({**document, "hosts": hosts})
@@ -49,13 +50,13 @@ def with_addresses(
 class _Resolver:
     def __init__(
         self,
-        file: InventoryFile,
+        folder: Path,
         defaults: Any,
         known: Sequence[HostSpec],
         access: SshAccess | None,
         warn: Callable[[str], None],
     ) -> None:
-        self._folder = Path(file.source).parent
+        self._folder = folder
         self._defaults = defaults
         self._known = {(host.name, host.reached_at, host.ssh.port): host.address for host in known}
         self._access = access

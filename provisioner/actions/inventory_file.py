@@ -14,7 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from cluster import text_file
+from inventory.edits import edited
 from inventory.errors import FieldError, InvalidInventoryError
+from inventory.hidden_values import HIDDEN, with_secrets
+from inventory.load import with_positions
 from inventory.model import ClusterSpec, Provider, SshSettings
 from inventory.sources import kubespray
 from inventory.sources.ansible_files import unread_in_directory
@@ -97,6 +100,23 @@ def located_errors(text: str, original: str = "") -> Iterator[None]:
         raise InvalidInventoryError(error.source, faults) from None
 
 
+def values_of(text: str) -> dict[str, Any]:
+    """Return the keys of an inventory without validating them; none if it is not a mapping."""
+    value = parse(text).value
+    return value if isinstance(value, dict) else {}
+
+
+def with_stored_secrets(file: InventoryFile, known: ClusterRecord | None) -> InventoryFile:
+    """Put back the values that `provision inventory` hid. Raises InvalidInventoryError."""
+    if HIDDEN not in file.text or (parsed := parse(file.text)).faults or not isinstance(parsed.value, dict):
+        return file
+    document, errors = with_secrets(parsed.value, edited(values_of(known.inventory), known.edits) if known else {})
+    if errors:
+        with located_errors(file.text, file.original):
+            raise InvalidInventoryError(file.shown, with_positions(errors, parsed))
+    return file.rewritten(document)
+
+
 def with_own_login(ssh: SshSettings) -> SshSettings:
     """Apply $HANSE_SSH_USER and $HANSE_SSH_KEY, for operators who log in differently than the inventory says."""
     user, key = os.environ.get(SSH_USER) or ssh.user, os.environ.get(SSH_KEY)
@@ -175,14 +195,16 @@ def home_for(home: Path, typed: str, inventory: InventoryFile | None, kind: str)
 
 def with_absolute_paths(spec: ClusterSpec, source: str) -> ClusterSpec:
     """Resolve paths relative to the inventory file, so that they do not depend on the current directory."""
-    folder = Path(source).parent
+    folder = Path(source).parent / Path(spec.settings.directory).expanduser()
 
     def absolute(path: str) -> str:
         return str(folder.absolute() / Path(path).expanduser()) if path else ""
 
     ssh = [with_own_login(dataclasses.replace(host.ssh, key=absolute(host.ssh.key))) for host in spec.hosts]
-    hosts = [dataclasses.replace(host, ssh=login) for host, login in zip(spec.hosts, ssh, strict=True)]
+    if not spec.provider.makes_machines:
+        hosts = tuple(dataclasses.replace(host, ssh=login) for host, login in zip(spec.hosts, ssh, strict=True))
+        spec = dataclasses.replace(spec, hosts=hosts)
     spec = dataclasses.replace(spec, hooks={hook: tuple(map(absolute, paths)) for hook, paths in spec.hooks.items()})
     logs = dataclasses.replace(spec.logs, credentials=absolute(spec.logs.credentials), ca=absolute(spec.logs.ca))
     spec = dataclasses.replace(spec, settings=dataclasses.replace(spec.settings, directory=str(folder.absolute())))
-    return dataclasses.replace(spec, hosts=tuple(hosts), logs=logs, addons=tuple(map(absolute, spec.addons)))
+    return dataclasses.replace(spec, logs=logs, addons=tuple(map(absolute, spec.addons)))

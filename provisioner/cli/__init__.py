@@ -16,6 +16,9 @@ COMMANDS = {
     "cluster": LazyCommand(f"{_CLUSTER}:cluster", "Create a cluster, or reconcile it with its inventory."),
     "preflight": LazyCommand(f"{_CLUSTER}:preflight", "Check that hosts meet the requirements of a cluster."),
     "status": LazyCommand(f"{_CLUSTER}:status", "Show machines, etcd members, API servers, nodes and certificates."),
+    "inventory": LazyCommand(
+        f"{_CLUSTER}:print_inventory", "Print the cluster's inventory with all values that are in effect."
+    ),
     "verify": LazyCommand(
         f"{_CLUSTER}:verify", "Run a smoke test: deploy a workload on two nodes, check it, and delete it."
     ),

@@ -7,13 +7,15 @@ import click
 
 from cluster.clock import utc_now
 from cluster.wording import pluralize
+from inventory.hidden_values import without_secrets
 from inventory.model import LogSettings
+from inventory.yaml_tree import to_yaml
 from provisioner import kubeconfig
 from provisioner.actions.cluster.login import page_login
 from provisioner.actions.cluster.personal_kubeconfig import parse_lifetime, personal_kubeconfig
 from provisioner.actions.cluster.preflight import check_hosts
 from provisioner.actions.cluster.verify import verify_cluster
-from provisioner.actions.describe import ClusterOptions, describe_options
+from provisioner.actions.describe import ClusterOptions, current_inventory, describe_options
 from provisioner.actions.kubeconfig_files import ensure_reachable_server
 from provisioner.cli import lifecycle
 from provisioner.cli.cis import report_cis
@@ -54,7 +56,7 @@ NAME = click.argument("name", default="dev")
 @click.option("--masters", type=int, help="Number of masters (default: depends on the number of machines).")
 @click.option("--etcd", "etcd_members", type=int, help="Number of etcd members; must be odd.")
 @PROVIDER
-@click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file with the hosts or the pools.")
+@click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file: settings, hosts or machines.")
 @click.option("--region", default="", help="Cloud region, or the region label for the Nodes of local machines.")
 @click.option("--zone", default="", help="Zone label for the Nodes of local machines.")
 @click.option(
@@ -62,13 +64,13 @@ NAME = click.argument("name", default="dev")
     "pod_cidr",
     default="",
     metavar="NETWORK",
-    help="Pod CIDR for local machines; for dual-stack, e.g. 10.244.0.0/16,fd00:10:244::/56.",
+    help="Pod CIDR; for dual-stack, e.g. 10.244.0.0/16,fd00:10:244::/56.",
 )
 @click.option(
     "--service-cidr",
     default="",
     metavar="NETWORK",
-    help="Service CIDR for local machines; for dual-stack, e.g. 10.96.0.0/16,fd00:10:96::/112.",
+    help="Service CIDR; for dual-stack, e.g. 10.96.0.0/16,fd00:10:96::/112.",
 )
 @click.option(
     "--release",
@@ -270,6 +272,23 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Show machines, etcd members, API servers, nodes and certificates. Read-only."""
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         lifecycle.show_status(work)
+
+
+@click.command("inventory")
+@NAME
+@click.option("--show-secrets", is_flag=True, help="Also print the content of files, and passwords in URLs.")
+@JSON
+def print_inventory(name: str, show_secrets: bool, as_json: bool) -> None:
+    """
+    Print the cluster's inventory with all values that are in effect.
+
+    Passing the output to `provision cluster --inventory` changes nothing. Hidden values then keep their content.
+    """
+    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
+        document = current_inventory(work.home, work.cluster.record)
+        document = document if show_secrets else without_secrets(document)
+        work.progress.end()
+        print_json(document) if as_json else click.echo(to_yaml(document), nl=False)
 
 
 @click.command()

@@ -11,7 +11,7 @@ from cluster.snapshots.keep import snapshots_in
 from cluster.wording import pluralize
 from inventory.model import ClusterSpec
 from provisioner.actions import user_kubeconfigs
-from provisioner.actions.cluster.apply import apply_cluster, plan_cluster
+from provisioner.actions.cluster.apply import apply_cluster, ensure_machines, plan_cluster
 from provisioner.actions.cluster.cloud import (
     TRYING_FALLBACK,
     ensure_endpoints,
@@ -131,6 +131,8 @@ def reconcile(
 
 
 async def _apply_with_hooks(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
+    if run.spec.hooks.get("before_provision") and run.spec.provider.makes_machines:
+        await ensure_machines(run, record)
     await run_hook(run, "before_provision", run.spec.hosts)
     changes = await apply_cluster(run, record)
     await run_hook(run, "after_provision", run.spec.hosts)

@@ -17,7 +17,6 @@ from cluster.machinery.log_receiver import ReceiverError, read_receiver
 from cluster.machinery.manifests import SUFFIXES, ManifestError, manifest_files, read_manifests
 from cluster.process.atomic_file import write_atomically
 from inventory.model import ClusterSpec
-from inventory.settings import defaults
 from provisioner.errors import InventoryError
 from provisioner.phases.settings.files import read_settings_files, runtime_classes
 from provisioner.phases.settings.images import wanted_archives
@@ -37,7 +36,7 @@ def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
     listed = [
         manifest_file
         for named in spec.addons
-        for manifest_file in _manifests(Path(named), recursive=_reads_subfolders(spec))
+        for manifest_file in _manifests(Path(named), recursive=spec.reads_addon_subdirectories)
     ]
     for path, relative in {path.resolve(): (path, relative) for path, relative in listed}.values():
         name = f"{ADDONS}/{relative}"
@@ -67,7 +66,7 @@ def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
 
 def skipped_addons(spec: ClusterSpec) -> list[str]:
     """Return a warning for each subdirectory with manifests that an older cluster does not apply."""
-    if _reads_subfolders(spec):
+    if spec.reads_addon_subdirectories:
         return []
     named = [Path(addon) for addon in spec.addons]
     applied = {path.resolve() for addon in named for path, _ in _manifests(addon, recursive=False)}
@@ -78,10 +77,6 @@ def skipped_addons(spec: ClusterSpec) -> list[str]:
     return [
         f"the manifests in {folder} are not applied; add that directory to the addons" for folder in sorted(skipped)
     ]
-
-
-def _reads_subfolders(spec: ClusterSpec) -> bool:
-    return spec.defaults_version >= defaults.ADDON_SUBFOLDERS
 
 
 def _manifests(path: Path, *, recursive: bool) -> list[tuple[Path, Path]]:

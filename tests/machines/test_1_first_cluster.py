@@ -80,6 +80,14 @@ def test_dry_run_of_a_finished_cluster_plans_nothing(cluster: Operator) -> None:
     assert "Nothing to do" in done.out
 
 
+def test_printed_inventory_plans_nothing(cluster: Operator, tmp_path) -> None:
+    (path := tmp_path / "cluster.yaml").write_text(cluster.provision("inventory", NAME).out)
+
+    done = cluster.provision("cluster", NAME, f"--inventory={path}", "--dry-run")
+
+    assert "Nothing to do" in done.out, done.err + done.out
+
+
 def test_secrets_are_encrypted_in_etcd_with_the_same_key_on_every_master(cluster: Operator) -> None:
     cluster.kubectl("create", "secret", "generic", "sealed", "--from-literal=password=plain-as-day")
     for number in (1, 2, 3):

@@ -47,14 +47,15 @@ SHUTDOWN = "node.cloudprovider.kubernetes.io/shutdown"
 
 
 @contextlib.contextmanager
-def one_instance(person: Operator, cloud: Aws | Hetzner):
+def one_instance(person: Operator, cloud: Aws | Hetzner, *more: str):
     """Create a cluster. Yield its machines and a function that runs commands. Check that `destroy` leaves nothing."""
     before = cloud.left()
     hosts = instances_of(person, NAME, cloud.look)
     must = doing(person, hosts)
     with booted(hosts):
         # The hosts cannot reach the simulation.
-        must("cluster", NAME, "--nodes=1", *cloud.options, cloud.substituted, *options(hosts), "--control-role=none")
+        machines = ["--nodes=1", *cloud.options, cloud.substituted, *options(hosts), "--control-role=none"]
+        must("cluster", NAME, *machines, *more)
         yield hosts, must
         must("destroy", NAME, "--purge")
         assert cloud.left() == before
@@ -85,6 +86,59 @@ def test_a_lost_cloud_cluster_is_restored_on_a_new_instance(person: Operator, cl
         must("etcd", "restore-on-new-hosts", NAME)
 
         assert node_names(person, cloud) == {f"{NAME}-1"}
+
+
+SETTINGS = """
+registries: {registry.test: {mirrors: ["https://mirror.test"], credentials: login}}
+control_plane: {oidc: {issuer_url: "https://127.0.0.1:1", client_id: hanse}}
+hooks: {before_provision: [hook.yml], after_provision: [hook.yml]}
+hardening: cis
+"""
+HOOK = """
+- hosts: all
+  gather_facts: false
+  tasks:
+    - ansible.builtin.raw: echo {{ hanse_hook }} $(systemctl is-active kubelet) >> /root/hooks
+"""
+IN_EFFECT = """
+set -ex
+test "$(head -2 /root/hooks | xargs)" = "before_provision inactive after_provision active"
+grep -rq mirror.test /etc/containerd
+grep -rq sesame /etc/containerd
+grep -qa -e --oidc-client-id=hanse /proc/$(systemctl show -P MainPID kube-apiserver)/cmdline
+grep -qa EventRateLimit /proc/$(systemctl show -P MainPID kube-apiserver)/cmdline
+grep -q 'seccompDefault: true' /var/lib/kubelet/config.yaml
+"""
+
+
+@pytest.fixture
+def inventory(tmp_path):
+    for name, text in {"settings.yaml": SETTINGS, "hook.yml": HOOK, "login": "user:sesame"}.items():
+        (tmp_path / name).write_text(text)
+    return tmp_path / "settings.yaml"
+
+
+def assert_settings_in_effect(person, tmp_path):
+    on_instance(person, address_of(nodes(person)[0]), IN_EFFECT)
+    (printed := tmp_path / "printed.yaml").write_text(person.provision("inventory", NAME).out)
+    done = person.provision("cluster", NAME, f"--inventory={printed}", "--dry-run")
+    assert "Nothing to do" in done.out, done.err + done.out
+
+
+@long_run
+def test_one_inventory_configures_a_cloud_cluster(person, cloud, inventory, tmp_path):
+    with one_instance(person, cloud, f"--inventory={inventory}"):
+        assert_settings_in_effect(person, tmp_path)
+
+
+@long_run
+def test_the_same_inventory_configures_local_machines(person, inventory, tmp_path):
+    try:
+        done = person.provision("cluster", NAME, "--nodes=1", f"--inventory={inventory}", "--no-merge", timeout=1200)
+        assert done.code == 0, done.err
+        assert_settings_in_effect(person, tmp_path)
+    finally:
+        person.provision("destroy", NAME, "--purge")
 
 
 @long_run

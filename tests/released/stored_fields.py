@@ -60,6 +60,8 @@ Fields = dict[str, dict[str, Any]]
 def example(annotation: Any) -> Any:
     """Return a value of the type in which nothing is empty. An enumeration becomes the text `first|second`."""
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
+    if annotation is Any:
+        return ANY
     if origin is typing.Literal:
         return "|".join(arguments)
     if origin in (types.UnionType, typing.Union):

@@ -26,10 +26,9 @@ CA_ROTATION:
   - .stage start|trust|sign|drop|retire
   - .whole bool
 CHANGE:
-  format: 2
+  format: 3
   fields:
   - .after.absent[] str
-  - .after.addons[] str
   - .after.cloud.address_of_host.* str
   - .after.cloud.addresses.* str
   - .after.cloud.admin_cidrs[] str
@@ -70,21 +69,20 @@ CHANGE:
   - .after.cloud.zone_of_host.* str
   - .after.cloud.zones[] str
   - .after.cloud_disks bool
-  - .after.defaults_version int
+  - .after.defaults.addon_subdirectories bool
+  - .after.defaults.audit bool
+  - .after.defaults.feature_gates bool
+  - .after.defaults.hardening str
+  - .after.defaults.image_verification str
   - .after.destroying bool
   - .after.dns_zone str
   - .after.earlier_issuers[] str
+  - .after.edits.* str
   - .after.etcd_members int
-  - .after.ingress bool
   - .after.inventory str
   - .after.inventory_name str
-  - .after.logs.ca str
-  - .after.logs.credentials str
-  - .after.logs.to str
   - .after.masters int
-  - .after.monitoring bool
   - .after.nodes int
-  - .after.pod_cidr str
   - .after.pools.created int
   - .after.pools.members[].machine.architecture str
   - .after.pools.members[].machine.disk_gib int
@@ -127,7 +125,6 @@ CHANGE:
   - .after.served.secondaries[] str
   - .after.served.servers[] str
   - .after.served.zone_id str
-  - .after.service_cidr str
   - .after.subnet str
   - .after.zone str
   - .coming[] str
@@ -140,10 +137,9 @@ CLAIMED_VOLUMES:
   - .volumes.*.claim str
   - .volumes.*.is_kept bool
 CLUSTER:
-  format: 2
+  format: 3
   fields:
   - .absent[] str
-  - .addons[] str
   - .cloud.address_of_host.* str
   - .cloud.addresses.* str
   - .cloud.admin_cidrs[] str
@@ -184,21 +180,20 @@ CLUSTER:
   - .cloud.zone_of_host.* str
   - .cloud.zones[] str
   - .cloud_disks bool
-  - .defaults_version int
+  - .defaults.addon_subdirectories bool
+  - .defaults.audit bool
+  - .defaults.feature_gates bool
+  - .defaults.hardening str
+  - .defaults.image_verification str
   - .destroying bool
   - .dns_zone str
   - .earlier_issuers[] str
+  - .edits.* str
   - .etcd_members int
-  - .ingress bool
   - .inventory str
   - .inventory_name str
-  - .logs.ca str
-  - .logs.credentials str
-  - .logs.to str
   - .masters int
-  - .monitoring bool
   - .nodes int
-  - .pod_cidr str
   - .pools.created int
   - .pools.members[].machine.architecture str
   - .pools.members[].machine.disk_gib int
@@ -241,7 +236,6 @@ CLUSTER:
   - .served.secondaries[] str
   - .served.servers[] str
   - .served.zone_id str
-  - .service_cidr str
   - .subnet str
   - .zone str
 FEDERATION:
@@ -321,10 +315,9 @@ LOG_POSITIONS:
   - .logs.*[0] int
   - .logs.*[1] int
 MOVE:
-  format: 2
+  format: 3
   fields:
   - .after.absent[] str
-  - .after.addons[] str
   - .after.cloud.address_of_host.* str
   - .after.cloud.addresses.* str
   - .after.cloud.admin_cidrs[] str
@@ -365,21 +358,20 @@ MOVE:
   - .after.cloud.zone_of_host.* str
   - .after.cloud.zones[] str
   - .after.cloud_disks bool
-  - .after.defaults_version int
+  - .after.defaults.addon_subdirectories bool
+  - .after.defaults.audit bool
+  - .after.defaults.feature_gates bool
+  - .after.defaults.hardening str
+  - .after.defaults.image_verification str
   - .after.destroying bool
   - .after.dns_zone str
   - .after.earlier_issuers[] str
+  - .after.edits.* str
   - .after.etcd_members int
-  - .after.ingress bool
   - .after.inventory str
   - .after.inventory_name str
-  - .after.logs.ca str
-  - .after.logs.credentials str
-  - .after.logs.to str
   - .after.masters int
-  - .after.monitoring bool
   - .after.nodes int
-  - .after.pod_cidr str
   - .after.pools.created int
   - .after.pools.members[].machine.architecture str
   - .after.pools.members[].machine.disk_gib int
@@ -422,11 +414,9 @@ MOVE:
   - .after.served.secondaries[] str
   - .after.served.servers[] str
   - .after.served.zone_id str
-  - .after.service_cidr str
   - .after.subnet str
   - .after.zone str
   - .before.absent[] str
-  - .before.addons[] str
   - .before.cloud.address_of_host.* str
   - .before.cloud.addresses.* str
   - .before.cloud.admin_cidrs[] str
@@ -467,21 +457,20 @@ MOVE:
   - .before.cloud.zone_of_host.* str
   - .before.cloud.zones[] str
   - .before.cloud_disks bool
-  - .before.defaults_version int
+  - .before.defaults.addon_subdirectories bool
+  - .before.defaults.audit bool
+  - .before.defaults.feature_gates bool
+  - .before.defaults.hardening str
+  - .before.defaults.image_verification str
   - .before.destroying bool
   - .before.dns_zone str
   - .before.earlier_issuers[] str
+  - .before.edits.* str
   - .before.etcd_members int
-  - .before.ingress bool
   - .before.inventory str
   - .before.inventory_name str
-  - .before.logs.ca str
-  - .before.logs.credentials str
-  - .before.logs.to str
   - .before.masters int
-  - .before.monitoring bool
   - .before.nodes int
-  - .before.pod_cidr str
   - .before.pools.created int
   - .before.pools.members[].machine.architecture str
   - .before.pools.members[].machine.disk_gib int
@@ -524,7 +513,6 @@ MOVE:
   - .before.served.secondaries[] str
   - .before.served.servers[] str
   - .before.served.zone_id str
-  - .before.service_cidr str
   - .before.subnet str
   - .before.zone str
   - .inventory str

@@ -20,12 +20,13 @@ from cluster.pki.authority import load_authority, make_authority
 from cluster.pki.issue import issue_key_pair
 from cluster.process.atomic_file import write_atomically
 from cluster.stored_formats import ADOPTION
-from inventory.model import HostSpec, Role
+from inventory.model import HostSpec, Provider, Role
+from inventory.settings.defaults import ON_MASTERS
 from inventory.settings.service_accounts import with_earlier_issuers
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.adopt.read_hosts import (
     HostFiles,
-    defaults_version,
+    defaults_of,
     differences,
     earlier_issuers,
     local_files,
@@ -84,7 +85,7 @@ def describe_adoption(home: ClusterHome, options: ClusterOptions) -> DescribedCl
             why=f"it is in {home.path}",
             next_step="If that state is outdated or damaged, move the directory elsewhere and run again.",
         )
-    spec, record = describe_options(home, options, adopting=True)
+    spec, record = describe_options(home, dataclasses.replace(options, provider=Provider.STATIC), adopting=True)
     return DescribedCluster(
         dataclasses.replace(spec, quorum_formed=True), dataclasses.replace(record, quorum_formed=True)
     )
@@ -103,10 +104,8 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> 
     if problems := differences(run.spec, files_by_host):
         raise mismatch_error(run.spec, problems)
     issuers = earlier_issuers(run.spec, files_by_host)
-    record = dataclasses.replace(
-        record, defaults_version=defaults_version(run.spec, files_by_host), earlier_issuers=issuers
-    )
-    spec = dataclasses.replace(with_earlier_issuers(run.spec, issuers), defaults_version=record.defaults_version)
+    record = dataclasses.replace(record, defaults=defaults_of(run.spec, files_by_host), earlier_issuers=issuers)
+    spec = dataclasses.replace(with_earlier_issuers(run.spec, issuers), defaults=record.defaults)
     run = dataclasses.replace(run, spec=spec)
     if stage in (None, Stage.START):
         await _prepare(run, files_by_host, overwrite=overwrite)
@@ -203,7 +202,7 @@ async def _require_same_files(run: Run) -> None:
         results = await configure_hosts(with_etcd_as_it_runs(run), release, hosts, check=True)
         changed |= {path for result in results.values() for path in result.changed}
     # The playbook reports keys under a placeholder, and etcd's unit contains a hash of its CA.
-    expected = ("certificates and keys", f"{settings.PKI_DIR}/", f"/etc/systemd/system/{ETCD_UNIT}.service")
+    expected = ("certificates and keys", f"{settings.PKI_DIR}/", f"/etc/systemd/system/{ETCD_UNIT}.service", ON_MASTERS)
     if unexpected := sorted(path for path in changed if not path.startswith(expected)):
         raise InventoryError(
             f"the inventory would change the configuration of cluster {run.spec.name}",

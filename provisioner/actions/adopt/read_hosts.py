@@ -8,28 +8,34 @@ from pathlib import Path
 
 from cluster.pki import catalogue
 from cluster.settings import PKI_DIR
+from inventory.hardening.policy import SIGNING_KEY_COPY
+from inventory.hardening_model import Profile
 from inventory.model import ClusterSpec, HostSpec, Role
-from inventory.settings import defaults
+from inventory.settings.defaults import ON_MASTERS, Defaults
 from provisioner.errors import HostUnfitError, InventoryError, ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.phases.issue_certificates import host_files
+from provisioner.phases.operator_files import BUILT_IN
 from provisioner.phases.revoke_certificates import LIST
 from provisioner.run import Run
 from provisioner.snapshots.keys import PUBLIC_FILE
 
 HostFiles = Mapping[str, bytes]
-"""Absolute path on the host -> content."""
+"""Absolute path on the host -> content. For a directory, the names of its subdirectories, separated by slashes."""
 
 _KUBECONFIG = "/etc/kubernetes/kubelet.conf"
 _APISERVER = "/etc/systemd/system/kube-apiserver.service"
 _CONTROLLER_MANAGER = "/etc/systemd/system/kube-controller-manager.service"
 _ETCD = "/etc/systemd/system/etcd.service"
 _ETCD_SERVERS = "/etc/kubernetes/etcd-servers.env"
+_ADDONS = "/etc/kubernetes/addons"
 _BUNDLES = tuple(f"{entry.path}.crt" for entry in catalogue.AUTHORITIES)
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----\n", re.DOTALL)
 _READ = """
 import base64, json, os, sys
-print(json.dumps({p: base64.b64encode(open(p, "rb").read()).decode() for p in sys.argv[1:] if os.path.isfile(p)}))
+def read(p):
+    return b"/".join(next(os.walk(os.fsencode(p)))[1]) if os.path.isdir(p) else open(p, "rb").read()
+print(json.dumps({p: base64.b64encode(read(p)).decode() for p in sys.argv[1:] if os.path.exists(p)}))
 """
 
 
@@ -38,7 +44,7 @@ async def read_hosts(run: Run) -> dict[str, HostFiles]:
 
     async def read(host: HostSpec) -> HostFiles:
         paths = [f"{PKI_DIR}/{name}" for name in host_files(host, run.home.pki)]
-        units = (_KUBECONFIG, _APISERVER, _CONTROLLER_MANAGER, _ETCD, _ETCD_SERVERS)
+        units = (_KUBECONFIG, _APISERVER, _CONTROLLER_MANAGER, _ETCD, _ETCD_SERVERS, ON_MASTERS, _ADDONS)
         result = await run.transport(host).run(["python3", "-I", "-c", _READ, *units, *paths])
         if result.exit_code:
             raise HostUnfitError(
@@ -52,12 +58,33 @@ async def read_hosts(run: Run) -> dict[str, HostFiles]:
     return dict(await for_each(run.spec.hosts, read))
 
 
-def defaults_version(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> int:
-    """Return the version of the defaults that the cluster was created with, judging by its apiserver's unit. Pure."""
-    unit = files_by_host[spec.masters[0].name].get(_APISERVER, b"")
-    if stated := re.search(rb"^# .* defaults, for `provision adopt`: ([0-9]+)$", unit, re.MULTILINE):
-        return int(stated[1])
-    return defaults.AUDIT_LOG if b"--audit-" in unit else 0
+def defaults_of(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> Defaults:
+    """
+    Return the defaults that a master stores. Raises HostUnfitError if they are unreadable. Pure.
+
+    Older versions stored none. What the inventory does not state then stays as the master runs it.
+    """
+    for master in spec.masters:
+        if (stored := files_by_host[master.name].get(ON_MASTERS)) is not None:
+            try:
+                return Defaults(**json.loads(stored))
+            except (ValueError, TypeError) as error:
+                raise HostUnfitError(
+                    f"cannot read {ON_MASTERS}",
+                    why=str(error),
+                    next_step="Use the version of Hanse that wrote the file, or delete the file if it is damaged.",
+                    host=master.name,
+                ) from error
+    files = files_by_host[spec.masters[0].name]
+    is_hardened = SIGNING_KEY_COPY.encode() in files.get(_CONTROLLER_MANAGER, b"")
+    # The version that made hardening a default also applies subdirectories.
+    is_hardened_by_default = is_hardened and spec.hardening.profile is None
+    addon_folders = set(files.get(_ADDONS, b"").split(b"/")) - {b"", BUILT_IN.encode()}
+    return Defaults(
+        hardening=Profile.STANDARD.value if is_hardened else Profile.NONE.value,
+        audit=b"--audit-policy-file=/etc/kubernetes/audit-policy.yaml" in files.get(_APISERVER, b""),
+        addon_subdirectories=is_hardened_by_default or bool(addon_folders),
+    )
 
 
 def earlier_issuers(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> tuple[str, ...]:

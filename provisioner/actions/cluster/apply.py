@@ -19,7 +19,7 @@ from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.action_log import admin_client
-from provisioner.actions.describe import describe_record
+from provisioner.actions.describe import describe_record, with_applied_settings
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
 from provisioner.actions.settings.roll_out import roll_out_settings, with_staged_files
 from provisioner.background import in_background
@@ -134,6 +134,16 @@ async def install_hosts(run: Run) -> None:
     with ledger.running(f"install {run.spec.name}"):
         logged = dataclasses.replace(run, progress=LoggedPhases(run.progress, ledger))
         await _apply(logged, observed, bundle, None, last=Phase.CONFIGURE_HOSTS)
+
+
+async def ensure_machines(run: Run, record: ClusterRecord) -> None:
+    """Create or start the machines ahead of `apply_cluster`, for a hook that prepares them."""
+    machines = await asyncio.to_thread(run.provider.observe, run.spec.hosts)
+    if any(state is not MachineState.RUNNING for state in machines.values()):
+        check_own_ca(run)
+        run.home.write_record(with_applied_settings(run.home, record))
+        with run.progress.phase(Phase.CREATE_MACHINES):
+            await _create_machines(run)
 
 
 async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:

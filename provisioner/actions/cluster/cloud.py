@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping, Set
 from inventory.model import ClusterSpec, HostSpec
 from inventory.sources.cloud import FIRST_HOST, ZONE_LABEL, CloudSettings, home_zone, is_control, zone_networks
 from inventory.sources.placement import with_next_placement, with_preferred_placement
-from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
+from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider, with_applied_settings
 from provisioner.errors import ProvisionError
 from provisioner.journal import Journal
 from provisioner.machines.cloud.driver import CapacityError, ExistingResource
@@ -76,11 +76,12 @@ async def ensure_endpoints(home: ClusterHome, cluster: DescribedCluster, progres
     if cluster.record.cloud is None:
         return cluster
     if not cluster.record.cloud.is_prepared:
-        home.write_record(cluster.record)  # stores the tag by which a later run finds this run's resources
+        # Stores the tag by which a later run finds this run's resources.
+        home.write_record(with_applied_settings(home, cluster.record))
     record = await record_with_endpoints(home, cluster.record, progress)
     if record == cluster.record:
         return cluster
-    home.write_record(record)
+    home.write_record(with_applied_settings(home, record))
     return DescribedCluster(describe_record(home, record), record)
 
 

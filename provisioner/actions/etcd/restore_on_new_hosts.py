@@ -22,7 +22,7 @@ from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.apply import apply_cluster, check_hosts, install_hosts
 from provisioner.actions.cluster.cloud import record_with_endpoints
-from provisioner.actions.describe import describe_record, free_subnet
+from provisioner.actions.describe import describe_record, free_subnet, with_inventory
 from provisioner.actions.etcd.restore import check_snapshot, restore_etcd, resume_or_start_restore
 from provisioner.actions.immutable_fields import reject_immutable_changes
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
@@ -85,9 +85,7 @@ def planned_move(
         return Move(record_of(reported["before"]), record_of(reported["after"]), snapshot.name, begun=True)
     if inventory is not None:
         after = dataclasses.replace(
-            record,
-            inventory=read_inventory(inventory).text,
-            inventory_name=read_inventory(inventory).source,
+            with_inventory(record, read_inventory(inventory)),
             absent=(),
             roles={},
             quorum_formed=False,

@@ -9,7 +9,7 @@ import yaml
 from cluster.wording import are, pluralize
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from inventory.sources.placement import placed_evenly
-from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
+from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named, with_inventory
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
 from provisioner.actions.nodes.plan import roles_of
 from provisioner.errors import InventoryError
@@ -93,7 +93,7 @@ def _enlarged_record(record: ClusterRecord, count: int | None, inventory: Path |
             raise InventoryError(
                 "--inventory cannot be used with machines that Hanse creates",
                 why="their addresses are assigned automatically",
-                next_step="Specify how many to add with --count.",
+                next_step="Specify how many to add with --count. To change settings, use `provision cluster`.",
             )
         return dataclasses.replace(record, nodes=record.nodes + (count or 0))
     if count is not None and inventory is not None:
@@ -108,8 +108,7 @@ def _enlarged_record(record: ClusterRecord, count: int | None, inventory: Path |
             why="existing hosts must be listed in an inventory file",
             next_step="Add them to the inventory, and pass it with --inventory FILE.",
         )
-    file = read_inventory(inventory)
-    return dataclasses.replace(record, inventory=file.text, inventory_name=file.source)
+    return with_inventory(record, read_inventory(inventory))
 
 
 def _new_hosts(

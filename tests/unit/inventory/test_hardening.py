@@ -20,9 +20,9 @@ from playbooks.action_plugins.hanse_files import harden
 from provisioner.operations.clean_host import USERS
 
 
-def cluster(more: str = "", version: int = defaults.CURRENT) -> ClusterSpec:
+def cluster(more: str = "", version: defaults.Defaults = defaults.CURRENT) -> ClusterSpec:
     spec = load_cluster(f"hosts: [{{name: one, address: 192.0.2.1}}]\n{more}", "hosts.yaml")
-    return dataclasses.replace(spec, defaults_version=version)
+    return dataclasses.replace(spec, defaults=version)
 
 
 def policy(spec: ClusterSpec) -> Policy:

@@ -118,10 +118,15 @@ def test_federation_rejects_the_settings_of_a_cluster() -> None:
 
 @pytest.mark.parametrize(
     ("version", "plane", "is_audited"),
-    [(0, {}, False), (0, {"audit": True}, True), (defaults.CURRENT, {}, True), (1, {"audit": False}, False)],
+    [
+        (defaults.OLDEST, {}, False),
+        (defaults.OLDEST, {"audit": True}, True),
+        (defaults.CURRENT, {}, True),
+        (defaults.CURRENT, {"audit": False}, False),
+    ],
 )
 def test_only_new_clusters_are_audited_by_default(version: int, plane: dict[str, bool], is_audited: bool) -> None:
-    spec = dataclasses.replace(load(control_plane=plane), defaults_version=version)
+    spec = dataclasses.replace(load(control_plane=plane), defaults=version)
 
     assert ("audit-log-path" in control_plane.apiserver_flags(spec)) is is_audited
 
@@ -262,12 +267,12 @@ def test_ansible_reads_marked_values_as_text() -> None:
     [
         (defaults.CURRENT, {}, (True, True)),
         (defaults.CURRENT, {"ConstrainedImpersonation": False}, (False, True)),
-        (2, {}, (False, False)),
-        (2, {"ServiceAccountNodeAudienceRestriction": True}, (False, True)),
+        (defaults.OLDEST, {}, (False, False)),
+        (defaults.OLDEST, {"ServiceAccountNodeAudienceRestriction": True}, (False, True)),
     ],
 )
 def test_only_new_clusters_have_the_feature_gates_by_default(version, gates, expected):
-    spec = dataclasses.replace(load(control_plane={"feature_gates": gates}), defaults_version=version)
+    spec = dataclasses.replace(load(control_plane={"feature_gates": gates}), defaults=version)
     flags = [f"--{name}={value}" for name, value in control_plane.apiserver_flags(spec).items() if "gates" in name]
 
     assert dataclasses.astuple(apiserver.parse(["--etcd-servers=x", *flags]).feature_gates) == expected
@@ -277,16 +282,21 @@ def test_only_new_clusters_have_the_feature_gates_by_default(version, gates, exp
     ("version", "policy", "allowlist", "expected"),
     [
         (defaults.CURRENT, None, [], (None, None)),
-        (2, None, [], ("NeverVerify", ())),
-        (2, "NeverVerifyPreloadedImages", [], ("NeverVerifyPreloadedImages", ())),
-        (2, "AlwaysVerify", [], ("NeverVerifyAllowlistedImages", ("hanse.local/*",))),
-        (2, "NeverVerifyAllowlistedImages", ["a/b"], ("NeverVerifyAllowlistedImages", ("a/b", "hanse.local/*"))),
+        (defaults.OLDEST, None, [], ("NeverVerify", ())),
+        (defaults.OLDEST, "NeverVerifyPreloadedImages", [], (None, None)),
+        (defaults.OLDEST, "AlwaysVerify", [], ("NeverVerifyAllowlistedImages", ("hanse.local/*",))),
+        (
+            defaults.OLDEST,
+            "NeverVerifyAllowlistedImages",
+            ["a/b"],
+            ("NeverVerifyAllowlistedImages", ("a/b", "hanse.local/*")),
+        ),
     ],
 )
 def test_only_new_clusters_verify_image_credentials_by_default(version, policy, allowlist, expected):
     given = {"imagePullCredentialsVerificationPolicy": policy, "preloadedImagesVerificationAllowlist": allowlist}
     spec = load(kubelet={name: value for name, value in given.items() if value})
-    written = exported(dataclasses.replace(spec, defaults_version=version))["kubelet"]
+    written = exported(dataclasses.replace(spec, defaults=version))["kubelet"]
 
     settings = from_configuration({name: yaml.safe_load(value) for name, value in written.items()})
 

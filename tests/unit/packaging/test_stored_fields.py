@@ -8,6 +8,7 @@ import shutil
 import pytest
 
 from inventory.pools.model import NO_POOLS
+from inventory.settings.defaults import OLDEST
 from provisioner.actions.etcd.restore_on_new_hosts import planned_move
 from provisioner.actions.pending_change import read_pending
 from provisioner.state import ClusterHome, ClusterRecord
@@ -69,7 +70,7 @@ def test_format_1_is_read_with_defaults_and_not_rewritten(old_home, tmp_path):
     move = planned_move(old_home, record, None, tmp_path / "dev.snapshot")
 
     assert (record.nodes, record.roles, record.cloud.zones) == (4, {"dev-4": ("master", "etcd")}, ("eu-west-1a",))
-    assert (record.pools, record.earlier_issuers, record.defaults_version) == (NO_POOLS, (), 0)
+    assert (record.pools, record.earlier_issuers, record.defaults) == (NO_POOLS, (), OLDEST)
     assert (pending.going, pending.after) == (("dev-3",), dataclasses.replace(record, nodes=5))
     assert (move.begun, move.before, move.after) == (True, record, pending.after)
     assert {path: path.read_bytes() for path in tmp_path.rglob("*.json")} == stored

@@ -20,7 +20,7 @@ def home(tmp_path: Path) -> ClusterHome:
 
 
 def local(**networks: str) -> ClusterRecord:
-    return ClusterRecord(provider="local", nodes=2, subnet="10.89.7.0/24", **networks)
+    return ClusterRecord(provider="local", nodes=2, subnet="10.89.7.0/24", edits={"network": networks})
 
 
 def test_local_machines_have_an_address_of_each_family(home: ClusterHome) -> None:
@@ -59,6 +59,7 @@ def test_networks_of_local_machines_are_immutable(home: ClusterHome) -> None:
         describe_options(home, ClusterOptions(pod_cidr="10.200.0.0/16"))
 
 
-def test_network_flags_are_rejected_for_existing_hosts(home: ClusterHome) -> None:
-    with pytest.raises(InventoryError, match="apply only to local machines"):
-        describe_options(home, ClusterOptions(inventory=InventoryFile(HOSTS, "f"), pod_cidr=PODS))
+def test_network_flags_edit_the_inventory_of_existing_hosts(home: ClusterHome) -> None:
+    options = ClusterOptions(inventory=InventoryFile(HOSTS, "f"), pod_cidr="10.200.0.0/16")
+
+    assert describe_options(home, options).spec.network.pod_cidr == "10.200.0.0/16"

@@ -103,7 +103,7 @@ def test_subdirectories_are_applied_and_older_clusters_get_a_warning(home: Clust
     assert read_operator_files(spec).keys() == {"addons/a.yaml", "addons/db/a.yaml"}
     assert skipped_addons(spec) == []
 
-    older = dataclasses.replace(spec, defaults_version=1)
+    older = dataclasses.replace(spec, addon_subdirectories=False)
     assert read_operator_files(older).keys() == {"addons/a.yaml"}
     assert skipped_addons(older) == [
         f"the manifests in {tmp_path}/web/db are not applied; add that directory to the addons"

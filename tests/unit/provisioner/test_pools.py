@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from inventory.errors import InvalidInventoryError
 from inventory.json_schema import inventory_schema
 from inventory.load import load_cluster
-from inventory.load_pools import load_pools
+from inventory.load_machines import requested_machines
 from inventory.pools.model import MachineSettings, MemberState, NodePool, NodePools
 from inventory.sources.cloud import CloudSettings
 from inventory.sources.placement import placement_of, placements
@@ -215,12 +215,12 @@ def test_an_inventory_does_not_remove_a_pool(home):
         ("pools: {web: {taints: [a]}}", "key=value:Effect"),
         ("pools: {web: {labels: {hanse.io/pool: other}}}", "sets this label"),
         ("pools: {web: {instance_type: 'a b'}}", "instance types"),
-        ("pools: {}\netcd: {}", "only to an inventory with `hosts`"),
+        ("pools: {}\nmachines: {pools: {}}", "already has pools"),
     ],
 )
 def test_invalid_pools_are_rejected(text, message):
     with pytest.raises(InvalidInventoryError, match=message):
-        load_pools(text, "p.yaml")
+        requested_machines(text, "p.yaml", {})
 
 
 def test_existing_hosts_cannot_have_pools():

@@ -43,11 +43,11 @@ def create(folder: pathlib.Path, **recorded: Any) -> None:
 
 
 def test_cluster_keeps_the_defaults_that_it_was_created_with(tmp_path: pathlib.Path) -> None:
-    assert describe(tmp_path).spec.defaults_version == defaults.CURRENT
+    assert describe(tmp_path).spec.defaults == defaults.CURRENT
 
-    create(tmp_path, defaults_version=0)
+    create(tmp_path, defaults=defaults.OLDEST)
 
-    assert describe(tmp_path).spec.defaults_version == 0
+    assert describe(tmp_path).spec.defaults == defaults.OLDEST
 
 
 @pytest.mark.parametrize(
@@ -183,20 +183,8 @@ def test_earlier_issuers_stay_accepted_until_the_inventory_lists_the_accepted_on
     assert apply() == {}
 
 
-@pytest.mark.parametrize(
-    ("unit", "version", "issuers"),
-    [
-        ("--service-account-issuer=https://a.test", 0, ()),
-        ("--service-account-issuer=https://a.test --audit-log-path=/a", 1, ()),
-        (
-            "# The version of the cluster's defaults, for `provision adopt`: 3\n"
-            '--service-account-issuer=https://a.test "--service-account-issuer=https://b.test,https://c.test"',
-            3,
-            ("https://b.test", "https://c.test"),
-        ),
-    ],
-)
-def test_adoption_keeps_the_defaults_and_the_earlier_issuers(tmp_path, unit, version, issuers):
-    spec, files = describe(tmp_path).spec, {HOST.name: {"/etc/systemd/system/kube-apiserver.service": unit.encode()}}
+def test_adoption_keeps_the_earlier_issuers(tmp_path):
+    unit = b'--service-account-issuer=https://a.test "--service-account-issuer=https://b.test,https://c.test"'
+    spec, files = describe(tmp_path).spec, {HOST.name: {"/etc/systemd/system/kube-apiserver.service": unit}}
 
-    assert (read_hosts.defaults_version(spec, files), read_hosts.earlier_issuers(spec, files)) == (version, issuers)
+    assert read_hosts.earlier_issuers(spec, files) == ("https://b.test", "https://c.test")

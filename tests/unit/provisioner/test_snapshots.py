@@ -100,7 +100,9 @@ def test_new_machines_stay_out_of_the_networks_that_the_cluster_keeps(
     avoided: list[str] = []
     monkeypatch.setattr(describe, "choose_subnet", lambda taken: avoided.extend(taken) or "10.89.200.0/24")
     pods, services, subnet = "10.89.0.0/17", "10.97.0.0/16", "10.89.128.0/24"
-    record = ClusterRecord(provider="local", nodes=1, subnet=subnet, pod_cidr=pods, service_cidr=services)
+    record = ClusterRecord(
+        provider="local", nodes=1, subnet=subnet, edits={"network": {"pod_cidr": pods, "service_cidr": services}}
+    )
     planned_move(ClusterHome(tmp_path, "dev"), record, None, tmp_path / "one.snapshot")
     assert {pods, services, subnet} <= {*avoided}
 

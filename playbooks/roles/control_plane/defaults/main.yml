@@ -7,8 +7,6 @@ control_plane_node_port_range: 30000-32767
 # How long a stopping apiserver keeps serving while it reports not ready. Another master takes over the virtual address
 # in that time.
 control_plane_handover: 4s
-# Recorded in the apiserver's unit, so that an adopted cluster keeps its defaults.
-control_plane_defaults_version: "{{ hanse_settings.defaults_version }}"
 # Quoted arguments from the operator's settings. They come last, so they override the flags in the templates.
 control_plane_apiserver_flags: "{{ hanse_settings.flags.apiserver }}"
 control_plane_controller_manager_flags: "{{ hanse_settings.flags.controller_manager }}"

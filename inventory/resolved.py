@@ -1,0 +1,82 @@
+"""Complete an inventory with the values that are in effect, for `provision inventory`. Pure."""
+
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from inventory import fields
+from inventory.field import Field
+from inventory.hardening.policy import hardened_cluster, policy_of
+from inventory.load_machines import MASTERS, WORKERS
+from inventory.model import ClusterSpec, Role
+from inventory.settings.control_plane import audit_of, feature_gates_of
+from inventory.settings.export import VERIFICATION_POLICY
+
+_COMPLETED = ("ssh", "etcd", "network", "control_plane", "bgp", "monitoring")
+"""The other sections are merged by host, or pass on only the keys that they have."""
+
+
+def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines: Mapping[str, Any]) -> dict[str, Any]:
+    """
+    Return an inventory that describes the same cluster without options, recorded defaults or host changes.
+
+    Args:
+        document: The cluster's inventory with its edits.
+        machines: The section `machines`; empty for existing hosts.
+    """
+    policy = policy_of(spec, is_old_release=False)
+    values = {key: value for key, value in document.items() if value is not None and key != "pools"}
+    plane = dict(values.get("control_plane", {}), feature_gates=feature_gates_of(spec))
+    has_audit_flags = any(flag.startswith("audit-") for flag in spec.settings.extra_args.get("apiserver", {}))
+    is_audited = audit_of(hardened_cluster(spec, policy)) is not None
+    if plane.get("audit") is None and (is_audited or not has_audit_flags):  # `false` would reject those flags
+        plane["audit"] = is_audited
+    kubelet = values.get("kubelet", {})
+    values |= {
+        "name": spec.name,
+        "kubernetes_version": spec.kubernetes_version,
+        "etcd": values.get("etcd", {}),
+        "network": values.get("network", {}) | {"ingress": bool(spec.with_role(Role.INGRESS))},
+        "control_plane": plane,
+        "monitoring": values.get("monitoring", False),
+        "addon_subdirectories": spec.reads_addon_subdirectories,
+        "hardening": {
+            "profile": policy.profile.value,
+            "deny_external_ips": policy.deny_external_ips,
+            "reserve_ingress_hosts": policy.reserve_ingress_hosts,
+        },
+        "kubelet": kubelet
+        | {VERIFICATION_POLICY: kubelet.get(VERIFICATION_POLICY) or spec.defaults.image_verification},
+    }
+    if spec.settings.directory:
+        values["base_directory"] = spec.settings.directory
+    if issuers := spec.settings.service_accounts.accepted_issuers:
+        plane["service_accounts"] = (plane.get("service_accounts") or {}) | {"accepted_issuers": list(issuers)}
+    if machines:
+        values["machines"] = dict(machines)
+        values |= _used_groups(values.pop("groups", {}), [*machines.get("pools", {}), *(h.name for h in spec.hosts)])
+    else:
+        roles = {host.name: sorted(role.value for role in host.roles - {Role.INGRESS}) for host in spec.hosts}
+        values["hosts"] = [host | {"roles": roles[host["name"]]} for host in values["hosts"] if host["name"] in roles]
+        values.setdefault("ssh", {})
+    return {
+        key: _with_defaults(values[key], field) if key in _COMPLETED else values[key]
+        for key, field in fields.CLUSTER.items()
+        if key in values
+    }
+
+
+def _used_groups(groups: Mapping[str, Any], names: Collection[str]) -> dict[str, Any]:
+    """Leave out the groups of pools and machines that were removed."""
+    used = {name: group for name, group in groups.items() if name in (MASTERS, WORKERS, *names)}
+    return {"groups": used} if used else {}
+
+
+def _with_defaults(value: Any, field: Field) -> Any:
+    if field.kind != "section" or value is False:
+        return value
+    given = {} if value is True else {field.shorthand: value} if isinstance(value, str) else value
+    return {
+        key: child.default if given.get(key) is None else _with_defaults(given[key], child)
+        for key, child in (field.section or {}).items()
+        if given.get(key) is not None or child.default not in (None, "")
+    }
