@@ -121,7 +121,7 @@ class ClusterHome:
         self.releases = self.path / "releases"
         self.adoption = self.path / "adopting.json"
         self.checkpoint: Callable[[], None] = lambda: None
-        """Uploads a shared state. Call it before hosts receive keys, so that a killed run cannot lose them."""
+        """Uploads a shared state. Actions and phases do it; call it also before a new key leaves this machine."""
         self._record = self.path / "cluster.json"
 
     def command(self, verb: str) -> str:

@@ -2,7 +2,6 @@
 
 import dataclasses
 import functools
-import sys
 from collections.abc import Mapping, Sequence
 
 import click
@@ -32,6 +31,7 @@ from provisioner.actions.team_state import locked_state
 from provisioner.cli.frame import (
     CommandContext,
     ConnectionOptions,
+    confirm,
     connected,
     new_run,
     print_json,
@@ -40,7 +40,7 @@ from provisioner.cli.frame import (
     run_to_end,
     working_on,
 )
-from provisioner.errors import InventoryError, ProvisionError
+from provisioner.errors import InventoryError
 from provisioner.journal import Journal
 from provisioner.phase_titles import display_title
 from provisioner.phases.operator_files import read_operator_files
@@ -206,10 +206,10 @@ def destroy(
     sure: bool = False,
 ) -> None:
     """Destroy a cluster. On a terminal, the user must confirm by typing its name unless `sure` is set."""
-    requested = not sure and not as_json and sys.stdin.isatty() and sys.stdout.isatty()
     exists = home.read_record() is not None
-    if requested and exists:
-        _require_name(home, read_cluster(home).spec, purge=purge)
+    if exists:
+        losses = _losses(home, read_cluster(home).spec, purge=purge)
+        confirm(progress, losses, sure=sure, as_json=as_json, name=home.name)
     done_before = home.remove_remains()  # left by a run that was killed while deleting local files
     if exists:
         with locked_state(home, progress):
@@ -248,29 +248,18 @@ def _snapshots_and_keys(home: ClusterHome) -> str:
     return f"{pluralize(count, 'snapshot')} and {'its' if count == 1 else 'their'} keys"
 
 
-def _require_name(home: ClusterHome, spec: ClusterSpec, *, purge: bool) -> None:
-    """List what will be deleted and prompt for the name. Raises ProvisionError if the input does not match."""
+def _losses(home: ClusterHome, spec: ClusterSpec, *, purge: bool) -> str:
+    """Describe what destroying the cluster deletes."""
     hosts = ", ".join(host.name for host in spec.hosts)
-    click.echo(f"This destroys {home.kind} {home.name} and all workloads and data on {hosts}.", err=True)
-    if home.has_snapshots():
-        fate = (
-            "will also be deleted"
-            if purge
-            else "will be kept; newer snapshots on the hosts will be lost unless you run `etcd collect` first"
-        )
-        click.echo(f"{_snapshots_and_keys(home)} in {home.path} {fate}.", err=True)
-    else:
-        click.echo("There is no snapshot on this machine, so this cannot be undone.", err=True)
-    try:
-        typed = click.prompt("Type its name to confirm", default="", show_default=False, err=True)
-    except click.Abort:
-        typed = ""
-    if typed.strip() != home.name:
-        raise ProvisionError(
-            "nothing was destroyed",
-            why=f"the name typed is not {home.name}",
-            next_step="Run the command again, or use --yes to skip the prompt.",
-        )
+    destroyed = f"This destroys {home.kind} {home.name} and all workloads and data on {hosts}."
+    if not home.has_snapshots():
+        return f"{destroyed}\nThere is no snapshot on this machine, so this cannot be undone."
+    fate = (
+        "will also be deleted"
+        if purge
+        else "will be kept; newer snapshots on the hosts will be lost unless you run `etcd collect` first"
+    )
+    return f"{destroyed}\n{_snapshots_and_keys(home)} in {home.path} {fate}."
 
 
 def kill(name: str, machine: str) -> None:

@@ -30,6 +30,7 @@ from provisioner.cli.frame import (
     ASK_BECOME_PASS,
     JSON,
     SKIP,
+    YES,
     CommandContext,
     ConnectionOptions,
     sudo_password,
@@ -123,6 +124,7 @@ def add(
 @DEAD
 @DELETE_VOLUMES
 @DRAIN_TIMEOUT
+@YES
 @DRY_RUN_PLAN
 @JSON
 @ASK_BECOME_PASS
@@ -132,6 +134,7 @@ def remove(
     dead: bool,
     delete_volumes: bool,
     drain_timeout: float,
+    sure: bool,
     dry_run: bool,
     digest: str,
     as_json: bool,
@@ -155,8 +158,8 @@ def remove(
                 home, spec, "nodes remove", left, (), leaving, dead=dead, command=command_line
             )
         run = work.run()
+        wanted = _confirmed(work, _approval(digest, dry_run=dry_run, as_json=as_json), names, sure=sure)
         if pending or change.concerns_masters:
-            wanted = _approval(digest, dry_run=dry_run, as_json=as_json)
             if not _execute_change(
                 work,
                 change,
@@ -172,7 +175,7 @@ def remove(
                 work.finish(run, require_dead(run, leaving))
             data = claims_to_delete(home.path / "admin.conf", names, wanted=delete_volumes)
             plan = plan_removal(spec, leaving, dead=dead, data=work.finish(run, data))
-            if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
+            if not wanted(plan):
                 return
             work.finish(run, remove_nodes(run, leaving, left, plan, drain_timeout=drain_timeout))
         work.print_result(f"Removed {', '.join(names)} from cluster {name}.", cluster=name, removed=names)
@@ -185,6 +188,7 @@ def remove(
 @DEAD
 @DELETE_VOLUMES
 @DRAIN_TIMEOUT
+@YES
 @DRY_RUN_PLAN
 @JSON
 @ACCEPT_NEW_HOST_KEYS
@@ -197,6 +201,7 @@ def replace(
     dead: bool,
     delete_volumes: bool,
     drain_timeout: float,
+    sure: bool,
     dry_run: bool,
     digest: str,
     as_json: bool,
@@ -219,7 +224,7 @@ def replace(
             change, pending = first_change(
                 home, spec, "nodes replace", after, new, leaving, dead=dead, command=command_line
             )
-        wanted = _approval(digest, dry_run=dry_run, as_json=as_json)
+        wanted = _confirmed(work, _approval(digest, dry_run=dry_run, as_json=as_json), pending.going, sure=sure)
         if not _execute_change(
             work, change, pending, wanted, drain_timeout, delete_volumes=delete_volumes, resumed=resumed
         ):
@@ -240,6 +245,19 @@ def _command_line(
 
 def _approval(digest: str, *, dry_run: bool, as_json: bool) -> Approval:
     return functools.partial(should_execute_plan, digest=digest, dry_run=dry_run, as_json=as_json)
+
+
+def _confirmed(work: CommandContext, wanted: Approval, leaving: Sequence[str], *, sure: bool) -> Approval:
+    """Return an approval that also asks the operator before the hosts are removed."""
+
+    def approve(plan: ActionPlan) -> bool:
+        if not wanted(plan):
+            return False
+        hosts = ", ".join(leaving)
+        work.confirm(f"This removes {hosts} from cluster {work.home.name}, with the cluster's data there.", sure=sure)
+        return True
+
+    return approve
 
 
 def _execute_change(

@@ -14,7 +14,7 @@ from inventory.pools.model import NodePool
 from provisioner.actions.pending_change import require_no_pending_change
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.actions.pools.plan import pool_summary
-from provisioner.cli.frame import JSON, CommandContext, ConnectionOptions, print_json, run_to_end, working_on
+from provisioner.cli.frame import JSON, YES, CommandContext, ConnectionOptions, print_json, run_to_end, working_on
 from provisioner.cli.nodes import DELETE_VOLUMES, DRAIN_TIMEOUT
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.errors import InventoryError
@@ -22,7 +22,7 @@ from provisioner.pools.declare import with_requested_pool
 from provisioner.pools.record import recorded_context
 
 CLUSTER_AND_POOL = combined((click.argument("name"), click.argument("pool")))
-CHANGE_OPTIONS = combined((DELETE_VOLUMES, DRAIN_TIMEOUT, DRY_RUN_PLAN, JSON))
+CHANGE_OPTIONS = combined((DELETE_VOLUMES, DRAIN_TIMEOUT, YES, DRY_RUN_PLAN, JSON))
 POOL_OPTIONS = combined(
     (
         click.option("--nodes", type=int, help="Number of nodes (default for a new pool: 1)."),
@@ -119,7 +119,9 @@ def update(name: str, pool: str, **options: Any) -> None:
 
     Without options, resumes an interrupted change and replaces lost machines. An empty value restores a default.
     """
-    run_options = {key: options.pop(key) for key in ("delete_volumes", "drain_timeout", "dry_run", "digest", "as_json")}
+    run_options = {
+        key: options.pop(key) for key in ("delete_volumes", "drain_timeout", "sure", "dry_run", "digest", "as_json")
+    }
     newest_image = options["image"] is not None
     _change(name, lambda work: _with_options(_existing(work, pool), options), newest_image=newest_image, **run_options)
 
@@ -197,6 +199,7 @@ def _change(
     dry_run: bool,
     digest: str,
     as_json: bool,
+    sure: bool = False,
     newest_image: bool = False,
     **run_options: Any,
 ) -> None:
@@ -209,6 +212,9 @@ def _change(
         plan = run_to_end(updater.plan(before.pools.pool(pool.name), pool))
         if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
             return
+        summary = pool_summary(record.pools, pool, recorded_context(name, record))
+        if min(summary["nodes"], summary["updated"]) < len(summary["members"]):
+            work.confirm(f"This deletes machines of pool {pool.name}, with their data.", sure=sure)
         run_to_end(updater.update(before, pool))
         members = [member.name for member in updater.cluster.record.pools.members_of(pool.name)]
         text = f"Pool {pool.name} has {pluralize(len(members), 'node')}"
