@@ -160,8 +160,10 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
 
 
 def with_inventory(record: ClusterRecord, file: InventoryFile) -> ClusterRecord:
-    """Return the record with an inventory that lists other hosts. The edits stay. Raises InvalidInventoryError."""
-    return dataclasses.replace(record, inventory=with_stored_secrets(file, record).text, inventory_name=file.source)
+    """Return the record with an inventory that lists other hosts. Edits and Ingress serving stay as they are."""
+    edits = {**record.edits, "network": {"ingress": False, **record.edits.get("network", {})}}
+    text = with_stored_secrets(file, record).text
+    return dataclasses.replace(record, inventory=text, inventory_name=file.source, edits=edits)
 
 
 def with_applied_settings(home: ClusterHome, record: ClusterRecord) -> ClusterRecord:
@@ -202,10 +204,11 @@ def _edits(known: ClusterRecord | None, options: ClusterOptions, file: Inventory
 
 
 def _with_ingress(record: ClusterRecord, network: NetworkSettings, current: ClusterSpec | None) -> ClusterRecord:
-    """Store whether nodes serve Ingresses, because only new clusters get a default."""
+    """Store that nodes serve Ingresses, which then lasts until it is turned off. Only new clusters get a default."""
     default = bool(current.network.ingress) if current else bool(network.load_balancer_addresses)
-    ingress = default if network.ingress is None else network.ingress
-    edits = {**record.edits, "network": {**record.edits.get("network", {}), "ingress": ingress}}
+    if not (default if network.ingress is None else network.ingress):
+        return record
+    edits = {**record.edits, "network": {**record.edits.get("network", {}), "ingress": True}}
     return dataclasses.replace(record, edits=edits)
 
 

@@ -33,11 +33,11 @@ def policy(spec: ClusterSpec) -> Policy:
     ("text", "version", "expected"),
     [
         ("", defaults.CURRENT, (Profile.STANDARD, True, True)),
-        ("", 0, (Profile.NONE, False, False)),
+        ("", defaults.OLDEST, (Profile.NONE, False, False)),
         ("hardening: none", defaults.CURRENT, (Profile.NONE, False, False)),
-        ("hardening: cis", 0, (Profile.CIS, True, True)),
+        ("hardening: cis", defaults.OLDEST, (Profile.CIS, True, True)),
         ("hardening: {deny_external_ips: false}", defaults.CURRENT, (Profile.STANDARD, False, True)),
-        ("hardening: {reserve_ingress_hosts: true}", 0, (Profile.NONE, False, True)),
+        ("hardening: {reserve_ingress_hosts: true}", defaults.OLDEST, (Profile.NONE, False, True)),
     ],
 )
 def test_inventory_overrides_the_defaults_of_the_cluster(text: str, version: int, expected: object) -> None:
@@ -47,7 +47,7 @@ def test_inventory_overrides_the_defaults_of_the_cluster(text: str, version: int
 
 
 def test_old_release_gets_no_flags_and_no_directives() -> None:
-    spec = cluster("hardening: cis", 0)
+    spec = cluster("hardening: cis", defaults.OLDEST)
     old = policy_of(spec, is_old_release=True)
 
     assert apiserver_flags(hardened_cluster(spec, old)).keys() == {"feature-gates"}  # which old releases ignore
