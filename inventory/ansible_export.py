@@ -5,7 +5,7 @@ The roles read these variables:
 
 - hanse_cluster: name, service_cidr, pod_cidr, node_cidr_mask_size, node_cidr_mask_size_ipv6 (dual-stack only),
   dns_domain, dns_address, api_servers (URLs), virtual_address (or ""), pod_network, etcd (list of {name, address}),
-  service_account_issuer, etcd_heartbeat_ms, etcd_election_ms, etcd_quota_bytes, etcd_snapshots_kept, logs_to (the
+  service_account_issuer, etcd_settings (the keys of the inventory's `etcd`, with their defaults), logs_to (the
   receiver's URL, or ""). For a federation also dns_zone (or ""), zone_served (provider, servers, zone_id, private,
   secondaries) and name_servers (the addresses of its own name servers).
 - hanse_cluster.monitoring (empty if disabled): url of Prometheus, retention_days, retention_gigabytes,
@@ -120,10 +120,7 @@ def cluster_variables(spec: ClusterSpec) -> dict[str, Any]:
         "pod_network": spec.network.pod_network.value,
         "etcd": [{"name": host.name, "address": host.address} for host in spec.with_role(Role.ETCD)],
         "service_account_issuer": spec.service_account_issuer,
-        "etcd_heartbeat_ms": spec.etcd.heartbeat_interval,
-        "etcd_election_ms": spec.etcd.election_timeout,
-        "etcd_quota_bytes": spec.etcd.quota_bytes,
-        "etcd_snapshots_kept": spec.etcd.snapshots_kept,
+        "etcd_settings": asdict(spec.etcd),
         "monitoring": _monitoring(spec),
         "logs_to": spec.logs.to,
         **({"bgp": asdict(spec.bgp)} if spec.bgp else {}),

@@ -1,8 +1,22 @@
-"""The description of one inventory field."""
+"""The definition of an inventory field, and how dataclasses define fields and are built from their values."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any, Literal
+import dataclasses
+import functools
+from collections.abc import Callable, Mapping
+from dataclasses import MISSING, dataclass, is_dataclass, replace
+from enum import EnumType, StrEnum
+from types import UnionType
+from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin
+
+SectionT = TypeVar("SectionT")
+
+
+class Change(StrEnum):
+    """How a new value reaches a running cluster, if not in the next `provision cluster` on all hosts together."""
+
+    ROLLED_OUT = "one host at a time"
+    NEXT_UPGRADE = "with the next upgrade"
+    FIXED = "rejected"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -35,3 +49,100 @@ class Field:
     """The key of a section that a plain string stands for."""
     hidden: Literal["", "value", "url"] = ""
     """What `provision inventory` hides: the whole value, or the credentials in a URL."""
+    change: Change | None = None
+    """On a section, it applies to the keys that have none."""
+    fixed_value: Callable[[Any], object] | None = None
+    """Given the section, returns what a running cluster must keep, if that is not simply the value."""
+    flag: str = ""
+    """The flag that passes the value to the section's service."""
+
+
+def setting(description: str, *, kind: str = "", **details: Any) -> Field:
+    """
+    Make an attribute of a dataclass an inventory key: `port: Annotated[int, setting("TCP port.", minimum=1)] = 22`.
+
+    The attribute supplies the name, the type and the default. `details` are other attributes of `Field`.
+    """
+    return Field(kind=kind, description=description, **details)
+
+
+def fields_of(section: type) -> Mapping[str, Field]:
+    """Return the inventory keys of a dataclass."""
+    known = {}
+    for attribute, annotation, field in _settings(section):
+        has_default = attribute.default is not MISSING or attribute.default_factory is not MISSING
+        item = _item_type(annotation)
+        is_plain = isinstance(attribute.default, str | int) and attribute.default != ""
+        known[attribute.name] = replace(
+            field,
+            kind=field.kind or _kind(annotation),
+            default=(str(attribute.default) if _is_enum(item) else attribute.default) if is_plain else None,
+            required=field.required or not has_default,
+            choices=tuple(map(str, item)) if _is_enum(item) else field.choices,
+            section=fields_of(item) if is_dataclass(item) else None,
+        )
+    return known
+
+
+def arguments_of(section: type, values: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert the checked values of a dataclass's inventory keys to the types of its attributes."""
+    return {
+        attribute.name: _converted(values[attribute.name], annotation)
+        for attribute, annotation, _ in _settings(section)
+        if values.get(attribute.name) is not None
+    }
+
+
+def build(section: type[SectionT], values: Mapping[str, Any]) -> SectionT:
+    return section(**arguments_of(section, values))
+
+
+@functools.cache
+def _settings(section: type) -> list[tuple[dataclasses.Field[Any], Any, Field]]:
+    """Return each attribute that is a setting, its type without `None`, and its `setting()`."""
+    settings = []
+    for attribute in dataclasses.fields(section):
+        if get_origin(attribute.type) is Annotated:
+            annotation, field = get_args(attribute.type)
+            is_optional = get_origin(annotation) is UnionType
+            settings.append((attribute, get_args(annotation)[0] if is_optional else annotation, field))
+    return settings
+
+
+def _item_type(annotation: Any) -> Any:
+    return get_args(annotation)[0] if get_origin(annotation) is tuple else annotation
+
+
+def _is_enum(annotation: Any) -> bool:
+    return isinstance(annotation, EnumType)
+
+
+def _kind(annotation: Any) -> str:
+    has_sections = is_dataclass(_item_type(annotation))
+    if get_origin(annotation) is tuple:
+        return "sections" if has_sections else "words"
+    if has_sections:
+        return "section"
+    return (
+        "values" if get_origin(annotation) is Mapping else {bool: "boolean", int: "integer"}.get(annotation, "string")
+    )
+
+
+def _converted(value: Any, annotation: Any) -> Any:
+    if get_origin(annotation) is tuple:
+        return tuple(_converted(item, _item_type(annotation)) for item in value)
+    if _is_enum(annotation):
+        return annotation(value)
+    return build(annotation, value) if isinstance(annotation, type) and is_dataclass(annotation) else value
+
+
+def flags_of(section: Any) -> dict[str, str]:
+    """Return the flags for the values of a dataclass, without empty ones. Lists and mappings are joined by commas."""
+    flags = {}
+    for name, field in fields_of(type(section)).items():
+        value = getattr(section, name)
+        items = [f"{key}={item}" for key, item in value.items()] if isinstance(value, Mapping) else value
+        text = ",".join(map(str, items)) if isinstance(items, list | tuple) else str(items)
+        if field.flag and text:
+            flags[field.flag] = text.lower() if isinstance(value, bool) else text
+    return flags

@@ -2,6 +2,9 @@
 
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Annotated
+
+from inventory.field import setting
 
 
 class Profile(StrEnum):
@@ -16,6 +19,16 @@ class Profile(StrEnum):
 class HardeningSettings:
     """None means that the inventory does not say; see `inventory.hardening.policy`."""
 
-    profile: Profile | None = None
-    deny_external_ips: bool | None = None
-    reserve_ingress_hosts: bool | None = None
+    profile: Annotated[
+        Profile | None,
+        setting("The set of security settings. New clusters default to standard, and older ones to none."),
+    ] = None
+    deny_external_ips: Annotated[
+        bool | None, setting("Reject Services that add `externalIPs`. On by default, unless the profile is none.")
+    ] = None
+    reserve_ingress_hosts: Annotated[
+        bool | None,
+        setting(
+            "Reserve an Ingress host for the namespace that used it first. On by default, unless the profile is none."
+        ),
+    ] = None

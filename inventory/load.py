@@ -13,27 +13,18 @@ from typing import Any
 from inventory import fields, topology
 from inventory.edits import Edits, edited
 from inventory.errors import FieldError, InvalidInventoryError, Path, did_you_mean, not_allowed
+from inventory.field import arguments_of
 from inventory.fields import Field
-from inventory.hardening.fields import hardening_settings
 from inventory.model import (
-    BgpRouter,
-    BgpSettings,
     ClusterSpec,
     ComponentBuild,
     ComponentDownload,
-    ControlPlaneSettings,
-    EtcdSettings,
     FederationSettings,
     HostSpec,
-    LogSettings,
-    MonitoringSettings,
-    NetworkSettings,
-    PodNetwork,
-    Provider,
     Role,
     SshSettings,
 )
-from inventory.settings import build as settings, fields as setting_fields
+from inventory.settings import build as settings
 from inventory.validate import validate
 from inventory.yaml_tree import Document, parse
 
@@ -297,31 +288,13 @@ class _Checker:
 
 def build_spec(values: Mapping[str, Any], name: str) -> ClusterSpec:
     """Build the spec from checked values. Its hosts have only the roles that they state."""
-    network = dict(values.get("network", {}))
-    if "pod_network" in network:
-        network["pod_network"] = PodNetwork(network["pod_network"])
-    if "load_balancer_addresses" in network:
-        network["load_balancer_addresses"] = tuple(network["load_balancer_addresses"])
-    control_plane = {k: v for k, v in values.get("control_plane", {}).items() if k not in setting_fields.CONTROL_PLANE}
-    if "extra_names" in control_plane:
-        control_plane["extra_names"] = tuple(control_plane["extra_names"])
     return ClusterSpec(
         name=name or values.get("name", "dev"),
         hosts=tuple(_build_host(host, values) for host in values.get("hosts", ())),
-        provider=Provider.STATIC,
-        kubernetes_version=values.get("kubernetes_version", "1.36"),
-        etcd=EtcdSettings(**values.get("etcd", {})),
-        network=NetworkSettings(**network),
-        control_plane=ControlPlaneSettings(**control_plane),
-        logs=LogSettings(**values.get("logs", {})),
-        addons=tuple(values.get("addons", [])),
-        addon_subdirectories=values.get("addon_subdirectories"),
         hooks={hook: tuple(playbooks) for hook, playbooks in values.get("hooks", {}).items()},
-        monitoring=_monitoring(values["monitoring"]) if values.get("monitoring") is not None else None,
-        bgp=_bgp(values["bgp"]) if "bgp" in values else None,
         components=tuple(_component(name, build) for name, build in values.get("components", {}).items()),
         settings=settings.cluster_settings(values),
-        hardening=hardening_settings(values.get("hardening", {})),
+        **arguments_of(ClusterSpec, values),
     )
 
 
@@ -332,17 +305,6 @@ def _component(name: str, values: Mapping[str, Any]) -> ComponentBuild:
         if key != "version"
     )
     return ComponentBuild(name=name, version=values["version"].removeprefix("v"), downloads=downloads)
-
-
-def _bgp(values: Mapping[str, Any]) -> BgpSettings:
-    return BgpSettings(**{**values, "routers": tuple(BgpRouter(**router) for router in values["routers"])})
-
-
-def _monitoring(values: Mapping[str, Any]) -> MonitoringSettings:
-    settings: dict[str, Any] = {
-        key: tuple(setting) if isinstance(setting, list) else setting for key, setting in values.items()
-    }
-    return MonitoringSettings(**settings)
 
 
 def _build_host(values: Mapping[str, Any], cluster: Mapping[str, Any]) -> HostSpec:

@@ -2,18 +2,21 @@
 The desired state of a cluster and its hosts, as frozen dataclasses.
 
 Built by `inventory.load` and `inventory.sources`, validated by `inventory.validate`, and read by the provisioner. This
-module does no I/O.
+module does no I/O. An attribute with `setting()` defines an inventory key; see `inventory.field`.
 """
 
 import ipaddress
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
+from inventory.field import Change, setting
 from inventory.hardening_model import HardeningSettings
+from inventory.patterns import DNS_NAME_PATTERN
 from inventory.settings.defaults import OLDEST, Defaults
 from inventory.settings_model import ClusterSettings, NodeSettings
+from inventory.snapshot_times import LONGEST
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
@@ -85,16 +88,24 @@ class Hop(NamedTuple):
 class SshSettings:
     """How a host is reached."""
 
-    user: str = "root"
-    port: int = 22
-    key: str = ""
-    """Private key file; empty means the user's agent and default keys."""
-    bastion: str = ""
-    """The jump host as `user@host:port`; empty for a direct connection."""
-    become: bool = False
-    """Whether `user` becomes root with sudo."""
-    address: str = ""
-    """The address that the operator connects to, if it differs from the one that other hosts use."""
+    user: Annotated[
+        str,
+        setting(
+            "SSH user name.",
+            pattern=r"[^\s'\"`;&|<>(){}-][^\s'\"`;&|<>(){}]*",
+            pattern_help="a user name without spaces, quotes or brackets",
+        ),
+    ] = "root"
+    port: Annotated[int, setting("TCP port of sshd.", minimum=1, maximum=65535)] = 22
+    key: Annotated[str, setting("Private key file. Defaults to the SSH agent and the default keys.")] = ""
+    bastion: Annotated[str, setting("Bastion (jump host), as user@host:port.")] = ""
+    become: Annotated[bool, setting("Whether to become root with sudo.")] = False
+    address: Annotated[
+        str,
+        setting(
+            "Address, host name or SSH alias to connect to, if it differs from the host's `address`.", kind="address"
+        ),
+    ] = ""
 
     @property
     def hop(self) -> Hop | None:
@@ -165,36 +176,94 @@ class HostSpec:
 class EtcdSettings:
     """etcd settings, read from `etcd:`."""
 
-    heartbeat_interval: int = 200
-    """Milliseconds between leader heartbeats: the round-trip time between members, plus a margin for shared CPUs."""
-    election_timeout: int = 2000
-    """Milliseconds without a heartbeat before an election. etcd requires at least 5 heartbeats and at most 50000."""
-    quota_bytes: int = 4 * 1024**3
-    """Database size at which etcd becomes read-only."""
-    snapshot_interval: int = 15
-    """Minutes between automatic snapshots, which the hosts take in turn; 0 disables them."""
-    snapshots_kept: int = 24
-    """Number of automatic snapshots kept on each host."""
+    heartbeat_interval: Annotated[
+        int, setting("Milliseconds between the leader's heartbeats.", minimum=10, maximum=10_000)
+    ] = 200
+    """The round-trip time between members, plus a margin for shared CPUs."""
+    election_timeout: Annotated[
+        int, setting("Milliseconds without a heartbeat before a leader election.", minimum=50, maximum=50_000)
+    ] = 2000
+    quota_bytes: Annotated[int, setting("Maximum database size.", minimum=64 * 1024**2, maximum=16 * 1024**3)] = (
+        4 * 1024**3
+    )
+    """At this size, etcd becomes read-only."""
+    snapshot_interval: Annotated[
+        int,
+        setting(
+            "Minutes between automatic snapshots, which the etcd hosts take in turn; 0 disables them.",
+            minimum=0,
+            maximum=LONGEST,
+        ),
+    ] = 15
+    snapshots_kept: Annotated[
+        int, setting("Number of automatic snapshots that each host keeps.", minimum=1, maximum=1000)
+    ] = 24
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NetworkSettings:
     """Pod and Service network settings, read from `network:`."""
 
-    service_cidr: str = "10.96.0.0/16"
-    """One CIDR, or one per IP family separated by a comma. The first is the default family for Services."""
-    pod_cidr: str = "10.244.0.0/16"
-    """Same format and IP families as `service_cidr`."""
-    node_mask_size: int = 24
-    """Prefix length of each node's IPv4 subnet of `pod_cidr`."""
-    node_mask_size_ipv6: int = 64
-    domain: str = "cluster.local"
-    pod_network: PodNetwork = PodNetwork.VXLAN
-    load_balancer_addresses: tuple[str, ...] = ()
-    """Addresses, networks and ranges to allocate to Services of type LoadBalancer."""
-    ingress: bool | None = None
-    """Whether nodes serve Ingresses. None defers to the command line or the default."""
-    kube_proxy: bool = True
+    service_cidr: Annotated[
+        str,
+        setting(
+            "Service CIDR; for dual-stack, e.g. `10.96.0.0/16,fd00:10:96::/112`.",
+            kind="networks",
+            change=Change.FIXED,
+            fixed_value=lambda network: network.service_networks,
+        ),
+    ] = "10.96.0.0/16"
+    pod_cidr: Annotated[
+        str,
+        setting(
+            "Pod CIDR; for dual-stack, e.g. `10.244.0.0/16,fd00:10:244::/56`.",
+            kind="networks",
+            change=Change.FIXED,
+            fixed_value=lambda network: network.pod_networks,
+        ),
+    ] = "10.244.0.0/16"
+    node_mask_size: Annotated[
+        int,
+        setting("Prefix length of each node's IPv4 subnet of pod_cidr.", minimum=8, maximum=126, change=Change.FIXED),
+    ] = 24
+    node_mask_size_ipv6: Annotated[
+        int,
+        setting(
+            "Prefix length of each node's IPv6 subnet of pod_cidr.",
+            minimum=8,
+            maximum=126,
+            change=Change.FIXED,
+            fixed_value=lambda network: len(network.pod_networks) > 1 and network.node_mask_size_ipv6,
+        ),
+    ] = 64
+    domain: Annotated[str, setting("The cluster's DNS domain.", pattern=DNS_NAME_PATTERN, change=Change.FIXED)] = (
+        "cluster.local"
+    )
+    pod_network: Annotated[
+        PodNetwork,
+        setting(
+            "How Pod traffic is routed between nodes. With `none`, you install a CNI plugin yourself. A running "
+            "cluster cannot change to or from `none`.",
+            fixed_value=lambda network: network.pod_network is PodNetwork.NONE,
+        ),
+    ] = PodNetwork.VXLAN
+    load_balancer_addresses: Annotated[
+        tuple[str, ...],
+        setting(
+            "Unused addresses in the host network for LoadBalancer Services: `192.0.2.7`, `192.0.2.8/29` or "
+            "`192.0.2.20-192.0.2.30`."
+        ),
+    ] = ()
+    ingress: Annotated[
+        bool | None,
+        setting(
+            "Whether HAProxy on every node serves Ingresses on ports 80 and 443. Defaults to true in clusters "
+            "created with load_balancer_addresses."
+        ),
+    ] = None
+    kube_proxy: Annotated[
+        bool, setting("Whether nodes run kube-proxy. `false` requires `pod_network: none`.", change=Change.FIXED)
+    ] = True
 
     @property
     def service_networks(self) -> tuple[Network, ...]:
@@ -228,12 +297,29 @@ class NetworkSettings:
 class ControlPlaneSettings:
     """How the API is reached. Read from `control_plane:`."""
 
-    virtual_address: str = ""
-    """An unused address in the host network that a healthy master holds; empty for none."""
-    load_balancer: str = ""
-    """DNS name or address of a load balancer in front of all masters, on TCP port 6443; empty for none."""
-    extra_names: tuple[str, ...] = ()
-    """Additional names or addresses for the apiserver certificate."""
+    virtual_address: Annotated[
+        str,
+        setting(
+            "Virtual IP for the API: an unused IPv4 address in the host network, held by a healthy master.",
+            kind="address",
+        ),
+    ] = ""
+    load_balancer: Annotated[
+        str,
+        setting(
+            "DNS name or address of your own load balancer in front of all masters, on TCP port 6443.",
+            pattern=rf"{DNS_NAME_PATTERN}|[0-9a-f:]+",
+            pattern_help="a DNS name or an address",
+        ),
+    ] = ""
+    extra_names: Annotated[
+        tuple[str, ...],
+        setting(
+            "Additional DNS names or addresses (SANs) for the API server certificate.",
+            pattern=r"[ -~]*",
+            pattern_help="ASCII (Punycode) DNS names, such as xn--mnchen-3ya.example",
+        ),
+    ] = ()
 
     @property
     def shared_address(self) -> str:
@@ -245,30 +331,41 @@ class ControlPlaneSettings:
 class BgpRouter:
     """A BGP peer to which nodes announce Service addresses."""
 
-    address: str
-    asn: int
+    address: Annotated[str, setting("The router's address in the host network.", kind="address")]
+    asn: Annotated[int, setting("The router's autonomous system number.", minimum=1, maximum=2**32 - 2)]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BgpSettings:
     """Settings for announcing Service addresses with BGP, read from `bgp:`."""
 
-    asn: int
-    """The autonomous system number of all nodes."""
-    routers: tuple[BgpRouter, ...]
-    bfd: bool = False
-    """Whether nodes and routers also use BFD."""
+    asn: Annotated[int, setting("The nodes' autonomous system number.", minimum=1, maximum=2**32 - 2)]
+    routers: Annotated[tuple[BgpRouter, ...], setting("The BGP peers.")]
+    bfd: Annotated[bool, setting("Use BFD, which detects a failed node in under a second instead of nine seconds.")] = (
+        False
+    )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LogSettings:
     """Where logs are sent. Read from `logs:`."""
 
-    to: str = ""
-    """URL of the receiver. If empty, logs stay on the nodes."""
-    credentials: str = ""
-    """File on the operator's machine; empty for none."""
-    ca: str = ""
+    to: Annotated[
+        str,
+        setting(
+            "The receiver: `kafka://HOST:9092,HOST:9092/TOPIC`, `gelf://HOST:12201`, `loki://HOST:3100`, "
+            "`opensearch://HOST:9200/INDEX` or `http://HOST/PATH`. `+tls`, `+https`, `+udp` select the transport, "
+            "as in `loki+https://`.",
+            required=True,
+            pattern=r"(?=[a-z])[a-z+]+://[A-Za-z0-9._:,\[\]/?=&~+-]+",
+            pattern_help="an address like kafka://HOST:9092/TOPIC, without a password",
+            hidden="url",
+        ),
+    ] = ""
+    credentials: Annotated[
+        str, setting("File with `user:password` or a token. Paths are relative to the inventory file.")
+    ] = ""
+    ca: Annotated[str, setting("File with the CA certificate that verifies the receiver.")] = ""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -313,16 +410,30 @@ PROMETHEUS_PORT = 10252
 class MonitoringSettings:
     """Settings of the cluster's Prometheus, read from `monitoring:`."""
 
-    retention_days: int = 15
-    """Days that samples are kept."""
-    retention_gigabytes: int = 5
-    """Storage size at which the oldest samples are deleted, regardless of their age."""
-    memory_megabytes: int = 1024
-    """Memory limit; Prometheus is killed and restarted if it exceeds it."""
-    alertmanagers: tuple[str, ...] = ()
-    """HOST:PORT of each Alertmanager."""
-    remote_write: tuple[str, ...] = ()
-    """URLs of remote write endpoints that also receive every sample."""
+    retention_days: Annotated[int, setting("Number of days to keep samples.", minimum=1, maximum=3650)] = 15
+    retention_gigabytes: Annotated[
+        int, setting("Storage size at which the oldest samples are deleted.", minimum=1, maximum=10_000)
+    ] = 5
+    memory_megabytes: Annotated[int, setting("Memory limit of Prometheus.", minimum=256, maximum=1_000_000)] = 1024
+    """Prometheus is killed and restarted if it exceeds it."""
+    alertmanagers: Annotated[
+        tuple[str, ...],
+        setting(
+            "Alertmanagers that receive the alerts, as HOST:PORT.",
+            pattern=r"[^\s/:@]+:[0-9]{1,5}",
+            pattern_help="HOST:PORT",
+        ),
+    ] = ()
+    remote_write: Annotated[
+        tuple[str, ...],
+        setting(
+            "Remote write endpoints that also receive every sample, such as "
+            "`http://HOST:8086/api/v1/prom/write?db=NAME` for InfluxDB 1.x. The URL may include a user and password.",
+            pattern=r"https?://[^\s\"'{}]+",
+            pattern_help="an http or https URL",
+            hidden="url",
+        ),
+    ] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -360,19 +471,34 @@ class ClusterSpec:
     name: str
     hosts: tuple[HostSpec, ...]
     provider: Provider = Provider.STATIC
-    kubernetes_version: str = "1.36"
-    etcd: EtcdSettings = EtcdSettings()
-    network: NetworkSettings = NetworkSettings()
-    control_plane: ControlPlaneSettings = field(default_factory=ControlPlaneSettings)
-    logs: LogSettings = LogSettings()
-    addons: tuple[str, ...] = ()
-    """Manifest files or directories on the operator's machine that the masters keep applied."""
-    addon_subdirectories: bool | None = None
+    kubernetes_version: Annotated[str, setting("The Kubernetes API version to serve.", choices=("1.36",))] = "1.36"
+    etcd: Annotated[EtcdSettings, setting("etcd settings.", change=Change.ROLLED_OUT)] = EtcdSettings()
+    network: Annotated[NetworkSettings, setting("Pod and Service networking.")] = NetworkSettings()
+    control_plane: Annotated[ControlPlaneSettings, setting("How the API is reached and configured.")] = field(
+        default_factory=ControlPlaneSettings
+    )
+    logs: Annotated[LogSettings, setting("Where to send container and service logs. By default they are not sent.")] = (
+        LogSettings()
+    )
+    addons: Annotated[
+        tuple[str, ...],
+        setting(
+            "Manifest files or directories that the cluster keeps applied. Paths are relative to the inventory file."
+        ),
+    ] = ()
+    addon_subdirectories: Annotated[
+        bool | None, setting("Whether an addon directory includes its subdirectories. New clusters default to `true`.")
+    ] = None
     federation: FederationSettings | None = None
     """None for a cluster."""
-    monitoring: MonitoringSettings | None = None
+    monitoring: Annotated[
+        MonitoringSettings | None,
+        setting("Monitor the cluster with Prometheus; `true` enables it with the defaults.", switch=True),
+    ] = None
     """None if monitoring is disabled."""
-    bgp: BgpSettings | None = None
+    bgp: Annotated[
+        BgpSettings | None, setting("Announce Service addresses to routers with BGP instead of on the host network.")
+    ] = None
     """None if nodes announce Service addresses on the host network instead."""
     components: tuple[ComponentBuild, ...] = ()
     hooks: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
@@ -382,7 +508,14 @@ class ClusterSpec:
     quorum_formed: bool = False
     """Whether etcd has been bootstrapped. If so, a member without data joins instead of forming a new etcd cluster."""
     settings: ClusterSettings = field(default_factory=ClusterSettings)
-    hardening: HardeningSettings = field(default_factory=HardeningSettings)
+    hardening: Annotated[
+        HardeningSettings,
+        setting(
+            "Security settings. `hardening: cis` is short for `hardening: {profile: cis}`.",
+            shorthand="profile",
+            change=Change.ROLLED_OUT,
+        ),
+    ] = field(default_factory=HardeningSettings)
     defaults: Defaults = OLDEST
     """The defaults that the cluster was created with."""
 

@@ -2,7 +2,13 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Annotated, Any
+
+from inventory.field import setting
+from inventory.patterns import ENDPOINT, FILE_NAME, HOST_PATH, LABEL_PATTERN
+
+_LEVELS = ("privileged", "baseline", "restricted")
+_URL, _URL_WORDS = rf"https://{ENDPOINT}(/[-A-Za-z0-9._~/]*)?", "an https URL without a query"
 
 Flags = Mapping[str, Mapping[str, str]]
 """Service -> flag name without dashes -> value."""
@@ -10,63 +16,161 @@ Flags = Mapping[str, Mapping[str, str]]
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Registry:
-    mirrors: tuple[str, ...] = ()
-    ca: str = ""
-    credentials: str = ""
-    insecure: bool = False
+    mirrors: Annotated[
+        tuple[str, ...],
+        setting(
+            "Mirrors to try, in order, before the registry. A mirror's `ca` and login are those of its own entry.",
+            pattern=rf"https?://{ENDPOINT}(/[-A-Za-z0-9._/]*)?",
+            pattern_help="an http or https URL without a password",
+        ),
+    ] = ()
+    ca: Annotated[str, setting("File with the CA certificate that verifies the registry.", **FILE_NAME)] = ""
+    credentials: Annotated[
+        str, setting("File with `user:password`, used for Pods without an image pull Secret.", **FILE_NAME)
+    ] = ""
+    insecure: Annotated[bool, setting("Accept any certificate, and fall back to plain HTTP.")] = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PullProxy:
-    url: str
-    no_proxy: tuple[str, ...] = ()
+    url: Annotated[
+        str,
+        setting(
+            "The proxy for HTTP and HTTPS. It may include a percent-encoded user and password.",
+            pattern=rf"(https?|socks5)://([-A-Za-z0-9._~%:!*+]+@)?{ENDPOINT}/?",
+            pattern_help="a URL such as http://proxy.example.com:3128",
+            hidden="url",
+        ),
+    ]
+    no_proxy: Annotated[
+        tuple[str, ...],
+        setting(
+            "Destinations to reach directly, in addition to the cluster's own networks and domain.",
+            pattern=r"[-A-Za-z0-9.:/*\[\]]+",
+            pattern_help="a host, domain or network",
+        ),
+    ] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Oidc:
-    issuer_url: str
-    client_id: str
-    username_claim: str = "sub"
-    username_prefix: str = ""
-    groups_claim: str = ""
-    groups_prefix: str = "oidc:"
+    issuer_url: Annotated[
+        str,
+        setting(
+            "The provider's issuer URL.",
+            pattern=r"https://[^\s?#@]+",
+            pattern_help="an https URL without a query",
+            flag="oidc-issuer-url",
+        ),
+    ]
+    client_id: Annotated[
+        str, setting("The audience of ID tokens.", pattern=r".+", pattern_help="a client ID", flag="oidc-client-id")
+    ]
+    username_claim: Annotated[str, setting("The claim that holds the user name.", flag="oidc-username-claim")] = "sub"
+    username_prefix: Annotated[
+        str,
+        setting(
+            "Prefix for user names; `-` for none. Defaults to `ISSUER#`, except for `email`.",
+            flag="oidc-username-prefix",
+        ),
+    ] = ""
+    groups_claim: Annotated[str, setting("The claim that holds the user's groups.", flag="oidc-groups-claim")] = ""
+    groups_prefix: Annotated[str, setting("Prefix for group names; empty for none.", flag="oidc-groups-prefix")] = (
+        "oidc:"
+    )
     """Without a prefix, the provider could put a user in the group system:masters."""
-    required_claims: Mapping[str, str] = field(default_factory=dict)
-    signing_algorithms: tuple[str, ...] = ()
-    ca: str = ""
+    required_claims: Annotated[
+        Mapping[str, str],
+        setting(
+            "Claims that a token must have, with values.",
+            pattern=r"[^=,]+",
+            pattern_help="a claim name",
+            flag="oidc-required-claim",
+        ),
+    ] = field(default_factory=dict)
+    signing_algorithms: Annotated[
+        tuple[str, ...],
+        setting(
+            "Accepted signing algorithms. Defaults to RS256.",
+            choices=tuple(f"{family}{bits}" for family in ("RS", "ES", "PS") for bits in (256, 384, 512)),
+            flag="oidc-signing-algs",
+        ),
+    ] = ()
+    ca: Annotated[str, setting("File with the CA certificate that verifies the provider.", **FILE_NAME)] = ""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Audit:
     enabled: bool = True
-    policy: str = ""
-    """Empty for the built-in policy."""
-    max_age_days: int = 30
-    max_backups: int = 5
-    max_megabytes: int = 100
+    policy: Annotated[
+        str,
+        setting(
+            "File with an audit Policy. The default policy logs metadata of changes and of reads by users.", **FILE_NAME
+        ),
+    ] = ""
+    max_age_days: Annotated[
+        int, setting("Days to keep rotated logs.", minimum=1, maximum=3650, flag="audit-log-maxage")
+    ] = 30
+    max_backups: Annotated[
+        int, setting("Number of rotated logs to keep.", minimum=1, maximum=1000, flag="audit-log-maxbackup")
+    ] = 5
+    max_megabytes: Annotated[
+        int, setting("Size at which the log is rotated.", minimum=1, maximum=100_000, flag="audit-log-maxsize")
+    ] = 100
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PodSecurity:
-    enforce: str = "privileged"
-    audit: str = "privileged"
-    warn: str = "privileged"
-    exempt_namespaces: tuple[str, ...] = ()
+    enforce: Annotated[str, setting("Reject Pods that violate it.", choices=_LEVELS)] = "privileged"
+    audit: Annotated[str, setting("Annotate violations in the log.", choices=_LEVELS)] = "privileged"
+    warn: Annotated[str, setting("Warn the client of violations.", choices=_LEVELS)] = "privileged"
+    exempt_namespaces: Annotated[
+        tuple[str, ...],
+        setting("Exempt namespaces, in addition to kube-system.", pattern=LABEL_PATTERN, pattern_help="a namespace"),
+    ] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ServiceAccounts:
-    issuer: str = ""
-    accepted_issuers: tuple[str, ...] | None = None
+    issuer: Annotated[
+        str,
+        setting(
+            "The issuer of new tokens. Defaults to `https://kubernetes.default.svc.DOMAIN`.",
+            pattern=_URL,
+            pattern_help=_URL_WORDS,
+        ),
+    ] = ""
+    accepted_issuers: Annotated[
+        tuple[str, ...] | None,
+        setting(
+            "Issuers to accept besides `issuer` and the default one. Defaults to all earlier issuers.",
+            pattern=_URL,
+            pattern_help=_URL_WORDS,
+        ),
+    ] = None
     """None if the inventory does not say, in which case the cluster's earlier issuers stay accepted."""
-    jwks_uri: str = ""
-    audiences: tuple[str, ...] = ()
+    jwks_uri: Annotated[
+        str,
+        setting(
+            "Where you publish the keys. With `issuer`, it defaults to `ISSUER/openid/v1/jwks`.",
+            pattern=_URL,
+            pattern_help=_URL_WORDS,
+        ),
+    ] = ""
+    audiences: Annotated[
+        tuple[str, ...],
+        setting(
+            "Audiences of the API server, in addition to the issuers.",
+            pattern=r"[^\s,]+",
+            pattern_help="an audience without spaces or commas",
+        ),
+    ] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OwnAuthority:
-    certificate: str
-    key: str
+    certificate: Annotated[str, setting("File with the CA certificate in PEM format.", **FILE_NAME)]
+    key: Annotated[str, setting("File with its unencrypted ECDSA or RSA key.", **FILE_NAME)]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -94,17 +198,28 @@ class ClusterSettings:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Runtime:
-    type: str = "io.containerd.runc.v2"
-    binary: str = ""
+    type: Annotated[
+        str,
+        setting(
+            "containerd's runtime type, for a runtime with its own shim.",
+            pattern=r"[a-z0-9-]+(\.[a-z0-9-]+)+",
+            pattern_help="a name such as io.containerd.runsc.v1",
+        ),
+    ] = "io.containerd.runc.v2"
+    binary: Annotated[str, setting("A runc-compatible program on the host, such as /usr/bin/crun.", **HOST_PATH)] = ""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ExtraFile:
-    path: str
-    source: str = ""
-    content: str | None = None
-    mode: str = "0644"
-    owner: str = "root"
+    path: Annotated[str, setting("The file's path on the host.", **HOST_PATH)]
+    source: Annotated[str, setting("File on the operator's machine. Use this for secrets.", **FILE_NAME)] = ""
+    content: Annotated[str | None, setting("The content, instead of `source`.", kind="text", hidden="value")] = None
+    mode: Annotated[str, setting("The file mode.", pattern=r"0[0-7]{3}", pattern_help='an octal mode like "0600"')] = (
+        "0644"
+    )
+    owner: Annotated[str, setting("The file's owner.", pattern=r"[a-z_][-a-z0-9_]*", pattern_help="a user name")] = (
+        "root"
+    )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

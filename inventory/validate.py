@@ -11,8 +11,9 @@ from collections.abc import Mapping, Sequence
 from itertools import combinations
 
 from inventory.errors import FieldError, Path, not_allowed
-from inventory.fields import CLUSTER_NAME_HINT, CLUSTER_NAME_PATTERN, LABEL_PATTERN
+from inventory.fields import CLUSTER_NAME_HINT, CLUSTER_NAME_PATTERN
 from inventory.model import ZONE_PROVIDERS, ClusterSpec, HostSpec, Network, Role, ZoneSettings
+from inventory.patterns import LABEL_PATTERN
 from inventory.settings.validate import validate_settings
 from inventory.snapshot_times import SHORTEST
 from inventory.topology import MAX_ETCD_MEMBERS, even_member_count_message, validate_federation_size

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from inventory.errors import FieldError, Path, did_you_mean
+from inventory.field import build
 from inventory.settings import fields
 from inventory.settings_model import (
     Audit,
@@ -54,16 +55,16 @@ def cluster_settings(cluster: Given) -> ClusterSettings:
         audit = Audit(enabled=False) if plane["audit"] is None else Audit(**plane["audit"])
     return ClusterSettings(
         directory=cluster.get("base_directory", ""),
-        registries={host: Registry(**_frozen(values)) for host, values in cluster.get("registries", {}).items()},
-        pull_proxy=PullProxy(**_frozen(cluster["pull_proxy"])) if "pull_proxy" in cluster else None,
+        registries={host: build(Registry, values) for host, values in cluster.get("registries", {}).items()},
+        pull_proxy=build(PullProxy, cluster["pull_proxy"]) if "pull_proxy" in cluster else None,
         image_archives=tuple(cluster.get("image_archives", ())),
-        oidc=Oidc(**_frozen(plane["oidc"])) if "oidc" in plane else None,
-        service_accounts=ServiceAccounts(**_frozen(plane.get("service_accounts", {}))),
+        oidc=build(Oidc, plane["oidc"]) if "oidc" in plane else None,
+        service_accounts=build(ServiceAccounts, plane.get("service_accounts", {})),
         feature_gates=plane.get("feature_gates", {}),
         audit=audit,
         enabled_admission_plugins=tuple(plane.get("admission", {}).get("enable", ())),
         disabled_admission_plugins=tuple(plane.get("admission", {}).get("disable", ())),
-        pod_security=PodSecurity(**_frozen(plane["pod_security"])) if "pod_security" in plane else None,
+        pod_security=build(PodSecurity, plane["pod_security"]) if "pod_security" in plane else None,
         extra_args=plane.get("extra_args", {}),
         ca=OwnAuthority(**plane["ca"]) if "ca" in plane else None,
     )
@@ -100,7 +101,3 @@ def merged_taints(layers: Sequence[Given]) -> tuple[str, ...]:
     """A taint replaces an earlier one with the same key and effect."""
     taints = (taint for layer in layers for taint in layer.get("taints", ()))
     return tuple({(taint.split("=")[0].split(":")[0], taint.rpartition(":")[2]): taint for taint in taints}.values())
-
-
-def _frozen(values: Given) -> dict[str, Any]:
-    return {key: tuple(value) if isinstance(value, list) else value for key, value in values.items()}

@@ -1,7 +1,10 @@
 """The apiserver's flags and files that result from the settings. Pure."""
 
+from dataclasses import replace
+
 import yaml
 
+from inventory.field import flags_of
 from inventory.model import ClusterSpec
 from inventory.settings.host_file import HEADER, HostFile, stored_name
 from inventory.settings.service_accounts import service_account_flags
@@ -61,13 +64,7 @@ def apiserver_flags(spec: ClusterSpec) -> dict[str, str]:
     if disabled_gates := [name for name, enabled in feature_gates_of(spec).items() if not enabled]:
         flags["feature-gates"] = ",".join(f"{name}=false" for name in disabled_gates)  # the apiserver enables the rest
     if audit := audit_of(spec):
-        flags |= {
-            "audit-policy-file": _AUDIT_POLICY,
-            "audit-log-path": AUDIT_LOG,
-            "audit-log-maxage": str(audit.max_age_days),
-            "audit-log-maxbackup": str(audit.max_backups),
-            "audit-log-maxsize": str(audit.max_megabytes),
-        }
+        flags |= {"audit-policy-file": _AUDIT_POLICY, "audit-log-path": AUDIT_LOG, **flags_of(audit)}
     if settings.enabled_admission_plugins:
         flags["enable-admission-plugins"] = ",".join(("NodeRestriction", *settings.enabled_admission_plugins))
     if settings.disabled_admission_plugins:
@@ -91,18 +88,8 @@ def apiserver_files(spec: ClusterSpec) -> list[HostFile]:
 
 
 def _oidc_flags(oidc: Oidc) -> dict[str, str]:
-    flags = {
-        "oidc-issuer-url": oidc.issuer_url,
-        "oidc-client-id": oidc.client_id,
-        "oidc-username-claim": oidc.username_claim,
-        "oidc-username-prefix": oidc.username_prefix,
-        "oidc-groups-claim": oidc.groups_claim,
-        "oidc-groups-prefix": oidc.groups_prefix if oidc.groups_claim else "",
-        "oidc-required-claim": ",".join(f"{claim}={value}" for claim, value in oidc.required_claims.items()),
-        "oidc-signing-algs": ",".join(oidc.signing_algorithms),
-        "oidc-ca-file": _OIDC_CA if oidc.ca else "",
-    }
-    return {name: value for name, value in flags.items() if value}
+    flags = flags_of(oidc if oidc.groups_claim else replace(oidc, groups_prefix=""))
+    return flags | ({"oidc-ca-file": _OIDC_CA} if oidc.ca else {})
 
 
 def _pod_security_configuration(levels: PodSecurity) -> dict[str, object]:

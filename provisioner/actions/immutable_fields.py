@@ -1,7 +1,12 @@
 """Reject changes that `provision cluster` cannot make to networks, data directories and host roles. Pure."""
 
+from dataclasses import is_dataclass
+from operator import attrgetter
+from typing import Any
+
 from cluster.wording import pluralize
-from inventory.model import ClusterSpec, PodNetwork, Role
+from inventory.field import Change, fields_of
+from inventory.model import ClusterSpec, Role
 from inventory.settings.export import bind_mounts
 from provisioner.errors import InventoryError
 from provisioner.state import FEDERATION, ClusterHome
@@ -12,27 +17,23 @@ def reject_immutable_changes(home: ClusterHome, current: ClusterSpec, wanted: Cl
     _reject_changed_ip_families(home, current, wanted)
     _reject_changed_members(home, current, wanted)
     if current.quorum_formed and not current.federation:
-        _reject_changed_network(home, current, wanted)
+        _reject_changed_settings(home, current, wanted)
         _reject_changed_data_directories(home, current, wanted)
 
 
-def _reject_changed_network(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
-    old, new = current.network, wanted.network
-    is_changed = {
-        "service_cidr": old.service_networks != new.service_networks,
-        "pod_cidr": old.pod_networks != new.pod_networks,
-        "node_mask_size": old.node_mask_size != new.node_mask_size,
-        "node_mask_size_ipv6": len(old.pod_networks) > 1 and old.node_mask_size_ipv6 != new.node_mask_size_ipv6,
-        "domain": old.domain != new.domain,
-        "pod_network": (old.pod_network is PodNetwork.NONE) != (new.pod_network is PodNetwork.NONE),
-        "kube_proxy": old.kube_proxy != new.kube_proxy,
-    }
-    if name := next((name for name, changed in is_changed.items() if changed), ""):
-        raise InventoryError(
-            f"cluster {home.name} cannot change network.{name}",
-            why=f"running Pods and Services depend on its current value, {str(getattr(old, name)).lower()}",
-            next_step="Restore the previous value, or create another cluster and migrate to it.",
-        )
+def _reject_changed_settings(home: ClusterHome, current: Any, wanted: Any, prefix: str = "") -> None:
+    """Compare two sections, and those within them, by the definitions of their settings."""
+    for name, field in fields_of(type(current)).items():
+        old, new = getattr(current, name), getattr(wanted, name)
+        fixed_value = field.fixed_value or (attrgetter(name) if field.change is Change.FIXED else None)
+        if fixed_value and fixed_value(current) != fixed_value(wanted):
+            raise InventoryError(
+                f"cluster {home.name} cannot change {prefix}{name}",
+                why=f"running Pods and Services depend on its current value, {str(old).lower()}",
+                next_step="Restore the previous value, or create another cluster and migrate to it.",
+            )
+        if is_dataclass(old) and is_dataclass(new):
+            _reject_changed_settings(home, old, new, f"{prefix}{name}.")
 
 
 def _reject_changed_data_directories(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:

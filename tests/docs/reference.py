@@ -17,6 +17,7 @@ import yaml
 from cluster.machinery.objects import Object
 from federation.api.kinds import definitions
 from federation.cli import federate
+from inventory.field import Change
 from inventory.fields import CLUSTER, Field
 from provisioner.cli import provision
 
@@ -120,11 +121,13 @@ def _limits(field: Field) -> str:
     return ""
 
 
-def _sections(fields: Mapping[str, Field], path: str) -> Iterator[tuple[str, Mapping[str, Field]]]:
-    yield path, fields
+def _sections(
+    fields: Mapping[str, Field], path: str, change: Change | None = None
+) -> Iterator[tuple[str, Mapping[str, Field], Change | None]]:
+    yield path, fields, change
     for name, field in fields.items():
         if field.section is not None:
-            yield from _sections(field.section, f"{path}.{name}" if path else name)
+            yield from _sections(field.section, f"{path}.{name}" if path else name, field.change or change)
 
 
 def _default(field: Field) -> str:
@@ -136,16 +139,19 @@ def _default(field: Field) -> str:
 def fields_reference() -> str:
     places: dict[int, list[str]] = {}
     sections: dict[int, Mapping[str, Field]] = {}
-    for path, fields in _sections(CLUSTER, ""):
+    changes: dict[int, Change | None] = {}
+    for path, fields, change in _sections(CLUSTER, ""):
         places.setdefault(id(fields), []).append(f"`{path}`" if path else "Top-level fields")
-        sections[id(fields)] = fields
+        sections[id(fields)], changes[id(fields)] = fields, change
     lines: list[str] = []
     for key, fields in sections.items():
         lines += ["", f"## {', '.join(sorted(places[key], key=len))}", ""]
-        lines += ["| Field | Type | Default | Description |", "|---|---|---|---|"]
+        lines += ["| Field | Type | Default | Description | Change |", "|---|---|---|---|---|"]
         for name, field in fields.items():
             kind = ", ".join(part for part in (TYPE_NAMES.get(field.kind, field.kind), _limits(field)) if part)
-            lines.append(_row(f"`{name}`", kind, _default(field), field.description))
+            lines.append(
+                _row(f"`{name}`", kind, _default(field), field.description, field.change or changes[key] or "")
+            )
     return "\n".join(lines).strip()
 
 

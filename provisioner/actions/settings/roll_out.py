@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.client.rest import ApiClient
+from inventory.field import Change, fields_of
 from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.topology import CONTROL_PLANE_TAINT
 from provisioner.actions.action_log import admin_client
@@ -102,9 +103,9 @@ def with_settings_of(wanted: ClusterSpec, previous: ClusterSpec) -> ClusterSpec:
         for host in previous.hosts
         for other in [new.get(host.name, host)]
     )
-    return dataclasses.replace(
-        previous, hosts=hosts, settings=wanted.settings, hardening=wanted.hardening, etcd=wanted.etcd
-    )
+    rolled_out = [name for name, field in fields_of(ClusterSpec).items() if field.change is Change.ROLLED_OUT]
+    sections = {name: getattr(wanted, name) for name in rolled_out}
+    return dataclasses.replace(previous, hosts=hosts, settings=wanted.settings, **sections)
 
 
 class _Settings(NamedTuple):

@@ -1,0 +1,18 @@
+"""Regular expressions for the values that several inventory fields accept."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+LABEL_PATTERN: Final = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
+"""DNS label (RFC 1123)."""
+
+DNS_NAME_PATTERN: Final = r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?"
+
+ENDPOINT: Final = r"([a-z0-9]([-a-z0-9.]*[a-z0-9])?|\[[0-9a-f:]+\])(:[0-9]{1,5})?"
+"""HOST or HOST:PORT."""
+
+FILE_NAME: Final[Mapping[str, Any]] = {"pattern": r".+", "pattern_help": "a file name"}
+HOST_PATH: Final[Mapping[str, Any]] = {
+    "pattern": r"(/(?!\.\.?(/|$))[-A-Za-z0-9_.@+]+)+",
+    "pattern_help": "a plain absolute path",
+}
