@@ -79,7 +79,7 @@ def fields_of(section: type) -> Mapping[str, Field]:
             default=(str(attribute.default) if _is_enum(item) else attribute.default) if is_plain else None,
             required=field.required or not has_default,
             choices=tuple(map(str, item)) if _is_enum(item) else field.choices,
-            section=fields_of(item) if is_dataclass(item) else None,
+            section=fields_of(item) if isinstance(item, type) and is_dataclass(item) else None,
         )
     return known
 

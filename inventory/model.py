@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Annotated, NamedTuple
 
+from inventory.defaults import OLDEST, Defaults
 from inventory.field import Change, setting
 from inventory.hardening_model import HardeningSettings
 from inventory.patterns import DNS_NAME_PATTERN
-from inventory.settings.defaults import OLDEST, Defaults
 from inventory.settings_model import ClusterSettings, NodeSettings
 from inventory.snapshot_times import LONGEST
 

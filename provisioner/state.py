@@ -32,10 +32,10 @@ import click
 from cluster import stored_formats
 from cluster.cli_support import home_layout
 from cluster.cli_support.operator_files import state_folder
+from inventory.defaults import OLDEST, Defaults
 from inventory.edits import Edits
 from inventory.model import ZoneSettings
 from inventory.pools.model import NO_POOLS, NodePools, machine_from_json, pools_from_json
-from inventory.settings.defaults import OLDEST, Defaults
 from inventory.sources.cloud import CloudSettings, ExistingNetwork
 from provisioner.errors import ProvisionError
 from provisioner.remove_tree import remove_tree

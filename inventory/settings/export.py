@@ -18,8 +18,9 @@ from dataclasses import asdict
 from pathlib import PurePosixPath
 from typing import Any
 
+from inventory import defaults
 from inventory.model import ClusterSpec, HostSpec, Role
-from inventory.settings import containerd, control_plane, defaults
+from inventory.settings import containerd, control_plane
 from inventory.settings.host_file import HEADER, HostFile, stored_name
 from inventory.settings.quoting import systemd_word
 

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import yaml
 
 from cluster.settings import REGION_LABEL, ZONE_LABEL
-from inventory import fields, topology
+from inventory import defaults, fields, topology
 from inventory.edits import Edits, edited, remaining_edits, without_empty
 from inventory.errors import FieldError, InvalidInventoryError
 from inventory.load import checked_section, load_cluster
@@ -31,7 +31,6 @@ from inventory.model import (
 )
 from inventory.pools.model import NO_POOLS, NodePool
 from inventory.resolved import resolved_inventory
-from inventory.settings import defaults
 from inventory.settings.service_accounts import issuers_to_remember, with_earlier_issuers
 from inventory.sources.cloud import cloud_cluster
 from inventory.sources.nspawn import local_cluster, local_federation

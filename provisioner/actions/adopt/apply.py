@@ -20,8 +20,8 @@ from cluster.pki.authority import load_authority, make_authority
 from cluster.pki.issue import issue_key_pair
 from cluster.process.atomic_file import write_atomically
 from cluster.stored_formats import ADOPTION
+from inventory.defaults import ON_MASTERS
 from inventory.model import HostSpec, Provider, Role
-from inventory.settings.defaults import ON_MASTERS
 from inventory.settings.service_accounts import with_earlier_issuers
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.adopt.read_hosts import (

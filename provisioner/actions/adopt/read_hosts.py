@@ -8,10 +8,10 @@ from pathlib import Path
 
 from cluster.pki import catalogue
 from cluster.settings import PKI_DIR
+from inventory.defaults import ON_MASTERS, Defaults
 from inventory.hardening.policy import SIGNING_KEY_COPY
 from inventory.hardening_model import Profile
 from inventory.model import ClusterSpec, HostSpec, Role
-from inventory.settings.defaults import ON_MASTERS, Defaults
 from provisioner.errors import HostUnfitError, InventoryError, ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.phases.issue_certificates import host_files

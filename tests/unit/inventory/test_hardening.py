@@ -8,13 +8,13 @@ import pytest
 import yaml
 
 import playbooks
+from inventory import defaults
 from inventory.hardening import confinement
 from inventory.hardening.export import hardening_variable
 from inventory.hardening.policy import Policy, hardened_cluster, hardened_host, policy_of
 from inventory.hardening_model import Profile
 from inventory.load import load_cluster
 from inventory.model import ClusterSpec
-from inventory.settings import defaults
 from inventory.settings.control_plane import apiserver_files, apiserver_flags
 from playbooks.action_plugins.hanse_files import harden
 from provisioner.operations.clean_host import USERS

@@ -18,12 +18,13 @@ from cluster.kube_proxy import __main__ as kube_proxy
 from cluster.kubelet import __main__ as kubelet
 from cluster.kubelet.configuration import from_configuration
 from cluster.scheduler import __main__ as scheduler
+from inventory import defaults
 from inventory.ansible_export import as_literal
 from inventory.errors import InvalidInventoryError
 from inventory.json_schema import inventory_schema
 from inventory.load import load_cluster
 from inventory.model import ClusterSpec, FederationSettings
-from inventory.settings import containerd, control_plane, defaults, fields, service_flags
+from inventory.settings import containerd, control_plane, fields, service_flags
 from inventory.settings.export import settings_variable
 from inventory.settings.node_labels import kubelet_labels
 from inventory.settings.quoting import systemd_word, toml_string

@@ -7,8 +7,8 @@ import shutil
 
 import pytest
 
+from inventory.defaults import OLDEST
 from inventory.pools.model import NO_POOLS
-from inventory.settings.defaults import OLDEST
 from provisioner.actions.etcd.restore_on_new_hosts import planned_move
 from provisioner.actions.pending_change import read_pending
 from provisioner.state import ClusterHome, ClusterRecord

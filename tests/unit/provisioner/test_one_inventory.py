@@ -9,13 +9,13 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
+from inventory import defaults
 from inventory.ansible_export import cluster_variables
 from inventory.errors import InvalidInventoryError
 from inventory.hardening.policy import hardened_cluster, hardened_host, policy_of
 from inventory.hidden_values import HIDDEN
 from inventory.json_schema import inventory_schema
 from inventory.model import LogSettings, Role
-from inventory.settings import defaults
 from inventory.settings.export import settings_variable
 from inventory.sources.cloud import CloudSettings
 from inventory.topology import CONTROL_PLANE_TAINT

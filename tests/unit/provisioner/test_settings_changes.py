@@ -13,8 +13,8 @@ import pytest
 import yaml
 
 from cluster.machinery.patches import merge_patch
+from inventory import defaults
 from inventory.model import HostSpec
-from inventory.settings import defaults
 from inventory.settings.containerd import REGISTRY_LOGINS
 from inventory.settings.service_accounts import service_account_flags
 from inventory.topology import CONTROL_PLANE_TAINT
