@@ -18,6 +18,7 @@ The roles read these variables:
   lists that grow with the cluster do not belong in hanse_cluster.
 - hanse_settings: the files and flags that result from the operator's settings; see `inventory.settings.export`.
 - hanse_release: digest of the release under /opt/hanse/releases.
+- hanse_release_environment: NAME=VALUE for each variable that the release's Debian programs need.
 - hanse_renewed: certificates that hosts renew themselves, as paths under /etc/kubernetes/pki without .crt or .key.
 - hanse_log_files (nodes): name under /etc/kubernetes/log-shipper -> file on the operator's machine.
 - hanse_addons (masters): path under /etc/kubernetes/addons -> file on the operator's machine.
@@ -53,8 +54,8 @@ class ExportContext:
     """Host name -> release that its etcd member runs, if it differs from `release`."""
     interpreters: Mapping[str, str] = field(default_factory=dict)
     """Host name -> the Python that runs Ansible's modules there."""
-    uses_host_libraries: bool = False
-    """The release has no runtime of its own."""
+    release_environment: Sequence[str] = ()
+    """The value of `hanse_release_environment`."""
     renewed: Sequence[str] = ()
     """The value of `hanse_renewed`."""
     provider_ids: Mapping[str, str] = field(default_factory=dict)
@@ -79,7 +80,7 @@ def ansible_inventory(
     shared = {
         "hanse_cluster": cluster_variables(spec),
         "hanse_release": context.release,
-        "hanse_uses_host_libraries": context.uses_host_libraries,
+        "hanse_release_environment": list(context.release_environment),
         "hanse_renewed": list(context.renewed),
     }
     return {

@@ -26,6 +26,7 @@ from provisioner.bundle.bytecode import UNCOMPILED
 from provisioner.bundle.debian.lock import LOCK_FILE
 from provisioner.bundle.download import file_sha256
 from provisioner.bundle.errors import BundleBuildError
+from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.layers import Layers, Report, hash_files, hash_of, recipe
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import versions_in
@@ -113,13 +114,19 @@ def remove_remains(cache: Path) -> None:
         shutil.rmtree(scratch)
 
 
-def release_metadata(digest: str, architecture: Architecture, replaced: dict[str, dict[str, str]]) -> Content:
+def release_metadata(
+    digest: str,
+    architecture: Architecture,
+    replaced: dict[str, dict[str, str]],
+    features: Sequence[str] = tuple(ReleaseFeature),
+) -> Content:
     """Return the content of an archive's release.json. `replaced` has the packages that differ from the lock file."""
     content = {
         "digest": digest,
         "version": VERSION,
         "kubernetes": settings.KUBERNETES_VERSION,
         "architecture": architecture,
+        "features": list(features),
         "replaced_packages": replaced,
     }
     return with_version_header(RELEASE, content)

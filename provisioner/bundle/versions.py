@@ -33,11 +33,6 @@ class ReleaseVersions(NamedTuple):
     nftables: str = ""
     python: str = ""
 
-    @property
-    def has_runtime(self) -> bool:
-        """Whether the release is self-contained. Older releases use the host's Python and C library."""
-        return bool(self.python)
-
     def __str__(self) -> str:
         return f"Kubernetes {self.kubernetes or 'unknown'}, etcd {self.etcd or 'unknown'}"
 

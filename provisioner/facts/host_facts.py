@@ -14,6 +14,7 @@ from cluster.process.systemd import failure_reason
 from cluster.stored_formats import HOST_FILES, migrate_to_current
 from inventory.model import HostSpec, Role
 from inventory.settings.export import bind_mounts
+from provisioner.bundle.features import ReleaseFeature, features_missing_from
 from provisioner.bundle.versions import ReleaseVersions, versions_in
 from provisioner.errors import HostUnfitError
 from provisioner.facts import facts_script
@@ -128,6 +129,8 @@ class HostFacts:
     """The release that the etcd member runs. It differs from `release` until an upgrade reaches etcd."""
     releases: Mapping[str, ReleaseVersions] = field(default_factory=dict)
     """The component versions of each unpacked release, by digest."""
+    declared_features: Mapping[str, Sequence[str] | None] = field(default_factory=dict)
+    """The list in the release.json of each unpacked release, by digest. Use `missing_features`."""
     files_hash: str = ""
     """Hash of all files that the roles installed; empty if there are none."""
     certificates: Mapping[str, str] = field(default_factory=dict)
@@ -138,6 +141,12 @@ class HostFacts:
 
     def unit(self, name: str) -> UnitFacts:
         return self.units.get(name, UnitFacts())
+
+    def missing_features(self, release: str) -> frozenset[ReleaseFeature]:
+        """Return the features that a release lacks; none if it is not unpacked on the host yet."""
+        if release not in self.releases:
+            return frozenset()
+        return features_missing_from(self.declared_features.get(release), self.releases[release])
 
 
 FRESH = HostFacts()
@@ -206,6 +215,7 @@ def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFac
         release=data["release"],
         etcd_release=data["etcd_release"] or data["release"],
         releases={digest: versions_in(release, packages) for digest, (release, packages) in data["releases"].items()},
+        declared_features={digest: release.get("features") for digest, (release, _) in data["releases"].items()},
         files_hash=data["files_hash"],
         certificates=data["certificates"],
         preloaded_images=data.get("preloaded_images", {}),

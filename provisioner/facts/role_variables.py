@@ -1,5 +1,6 @@
 """The settings of the Ansible roles that depend on a host's facts. Pure."""
 
+from provisioner.bundle.features import ReleaseFeature
 from provisioner.facts.host_facts import HostFacts
 
 
@@ -12,9 +13,8 @@ def cgroup_driver(facts: HostFacts, release: str) -> str:
     """
     if facts.cgroup_driver:
         return facts.cgroup_driver
-    # The kubelet of a release without its own runtime sets no Pod limits with the systemd driver.
-    is_old_release = release in facts.releases and not facts.releases[release].has_runtime
-    return "systemd" if facts.cgroup_version == 2 and not is_old_release else "cgroupfs"
+    is_supported = ReleaseFeature.SYSTEMD_CGROUPS not in facts.missing_features(release)
+    return "systemd" if facts.cgroup_version == 2 and is_supported else "cgroupfs"
 
 
 def role_variables(facts: HostFacts, release: str) -> dict[str, str | bool]:

@@ -23,7 +23,7 @@ from inventory.ansible_export import ExportContext, ansible_inventory
 from inventory.model import HostSpec
 from provisioner.ansible_runs import PLAYBOOKS, Ansible, HostResult, raise_failed, start_ansible
 from provisioner.bundle import runtime
-from provisioner.bundle.versions import UNKNOWN_VERSIONS
+from provisioner.bundle.features import ReleaseFeature, unit_environment
 from provisioner.execution.fan_out import Batcher
 from provisioner.facts.collect_facts import inputs_in
 from provisioner.facts.host_facts import HostFacts
@@ -33,7 +33,7 @@ from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import host_files
 from provisioner.phases.operator_files import LOGS, kept_operator_files
 from provisioner.phases.revoke_certificates import ensure_revocations
-from provisioner.phases.settings.variables import lacks_runtime, settings_digests, settings_of_hosts
+from provisioner.phases.settings.variables import missing_features, settings_digests, settings_of_hosts
 from provisioner.plan import FileChanges
 from provisioner.run import Run
 from provisioner.state import ClusterHome
@@ -67,7 +67,7 @@ def export_inventory(
         pki={host.name: host_files(host, pki) for host in hosts},
         interfaces=interfaces,
         interpreters={host.name: _interpreter(run.facts_of(host), release) for host in hosts},
-        uses_host_libraries=lacks_runtime(run, release),
+        release_environment=unit_environment(missing_features(run, release)),
         etcd_releases=run.etcd_releases,
         renewed=[entry.path for entry in CERTIFICATES if entry.renewal is not Renewal.OPERATOR],
         provider_ids=run.provider.provider_ids,
@@ -86,7 +86,7 @@ def export_inventory(
 
 def _interpreter(facts: HostFacts, release: str) -> str:
     """Prefer the release's Python: the one that gathered the facts may be a temporary copy."""
-    if facts.releases.get(release, UNKNOWN_VERSIONS).has_runtime:
+    if release in facts.releases and ReleaseFeature.RUNTIME not in facts.missing_features(release):
         return f"{settings.RELEASES}/{release}/{runtime.DIRECTORY}/portable/python3"
     return facts.python_path
 

@@ -13,6 +13,7 @@ from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.pki import vouching
 from cluster.settings import CONTROL_PLANE_LABEL
 from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role
+from provisioner.bundle.features import ReleaseFeature
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import BGP_UNIT, INGRESS_UNITS, NODE_EXPORTER_UNIT, NODE_UNITS, RUNTIME_UNITS
@@ -44,7 +45,7 @@ def require_bird(run: Run, release: str) -> None:
     for host in run.spec.hosts:
         facts = run.facts_of(host)
         for digest in {release, facts.release} if host.tells_routes else ():
-            if (known := facts.releases.get(digest)) and not known.bird:
+            if ReleaseFeature.BGP in facts.missing_features(digest):
                 raise ProvisionError(
                     f"release {digest} does not support BGP",
                     why="it predates the inventory field `bgp`",

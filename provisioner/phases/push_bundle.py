@@ -20,6 +20,7 @@ from provisioner.background import in_background
 from provisioner.bundle import runtime
 from provisioner.bundle.architectures import Architecture, architecture_of, local_architecture
 from provisioner.bundle.archive import unpack_archive
+from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.model import Bundle
 from provisioner.errors import HostUnfitError
 from provisioner.execution.fan_out import for_each, retry_on_connection_loss
@@ -204,8 +205,8 @@ def _host_architecture(run: Run, host: HostSpec) -> Architecture:
 
 
 async def _require_python(run: Run, host: HostSpec, digest: str) -> None:
-    versions = run.facts_of(host).releases.get(digest)
-    if versions and not versions.has_runtime and (await run.transport(host).run(_OLD_RELEASE_CHECK)).exit_code != 0:
+    needs_python = ReleaseFeature.RUNTIME in run.facts_of(host).missing_features(digest)
+    if needs_python and (await run.transport(host).run(_OLD_RELEASE_CHECK)).exit_code != 0:
         raise HostUnfitError(
             f"release {digest} cannot run on this host",
             why="it does not include Python, and needs Debian 12 with python3 installed",

@@ -5,6 +5,7 @@ The node exporter starts and stops with the node services (join_nodes.py).
 """
 
 from inventory.model import HostSpec
+from provisioner.bundle.features import ReleaseFeature
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import PROMETHEUS_UNIT
@@ -21,8 +22,7 @@ READY_TIMEOUT = 60.0  # seconds; Prometheus loads its stored data first
 def require_prometheus(run: Run, release: str) -> None:
     """Raise ProvisionError if monitoring is enabled and the hosts' release predates Prometheus support."""
     for host in run.spec.hosts:
-        known = run.facts_of(host).releases.get(release)
-        if host.monitors and known and not known.prometheus:
+        if host.monitors and ReleaseFeature.MONITORING in run.facts_of(host).missing_features(release):
             raise ProvisionError(
                 f"release {release} has no Prometheus",
                 why="it predates `--monitoring`",

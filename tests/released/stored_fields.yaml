@@ -518,10 +518,11 @@ MOVE:
   - .inventory str
   - .snapshot str
 RELEASE:
-  format: 2
+  format: 3
   fields:
   - .architecture amd64|arm64
   - .digest str
+  - .features[] str
   - .kubernetes str
   - .replaced_packages.*.locked str
   - .replaced_packages.*.used str

@@ -58,6 +58,7 @@ from provisioner.phases.push_bundle import architectures_of, push_bundle, share_
 from provisioner.phases.served_certificates import record_served_certificates
 from provisioner.phases.settings.images import pending_images
 from provisioner.phases.settings.own_ca import check_own_ca, install_own_ca
+from provisioner.phases.settings.variables import report_missing_hardening
 from provisioner.phases.ship_logs import require_log_shipper
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
@@ -168,6 +169,7 @@ async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
             bundle = UNBUILT if dry else await in_background(partial(_build_bundle, run))
         require_prometheus(run, bundle.digest)
         require_bird(run, bundle.digest)
+        report_missing_hardening(run, bundle.digest)
         now = utc_now()
         observed = Observed(
             release=bundle.digest,

@@ -9,16 +9,28 @@ from typing import Any
 
 from inventory.hardening.export import hardening_variable
 from inventory.hardening.policy import hardened_cluster, hardened_host, policy_of
+from inventory.hardening_model import Profile
 from inventory.model import HostSpec
 from inventory.settings.export import settings_variable
+from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.facts.role_variables import cgroup_driver
 from provisioner.run import Run
 
 
-def lacks_runtime(run: Run, release: str) -> bool:
-    """Return whether the release is an old one, which uses the host's Python and libraries."""
-    return any(not known.releases[release].has_runtime for known in run.facts.values() if release in known.releases)
+def missing_features(run: Run, release: str) -> set[ReleaseFeature]:
+    """Return the features that the release lacks, according to the hosts that have it."""
+    return {feature for facts in run.facts.values() for feature in facts.missing_features(release)}
+
+
+def report_missing_hardening(run: Run, release: str) -> None:
+    """Warn if the cluster should be hardened, but its release cannot be."""
+    profile = policy_of(run.spec, is_old_release=False).profile
+    if profile is not Profile.NONE and ReleaseFeature.HARDENING in missing_features(run, release):
+        run.progress.line(
+            f"warning: release {release} does not support hardening; the profile {profile} applies after "
+            f"`{run.home.command('upgrade')}`"
+        )
 
 
 def settings_of_hosts(
@@ -26,7 +38,7 @@ def settings_of_hosts(
 ) -> dict[str, dict[str, Any]]:
     """Return `hanse_settings` by host name. `name` maps a stored file to the value that stands for it."""
     folder = run.staged_files or run.home.files
-    policy = policy_of(run.spec, is_old_release=lacks_runtime(run, release))
+    policy = policy_of(run.spec, is_old_release=ReleaseFeature.HARDENING in missing_features(run, release))
     spec = hardened_cluster(run.spec, policy)
 
     def of(host: HostSpec) -> dict[str, Any]:

@@ -100,7 +100,7 @@ async def test_journal_is_read_as_often_for_many_machines_as_for_few(
 async def test_settings_are_compared_once_for_each_release(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     run = run_of(tmp_path, 40)
     run.facts["dev-7"] = dataclasses.replace(run.facts["dev-7"], release="other")
-    scans = record_calls(monkeypatch, variables, "lacks_runtime")
+    scans = record_calls(monkeypatch, variables, "missing_features")
 
     await roll_out_settings(run, run.spec)
 

@@ -1,0 +1,45 @@
+"""
+What the services of a release can do. A release lists its features in release.json.
+
+Today's templates and phases also manage older releases. They ask for a feature, never for a release's age or version.
+"""
+
+from collections.abc import Collection
+from enum import StrEnum
+
+from provisioner.bundle.versions import ReleaseVersions
+
+
+class ReleaseFeature(StrEnum):
+    """Every new release has all of these. The values are stored, so they must not change."""
+
+    RUNTIME = "runtime"
+    """It contains Python and the C library, instead of using the host's."""
+    SYSTEMD_CGROUPS = "systemd-cgroups"
+    """The kubelet sets the limits of Pods with the systemd cgroup driver."""
+    HARDENING = "hardening"
+    """The services accept the flags and the unit directives of the hardening profiles."""
+    MONITORING = "monitoring"
+    BGP = "bgp"
+
+
+def features_missing_from(declared: Collection[str] | None, versions: ReleaseVersions) -> frozenset[ReleaseFeature]:
+    """Return the features that a release lacks. `declared` is None if its release.json has no list."""
+    return frozenset(ReleaseFeature).difference(_implied_by(versions) if declared is None else declared)
+
+
+def _implied_by(versions: ReleaseVersions) -> list[ReleaseFeature]:
+    """These features arrived together with a component. A new feature does not belong here."""
+    components = {
+        ReleaseFeature.RUNTIME: versions.python,
+        ReleaseFeature.SYSTEMD_CGROUPS: versions.python,
+        ReleaseFeature.HARDENING: versions.python,
+        ReleaseFeature.MONITORING: versions.prometheus,
+        ReleaseFeature.BGP: versions.bird,
+    }
+    return [feature for feature, version in components.items() if version]
+
+
+def unit_environment(missing: Collection[ReleaseFeature]) -> list[str]:
+    """Return the variables that the units of a release need in order to run its Debian programs."""
+    return ["LD_LIBRARY_PATH=/opt/hanse/current/lib"] if ReleaseFeature.RUNTIME in missing else []
