@@ -71,9 +71,19 @@ async def pods(*names: str, address: str = IPV4) -> AsyncIterator[list[Pod]]:
             runner = web.ServerRunner(web.Server(lambda request, pod=pod: pod.answer(request)))  # type: ignore[misc]
             await runner.setup()
             stack.push_async_callback(runner.cleanup)
-            await web.TCPSite(runner, address, pod.port).start()
+            family = socket.AF_INET6 if ":" in address else socket.AF_INET
+            listener = socket.create_server((address, pod.port), family=family)
+            await web.SockSite(runner, listener).start()
+            stack.push_async_callback(_stop_accepting, listener)
             started.append(pod)
         yield started
+
+
+async def _stop_accepting(listener: socket.socket) -> None:
+    """asyncio leaks a connection if its server closes between accepting it and starting its handler."""
+    asyncio.get_running_loop().remove_reader(listener)
+    for _ in range(3):  # the iterations of the loop that this takes
+        await asyncio.sleep(0)
 
 
 class SettledManager(HaproxyManager):
