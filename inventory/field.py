@@ -72,7 +72,8 @@ def fields_of(section: type) -> Mapping[str, Field]:
     for attribute, annotation, field in _settings(section):
         has_default = attribute.default is not MISSING or attribute.default_factory is not MISSING
         item = _item_type(annotation)
-        is_plain = isinstance(attribute.default, str | int) and attribute.default != ""
+        # An empty default means "not set", which a pattern would reject.
+        is_plain = isinstance(attribute.default, str | int) and not (attribute.default == "" and field.pattern)
         known[attribute.name] = replace(
             field,
             kind=field.kind or _kind(annotation),

@@ -33,8 +33,9 @@ def inventory_schema() -> dict[str, Any]:
             "title": "Hanse inventory",
             "description": "A cluster and its hosts.",
             **cluster,
-            "if": {"required": ["hosts"]},
-            "then": {"properties": {"machines": False, "pools": False}},
+            "if": {"required": ["pools"]},
+            "then": {"propertyNames": {"enum": [key for key in fields.CLUSTER if key != "hosts"]}},
+            "else": {"not": {"required": ["hosts", "machines"]}},
         }
     )
 
