@@ -77,7 +77,7 @@ def fields_of(section: type) -> Mapping[str, Field]:
         known[attribute.name] = replace(
             field,
             kind=field.kind or _kind(annotation),
-            default=(str(attribute.default) if _is_enum(item) else attribute.default) if is_plain else None,
+            default=(str(attribute.default) if _is_enum(item) else attribute.default) if is_plain else field.default,
             required=field.required or not has_default,
             choices=tuple(map(str, item)) if _is_enum(item) else field.choices,
             section=fields_of(item) if isinstance(item, type) and is_dataclass(item) else None,

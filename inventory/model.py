@@ -308,6 +308,7 @@ class ControlPlaneSettings:
         str,
         setting(
             "DNS name or address of your own load balancer in front of all masters, on TCP port 6443.",
+            default="",
             pattern=rf"{DNS_NAME_PATTERN}|[0-9a-f:]+",
             pattern_help="a DNS name or an address",
         ),
