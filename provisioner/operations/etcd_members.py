@@ -6,12 +6,12 @@ Every call is idempotent.
 
 import asyncio
 import json
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from cluster import settings
 from cluster.snapshots.programs import OWN_MEMBER
-from inventory.model import HostSpec, url_host
+from inventory.model import ClusterSpec, HostSpec, Role, url_host
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
 from provisioner.operations.membership import Member
@@ -62,6 +62,11 @@ def peer_url(host: HostSpec) -> str:
 
 def client_url(host: HostSpec) -> str:
     return f"https://{url_host(host.address)}:{settings.ETCD_CLIENT_PORT}"
+
+
+def connected_members(spec: ClusterSpec, transports: Mapping[str, Transport]) -> list[HostSpec]:
+    """Return the members' hosts that have a connection, in inventory order."""
+    return [host for host in spec.with_role(Role.ETCD) if host.name in transports]
 
 
 async def find_quorum(

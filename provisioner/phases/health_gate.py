@@ -11,6 +11,7 @@ from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.operations import etcd, federation_probe, smoke
 from provisioner.operations.api_probe import operator_tls, wait_ready
+from provisioner.operations.etcd_members import connected_members
 from provisioner.phases.join_nodes import not_ready
 from provisioner.polling import still_pending
 from provisioner.run import Run
@@ -75,7 +76,7 @@ async def failing_checks(run: Run, client: ApiClient, host: HostSpec) -> set[Che
 
 async def read_alarms(run: Run) -> set[str]:
     """Return the alarms that the connected members report. Each member knows those of all."""
-    members = [host for host in run.spec.with_role(Role.ETCD) if host.name in run.transports]
+    members = connected_members(run.spec, run.transports)
     reported = await for_each(members, lambda host: etcd.alarms(run.transport(host)))
     return {alarm for alarms in reported.values() for alarm in alarms}
 

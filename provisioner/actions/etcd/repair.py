@@ -13,6 +13,7 @@ from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.ownership import ForeignHostError
 from provisioner.operations import etcd
+from provisioner.operations.etcd_members import connected_members
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.run import Run
 
@@ -37,7 +38,7 @@ async def plan_etcd_repair(run: Run) -> ActionPlan:
 
 async def repair_etcd(run: Run, plan: ActionPlan) -> None:
     """Execute a plan that was made with the same run. The caller holds the cluster lock."""
-    reached = [host for host in run.spec.with_role(Role.ETCD) if host.name in run.transports]
+    reached = connected_members(run.spec, run.transports)
     has_nospace_alarm = any(action.id == "etcd/disarm" for action in plan)
     steps = _RepairSteps(run, reached, has_nospace_alarm=has_nospace_alarm).steps()
     ledger = Ledger(run.home.ledger, plan.verb)

@@ -85,7 +85,7 @@ async def replace_member(run: Run, record: ClusterRecord, plan: ActionPlan, quor
     """Execute the plan. The caller holds the cluster lock. The same command resumes an interrupted run."""
     host = _member_host(run.spec, name)
     run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
-    reached = [other for other in run.spec.with_role(Role.ETCD) if other.name in run.transports]
+    reached = etcd_members.connected_members(run.spec, run.transports)
     ledger = Ledger(run.home.ledger, plan.verb)
     steps = _ReplaceSteps(run, host, quorum.ids.get(name, "")).steps()
     async with locked_hosts(run, reached):
