@@ -1,7 +1,8 @@
 """
 Compute the pending changes from the desired and observed state. Pure: no clock and no network.
 
-`--dry-run` prints the result of `make_plan`. The phases use the same functions, so they do what the plan lists.
+The result of `make_plan` becomes the effects of the phases' actions. The phases use the same functions, so they do what
+the plan lists.
 """
 
 import dataclasses
@@ -11,6 +12,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from inventory.model import ClusterSpec, HostSpec, Role
+from provisioner.execution.actions import Change
 from provisioner.facts.host_facts import (
     BGP_UNIT,
     ETCD_UNIT,
@@ -62,11 +64,7 @@ class PhaseDefinition(NamedTuple):
 
 
 PHASES: Mapping[Phase, PhaseDefinition] = {
-    # The spec has all addresses, so certificates do not depend on the machines.
-    Phase.CREATE_MACHINES: PhaseDefinition(),
-    Phase.ISSUE_CERTIFICATES: PhaseDefinition(),
-    Phase.CHECK_HOSTS: PhaseDefinition((Phase.CREATE_MACHINES, Phase.ISSUE_CERTIFICATES)),
-    Phase.PUSH_BUNDLE: PhaseDefinition((Phase.CHECK_HOSTS,)),
+    Phase.PUSH_BUNDLE: PhaseDefinition(),
     Phase.CONFIGURE_HOSTS: PhaseDefinition((Phase.PUSH_BUNDLE,)),
     # The runtime has no other dependency, and importing images is slow. Its units are planned under JOIN_NODES.
     Phase.START_RUNTIME: PhaseDefinition((Phase.CONFIGURE_HOSTS,), frozenset({Role.NODE})),
@@ -79,36 +77,21 @@ PHASES: Mapping[Phase, PhaseDefinition] = {
         frozenset({Role.NODE}),
         (*RUNTIME_UNITS, *NODE_UNITS, *OPTIONAL_UNITS),
     ),
+    Phase.APPLY_ADDONS: PhaseDefinition((Phase.START_CONTROL_PLANE,)),
     Phase.START_NAME_SERVERS: PhaseDefinition(
         (Phase.APPLY_ADDONS,), frozenset({Role.FEDERATION}), FEDERATION_LATE_UNITS
     ),
-    Phase.APPLY_ADDONS: PhaseDefinition((Phase.START_CONTROL_PLANE,)),
     # The add-ons include Prometheus' RBAC rules.
     Phase.START_MONITORING: PhaseDefinition(
         (Phase.APPLY_ADDONS, Phase.JOIN_NODES), frozenset({Role.CONTROL_PLANE}), (PROMETHEUS_UNIT,)
     ),
 }
-"""The phases that `make_plan` lists and `actions.cluster.apply` runs."""
+"""The phases that run once the hosts are checked and have certificates, each after its dependencies."""
 
 
 def hosts_of(phase: Phase, spec: ClusterSpec) -> list[HostSpec]:
     """Return the hosts on which the phase starts services."""
     return [host for host in spec.hosts if host.roles & PHASES[phase].roles]
-
-
-@dataclass(frozen=True, slots=True)
-class Change:
-    """One pending change. `host` is empty for changes on the operator's machine or in the API."""
-
-    phase: str
-    """The name of the phase."""
-    what: str
-    host: str = ""
-    diff: str = ""
-    """The lines that a changed file loses and gains, each starting with - or +."""
-
-    def __str__(self) -> str:
-        return f"{self.host}: {self.what}" if self.host else self.what
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ from cluster.stored_formats import LEDGER, header_line
 from provisioner.execution.execute import EntryCallback
 from provisioner.execution.ledger import HOST_LEDGER, Entry, line_of
 from provisioner.run import Run
+from provisioner.state import ClusterHome
 
 _APPEND = """
 mkdir -p "$(dirname "$1")"; IFS= read -r line
@@ -19,18 +20,24 @@ def admin_client(run: Run) -> ApiClient:
     return ApiClient.from_kubeconfig(str(run.home.path / "admin.conf"), user_agent="provision")
 
 
-def log_actions(run: Run) -> EntryCallback:
-    """
-    Return a callback that prints each completed action and appends each entry to its host's ledger, if connected.
+def save_state(home: ClusterHome) -> EntryCallback:
+    """Return a callback that saves a shared state around each action. After a failure, the command's end does that."""
 
-    It also saves a shared state before and after each action. After a failure, the end of the command does that.
-    """
+    async def save(entry: Entry) -> None:
+        if entry.event in ("begun", "done"):
+            await asyncio.to_thread(home.checkpoint)
+
+    return save
+
+
+def log_actions(run: Run) -> EntryCallback:
+    """Like `save_state`, but also print each completed action and append each entry to its host's ledger."""
+    save = save_state(run.home)
 
     async def log_entry(entry: Entry) -> None:
         if entry.event == "done":
             run.progress.line(entry.what, entry.host)
-        if entry.event in ("begun", "done"):
-            await asyncio.to_thread(run.home.checkpoint)
+        await save(entry)
         transport = run.transports.get(entry.host)
         if transport is not None:
             append = ["sh", "-c", _APPEND, "sh", HOST_LEDGER, header_line(LEDGER).rstrip()]

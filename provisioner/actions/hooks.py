@@ -9,6 +9,7 @@ from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.sources.kubespray import CLUSTER_GROUPS, ROLE_GROUPS
 from provisioner.ansible_runs import start_ansible
 from provisioner.errors import InventoryError, ProvisionError
+from provisioner.execution.actions import Action, Change
 from provisioner.execution.execute import Step
 from provisioner.phases.connect import connect_hosts
 from provisioner.phases.gather_facts import gather_facts
@@ -56,6 +57,15 @@ async def run_hook(run: Run, hook: str, hosts: Sequence[HostSpec]) -> None:
                 why="; ".join(failures),
                 next_step="Correct the playbook or the host, then run the same command again.",
             )
+
+
+def hook_action(spec: ClusterSpec, hook: str) -> Action | None:
+    """Return the action that runs the hook on all hosts, or None if the hook has no playbooks."""
+    effects = tuple(
+        Change("Run hooks", f"run the {hook} hook {Path(playbook).name}", is_routine=True)
+        for playbook in spec.hooks.get(hook, ())
+    )
+    return Action(f"hook/{hook}", f"run the {hook} hook", effects=effects) if effects else None
 
 
 def _skipped_play_message(playbook: str, pattern: str, everyone: Mapping[str, Any]) -> str:

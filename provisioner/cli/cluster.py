@@ -23,7 +23,6 @@ from provisioner.cli.cloud_options import cloud_options, read_cloud_options
 from provisioner.cli.frame import (
     ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS,
-    DRY_RUN,
     FORGET_UNREACHABLE,
     JSON,
     PROVIDER,
@@ -43,6 +42,7 @@ from provisioner.cli.frame import (
     sudo_password,
     working_on,
 )
+from provisioner.cli.plans import DRY_RUN_PLAN
 from provisioner.errors import ProvisionError
 from provisioner.preflight.checks import CHECKS, run_offline_checks
 from provisioner.state import ClusterHome
@@ -111,7 +111,7 @@ NAME = click.argument("name", default="dev")
     help="Cloud: prepare credentials, a StorageClass and Helm values for the cloud's CSI driver (default: the "
     "previous setting, or off).",
 )
-@DRY_RUN
+@DRY_RUN_PLAN
 @JSON
 @click.option("--no-merge", is_flag=True, help="Do not merge the credentials into your kubeconfig.")
 @ACCEPT_NEW_HOST_KEYS
@@ -137,6 +137,7 @@ def cluster(
     monitoring: bool | None,
     cloud_disks: bool | None,
     dry_run: bool,
+    digest: str,
     as_json: bool,
     no_merge: bool,
     accept_new_host_keys: bool,
@@ -166,16 +167,15 @@ def cluster(
             cloud=read_cloud_options(cloud),
             cloud_disks=cloud_disks,
         )
+        changes = lifecycle.reconcile(
+            home, options, progress, connection, digest=digest, dry_run=dry_run, as_json=as_json, merge=not no_merge
+        )
         if dry_run:
-            lifecycle.show_plan(home, options, progress, connection, as_json=as_json)
             return
-        spec, changes = lifecycle.reconcile(home, options, progress, connection, merge=not no_merge)
         if as_json:
-            print_json(
-                {"event": "done", "cluster": home.name, "changes": len(changes), "kubeconfig": str(home.kubeconfig)}
-            )
+            print_json({"event": "done", "cluster": home.name, "changes": changes, "kubeconfig": str(home.kubeconfig)})
         elif changes:
-            _print_ready(home, len(spec.hosts), merged=not no_merge)
+            _print_ready(home, len(read_cluster(home).spec.hosts), merged=not no_merge)
         else:
             click.echo(f"Nothing to do: cluster {home.name} is up to date.")
 

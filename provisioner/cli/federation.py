@@ -18,7 +18,6 @@ from provisioner.cli.cloud_options import read_cloud_options
 from provisioner.cli.etcd import etcd
 from provisioner.cli.frame import (
     ASK_BECOME_PASS,
-    DRY_RUN,
     FEDERATION,
     FORGET_UNREACHABLE,
     JSON,
@@ -27,11 +26,13 @@ from provisioner.cli.frame import (
     ConnectionOptions,
     home_of,
     print_json,
+    read_cluster,
     reported,
     resolve_home,
     sudo_password,
     working_on,
 )
+from provisioner.cli.plans import DRY_RUN_PLAN
 from provisioner.cli.snapshots import KEEP
 from provisioner.cli.state import state
 from provisioner.cli.upgrade import upgrade
@@ -64,7 +65,7 @@ federation.add_command(
 @federation.command()
 @NAME
 @federation_init_options(click.STRING, _FILE, unset="")
-@DRY_RUN
+@DRY_RUN_PLAN
 @JSON
 def init(
     name: str,
@@ -75,6 +76,7 @@ def init(
     hosts: str,
     region: str,
     dry_run: bool,
+    digest: str,
     as_json: bool,
     accept_new_host_keys: bool,
     ask_become_pass: bool,
@@ -104,16 +106,18 @@ def init(
             served=served,
             zone_keys=keys,
         )
+        changes = lifecycle.reconcile(
+            home, options, progress, connection, digest=digest, dry_run=dry_run, as_json=as_json
+        )
         if dry_run:
-            lifecycle.show_plan(home, options, progress, connection, as_json=as_json)
             return
-        spec, changes = lifecycle.reconcile(home, options, progress, connection)
+        spec = read_cluster(home).spec
         if as_json:
             print_json(
                 {
                     "event": "done",
                     "federation": name,
-                    "changes": len(changes),
+                    "changes": changes,
                     "kubeconfig": str(home.kubeconfig),
                     "server": spec.api_endpoint,
                     "servers": list(spec.api_servers),

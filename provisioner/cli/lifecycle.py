@@ -1,30 +1,19 @@
 """Commands shared by clusters and federation hosts: plan, apply, status, destroy, kill and start."""
 
 import dataclasses
-import functools
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 import click
 
 from cluster.snapshots.keep import snapshots_in
 from cluster.wording import pluralize
 from inventory.model import ClusterSpec
-from provisioner.actions import user_kubeconfigs
-from provisioner.actions.cluster.apply import apply_cluster, ensure_machines, plan_cluster
-from provisioner.actions.cluster.cloud import (
-    TRYING_FALLBACK,
-    ensure_endpoints,
-    expected_cost,
-    planned_network,
-    report_billing,
-    with_fallback_placement,
-)
+from provisioner.actions.cluster.cloud import expected_cost, report_billing
 from provisioner.actions.cluster.destroy import destroy_cluster
 from provisioner.actions.cluster.machines import kill_machine, start_machine
-from provisioner.actions.describe import ClusterOptions, describe_options
-from provisioner.actions.follow_up import follow_up, planned_follow_up, prepare_follow_up
-from provisioner.actions.hooks import EVENTS, require_playbooks, run_hook
-from provisioner.actions.nodes.joining import end_joining
+from provisioner.actions.cluster.reconcile import reconciling
+from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options
+from provisioner.actions.hooks import EVENTS, require_playbooks
 from provisioner.actions.status.read import read_status
 from provisioner.actions.status.text import status_json, status_lines
 from provisioner.actions.team_state import locked_state
@@ -40,50 +29,19 @@ from provisioner.cli.frame import (
     run_to_end,
     working_on,
 )
+from provisioner.cli.plans import plan_event, require_digest
 from provisioner.errors import InventoryError
+from provisioner.execution.actions import ActionPlan
 from provisioner.journal import Journal
 from provisioner.phase_titles import display_title
 from provisioner.phases.operator_files import read_operator_files
 from provisioner.phases.zone_keys import read_zone_keys
-from provisioner.plan import Change
 from provisioner.preflight.checks import run_offline_checks
 from provisioner.preflight.results import warnings_of
 from provisioner.progress import Progress
 from provisioner.run import Run
 from provisioner.sharing.link import is_shared
-from provisioner.state import ClusterHome, ClusterRecord
-
-
-def show_plan(
-    home: ClusterHome, options: ClusterOptions, progress: Progress, connection: ConnectionOptions, *, as_json: bool
-) -> None:
-    described = describe_options(home, options)
-    _check_inventory(described.spec, progress, connection)
-    run = new_run(home, described, progress, connection, _zone_keys(options))
-    run = dataclasses.replace(run, operator_files=_operator_files(described.spec, options, progress))
-    changes = (*run_to_end(planned_network(run, described.record)), *run_to_end(connected(run, plan_cluster(run))))
-    changes += run_to_end(planned_follow_up(run, described.record))
-    cost = expected_cost(run)
-    progress.end()
-    if as_json:
-        reported = [
-            {"phase": c.phase, "host": c.host, "what": c.what, **({"diff": c.diff} if c.diff else {})} for c in changes
-        ]
-        print_json({"event": "plan", "changes": reported, **({"cost": cost} if cost else {})})
-        return
-    phase = ""
-    for change in changes:
-        if change.phase != phase:
-            phase = change.phase
-            click.echo(display_title(phase))
-        click.echo(f"  {change}")
-        for line in change.diff.splitlines():
-            click.echo(f"      {line}")
-    if cost:
-        click.echo(f"Estimated total cost: {cost}.")
-    click.echo(
-        pluralize(len(changes), "change") if changes else f"Nothing to do: {home.kind} {home.name} is up to date."
-    )
+from provisioner.state import ClusterHome
 
 
 def reconcile(
@@ -92,51 +50,79 @@ def reconcile(
     progress: Progress,
     connection: ConnectionOptions,
     *,
+    digest: str = "",
+    dry_run: bool = False,
+    as_json: bool = False,
     merge: bool = False,
-) -> tuple[ClusterSpec, Sequence[Change]]:
-    """Apply the needed changes and return the spec and the changes. With `merge`, also update the user's kubeconfig."""
-    home.remove_remains()
+) -> int:
+    """
+    Execute the plan, or print it in a dry run, and return the number of its changes.
+
+    Args:
+        digest: If given, any other plan is rejected.
+        merge: Whether to also update the user's kubeconfig.
+    """
+    if not dry_run:
+        home.remove_remains()
     existed = home.path.exists()
     described = describe_options(home, options)
     _check_inventory(described.spec, progress, connection)
-    zone_keys = _zone_keys(options)
-    operator_files = _operator_files(described.spec, options, progress)
-    runs = functools.partial(new_run, home, progress=progress, how=connection)
+    zone_keys, operator_files = _zone_keys(options), _operator_files(described.spec, options, progress)
+
+    def runs(cluster: DescribedCluster) -> Run:
+        run = new_run(home, cluster, progress, connection, zone_keys)
+        return dataclasses.replace(run, operator_files=operator_files)
+
+    async def plan_and_execute(cluster: DescribedCluster) -> int:
+        async with reconciling(home, cluster, runs, dry=dry_run, exact=dry_run or bool(digest), merge=merge) as work:
+            require_digest(work.plan, digest)
+            if dry_run:
+                cost = expected_cost(work.run)
+                progress.end()
+                _print_plan(home, work.plan, cost, as_json=as_json)
+            else:
+                await work.execute()
+            return len(work.plan.effects)
+
+    if dry_run:
+        return run_to_end(plan_and_execute(described))
     with locked_state(home, progress):
         if is_shared(home):  # another operator may have changed it while this run waited for the lock
             described = describe_options(home, options)
-        while True:
-            try:
-                described = run_to_end(prepare_follow_up(home, described, runs))
-                described = run_to_end(ensure_endpoints(home, described, progress))
-                run = new_run(home, described, progress, connection, zone_keys)
-                run = dataclasses.replace(run, operator_files=operator_files)
-                changes = run_to_end(connected(run, _apply_with_hooks(run, described.record)))
-                end_joining(home)
-                break
-            except BaseException as failure:
-                if not existed and _created_nothing(home):
-                    home.remove()  # keep no state, so that the next run can use different options
-                fallback = with_fallback_placement(home, described, failure)
-                if fallback is None:
-                    report_billing(home, progress)
-                    raise
-                progress.line(TRYING_FALLBACK)
-                described = fallback
-        if merge:
-            user_kubeconfigs.merge_login(home)
-        described, later = run_to_end(follow_up(home, runs))
+        try:
+            changes = run_to_end(plan_and_execute(described))
+        except BaseException:
+            if not existed and _created_nothing(home):
+                home.remove()  # keep no state, so that the next run can use different options
+            report_billing(home, progress)
+            raise
     progress.end()
-    return described.spec, (*changes, *later)
-
-
-async def _apply_with_hooks(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
-    if run.spec.hooks.get("before_provision") and run.spec.provider.makes_machines:
-        await ensure_machines(run, record)
-    await run_hook(run, "before_provision", run.spec.hosts)
-    changes = await apply_cluster(run, record)
-    await run_hook(run, "after_provision", run.spec.hosts)
     return changes
+
+
+def _print_plan(home: ClusterHome, plan: ActionPlan, cost: str, *, as_json: bool) -> None:
+    changes = plan.effects
+    if as_json:
+        reported = [
+            {"phase": c.phase, "host": c.host, "what": c.what, **({"diff": c.diff} if c.diff else {})} for c in changes
+        ]
+        print_json({**plan_event(plan), "changes": reported, **({"cost": cost} if cost else {})})
+        return
+    phase = ""
+    for change in (effect for action in plan for effect in action.effects):
+        if change.phase != phase:
+            phase = change.phase
+            click.echo(display_title(phase))
+        click.echo(f"  {change}")
+        for line in change.diff.splitlines():
+            click.echo(f"      {line}")
+    if cost:
+        click.echo(f"Estimated total cost: {cost}.")
+    if len(plan):
+        click.echo(f"To run exactly this, replace --dry-run with --plan {plan.digest}")
+    click.echo(
+        pluralize(len(changes), "change") if changes else f"Nothing to do: {home.kind} {home.name} is up to date."
+    )
 
 
 def _created_nothing(home: ClusterHome) -> bool:

@@ -26,21 +26,29 @@ def DRY_RUN_PLAN(command: CommandT) -> CommandT:  # noqa: N802 - named like the 
     return DRY_RUN(plan_option(command))
 
 
-def should_execute_plan(plan: ActionPlan, digest: str, *, dry_run: bool, as_json: bool) -> bool:
-    """
-    Return whether to execute the plan. A dry run prints it instead. Raises InventoryError if `digest` does not match.
-    """
+def require_digest(plan: ActionPlan, digest: str) -> None:
+    """Raise InventoryError if a digest is given and the plan has another."""
     if digest and digest != plan.digest:
         raise InventoryError(
             f"plan {digest} is out of date",
             why=f"the current state results in plan {plan.digest}",
             next_step="Review the new plan with --dry-run and pass its digest.",
         )
+
+
+def plan_event(plan: ActionPlan) -> dict[str, Any]:
+    return {"event": "plan", "digest": plan.digest, "actions": [dataclasses.asdict(action) for action in plan]}
+
+
+def should_execute_plan(plan: ActionPlan, digest: str, *, dry_run: bool, as_json: bool) -> bool:
+    """
+    Return whether to execute the plan. A dry run prints it instead. Raises InventoryError if `digest` does not match.
+    """
+    require_digest(plan, digest)
     if not dry_run:
         return True
     if as_json:
-        actions = [dataclasses.asdict(action) for action in plan]
-        print_json({"event": "plan", "digest": plan.digest, "actions": actions})
+        print_json(plan_event(plan))
     else:
         for line in plan.lines():
             click.echo(line)

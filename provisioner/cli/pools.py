@@ -11,6 +11,7 @@ from cluster.wording import pluralize
 from inventory.load_pools import as_declared, pool_from_options
 from inventory.model import Provider
 from inventory.pools.model import NodePool
+from provisioner.actions.action_log import save_state
 from provisioner.actions.pending_change import require_no_pending_change
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.actions.pools.plan import pool_summary
@@ -18,6 +19,8 @@ from provisioner.cli.frame import JSON, YES, CommandContext, ConnectionOptions, 
 from provisioner.cli.nodes import DELETE_VOLUMES, DRAIN_TIMEOUT
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.errors import InventoryError
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.ledger import Ledger
 from provisioner.pools.declare import with_requested_pool
 from provisioner.pools.record import recorded_context
 
@@ -208,15 +211,16 @@ def _change(
         before, requested = work.cluster.record, wanted(work)
         record = with_requested_pool(before, requested, newest_image=newest_image)
         pool = record.pools.pool(requested.name) or requested
-        updater = PoolUpdater(work.home, record, work.run, **run_options)
-        plan = run_to_end(updater.plan(before.pools.pool(pool.name), pool))
-        if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
+        updater = PoolUpdater(work.home, work.run, **run_options)
+        builder = PlanBuilder(name, Ledger(work.home.ledger, "pools"), work.progress)
+        run_to_end(updater.plan_pool(builder, record, pool))
+        if not should_execute_plan(builder.plan, digest, dry_run=dry_run, as_json=as_json):
             return
         summary = pool_summary(record.pools, pool, recorded_context(name, record))
         if min(summary["nodes"], summary["updated"]) < len(summary["members"]):
             work.confirm(f"This deletes machines of pool {pool.name}, with their data.", sure=sure)
-        run_to_end(updater.update(before, pool))
-        members = [member.name for member in updater.cluster.record.pools.members_of(pool.name)]
+        run_to_end(builder.execute(f"change pool {pool.name}", save_state(work.home)))
+        members = [member.name for member in updater.record.pools.members_of(pool.name)]
         text = f"Pool {pool.name} has {pluralize(len(members), 'node')}"
         text += f": {', '.join(members)}." if members else "."
         work.print_result(

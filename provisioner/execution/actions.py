@@ -7,7 +7,7 @@ A plan is a function of the inventory and the observed state, so the same inputs
 import hashlib
 import json
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +23,23 @@ class Difference:
 
 
 @dataclass(frozen=True, slots=True)
+class Change:
+    """One pending change. `host` is empty for changes on the operator's machine or in the API."""
+
+    phase: str
+    """The name of the phase."""
+    what: str
+    host: str = ""
+    diff: str = ""
+    """The lines that a changed file loses and gains, each starting with - or +."""
+    is_routine: bool = False
+    """Whether every run does this, so that it does not show a difference from the desired state."""
+
+    def __str__(self) -> str:
+        return f"{self.host}: {self.what}" if self.host else self.what
+
+
+@dataclass(frozen=True, slots=True)
 class Action:
     """One step of a plan. `id` is stable across runs, e.g. `node-3/drain` or `etcd/remove node-3`."""
 
@@ -34,6 +51,8 @@ class Action:
     after: tuple[str, ...] = ()
     """IDs of the actions that must complete first."""
     changes: tuple[Difference, ...] = ()
+    effects: tuple[Change, ...] = ()
+    """What `provision cluster --dry-run` lists for the action."""
 
     def __str__(self) -> str:
         return f"{self.host}: {self.what}" if self.host else self.what
@@ -54,6 +73,8 @@ class ActionPlan:
     verb: str
     cluster: str
     actions: tuple[Action, ...] = ()
+    inputs: str = ""
+    """A hash of the inputs that the actions do not show, such as the content of secret files."""
 
     def __post_init__(self) -> None:
         seen: set[str] = set()
@@ -71,9 +92,14 @@ class ActionPlan:
         return len(self.actions)
 
     @property
+    def effects(self) -> list[Change]:
+        """The effects of all actions, except the routine ones."""
+        return [effect for action in self.actions for effect in action.effects if not effect.is_routine]
+
+    @property
     def digest(self) -> str:
         """A 12-digit hex hash of the entire plan."""
-        reported = json.dumps([self.verb, self.cluster, [asdict(action) for action in self.actions]], sort_keys=True)
+        reported = json.dumps(asdict(self), sort_keys=True)
         return hashlib.sha256(reported.encode()).hexdigest()[:12]
 
     def lines(self) -> list[str]:
@@ -89,5 +115,5 @@ def chain(actions: Sequence[Action]) -> tuple[Action, ...]:
     for action in actions:
         before = (chained[-1].id,) if chained else ()
         after = tuple(dict.fromkeys((*action.after, *before)))
-        chained.append(Action(action.id, action.what, action.host, after, action.changes))
+        chained.append(replace(action, after=after))
     return tuple(chained)

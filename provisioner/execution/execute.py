@@ -22,6 +22,21 @@ class Step:
     """Checks the actual state, not a record. Raises ProvisionError if the state cannot be determined."""
 
 
+def self_checking(do: Callable[[], Awaitable[object]], is_needed: Callable[[], object] = lambda: True) -> Step:
+    """Return the step for work that compares the actual state and waits for its result itself. It runs once."""
+    has_run = False
+
+    async def run() -> None:
+        nonlocal has_run
+        await do()
+        has_run = True
+
+    async def done() -> bool:
+        return has_run or not is_needed()
+
+    return Step(run, done)
+
+
 EntryCallback = Callable[[Entry], Awaitable[None]]
 """A callback that receives each ledger entry during the run."""
 
@@ -41,6 +56,7 @@ async def execute_plan(
     *,
     on_entry: EntryCallback = ignore_entry,
     concurrency: int = MAX_CONCURRENT_HOSTS,
+    cancel_on_failure: bool = False,
 ) -> tuple[Action, ...]:
     """
     Execute the plan and return the actions performed, excluding those whose postcondition already held.
@@ -51,42 +67,48 @@ async def execute_plan(
         ledger: Receives an entry before and after each action.
         on_entry: Also receives each entry, e.g. to log it on the host.
         concurrency: Maximum number of concurrent actions.
+        cancel_on_failure: Whether a failure cancels the other actions, which might wait for its result until a timeout.
 
     Raises:
-        ProvisionError: The single failure, or SeveralHostsError. Raised after all running actions have finished.
+        ProvisionError: The single failure, or SeveralHostsError. Raised after all running actions have ended.
     """
     if missing := [action.id for action in plan if action.id not in steps]:
         raise KeyError(f"no step for {', '.join(missing)}")
     slots = asyncio.Semaphore(concurrency)
-    ends: dict[str, asyncio.Future[bool]] = {a.id: asyncio.get_running_loop().create_future() for a in plan}
+    ended = {action.id: asyncio.Event() for action in plan}
+    performed: dict[str, bool] = {}
     phase = current_phase()
     phase.expect(action.host for action in plan)
 
-    async def one(action: Action) -> bool:
-        end = ends[action.id]
+    async def run(action: Action) -> None:
         try:
             with phase.operation(action.host):
-                if not all([await ends[need] for need in action.after]):
-                    raise _NotReachedError
+                for need in action.after:
+                    await ended[need].wait()
+                    if need not in performed:
+                        raise _NotReachedError
                 async with slots:
-                    changed = await _perform(action, steps[action.id], ledger, on_entry)
-        except BaseException:
-            end.set_result(False)
+                    performed[action.id] = await _perform(action, steps[action.id], ledger, on_entry)
+        except Exception:
+            for task in tasks if cancel_on_failure else ():
+                if task is not asyncio.current_task() and not task.cancelling():
+                    task.cancel()
             raise
-        end.set_result(True)
-        return changed
+        finally:
+            ended[action.id].set()
 
-    results = await asyncio.gather(*(one(action) for action in plan), return_exceptions=True)
+    tasks = [asyncio.create_task(run(action)) for action in plan]
+    results = await asyncio.gather(*tasks, return_exceptions=True)
     failures: list[ProvisionError] = []
-    for action, result in zip(plan, results, strict=True):
+    for action, task, result in zip(plan, tasks, results, strict=True):
         if isinstance(result, ProvisionError):
             result.host = result.host or action.host
             failures.append(result)
-        elif isinstance(result, BaseException) and not isinstance(result, _NotReachedError):
+        elif result is not None and not isinstance(result, _NotReachedError) and not task.cancelling():
             raise result
     if failures:
         raise_together(failures, len(plan))
-    return tuple(action for action, result in zip(plan, results, strict=True) if result is True)
+    return tuple(action for action in plan if performed[action.id])
 
 
 async def _perform(action: Action, step: Step, ledger: Ledger, on_entry: EntryCallback) -> bool:
@@ -107,7 +129,7 @@ async def _perform(action: Action, step: Step, ledger: Ledger, on_entry: EntryCa
                 next_step="Run the same command again. `provision diagnose` collects troubleshooting data.",
                 host=action.host,
             )
-    except ProvisionError as error:
+    except Exception as error:
         await on_entry(ledger.write("failed", action=action.id, host=action.host, what=action.what, why=str(error)))
         raise
     await on_entry(ledger.write("done", action=action.id, host=action.host, what=action.what))

@@ -1,5 +1,6 @@
 """Run `provision` in this process against a simulated cloud whose machines are never contacted."""
 
+import contextlib
 import pathlib
 import shlex
 from typing import Any
@@ -7,12 +8,19 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
+from provisioner.actions.cluster import apply, observe
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
-from provisioner.cli import lifecycle, provision
-from provisioner.machines.base import MachineState
+from provisioner.bundle.model import Bundle
+from provisioner.cli import provision
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.execute import self_checking
 from provisioner.machines.cloud.machines import CloudMachines
+from provisioner.phase_titles import CREATE_NETWORK
+from provisioner.plan import Phase
 from provisioner.state import ClusterHome
 from tests.docs.guides import guide
+
+_WITHOUT_SSH = (CREATE_NETWORK, "record", Phase.CREATE_MACHINES)
 
 
 def documented(page: str) -> list[list[str]]:
@@ -30,11 +38,16 @@ class Commands:
         monkeypatch.setenv("KUBECONFIG", str(folder / "kubeconfig"))
         monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "visibility_timeout", 0.0)
         monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "poll_interval", 0.01)
-        monkeypatch.setattr(lifecycle, "apply_cluster", _create_machines)
-        monkeypatch.setattr(lifecycle, "plan_cluster", _nothing)
-        monkeypatch.setattr(lifecycle, "planned_follow_up", _nothing)
-        monkeypatch.setattr(lifecycle, "follow_up", _no_follow_up)
-        monkeypatch.setattr(lifecycle.user_kubeconfigs, "merge_login", lambda _: None)
+        monkeypatch.setattr(observe, "_find_bundle", lambda _: Bundle("1" * 16))
+        monkeypatch.setattr(observe, "_observe_hosts", _nothing)
+        monkeypatch.setattr(apply, "connect_hosts", _nothing)
+        monkeypatch.setattr(apply, "expecting_files", lambda _: contextlib.nullcontext())
+        add = PlanBuilder.add
+
+        def add_without_ssh(builder, action, step, **how):
+            add(builder, action, step if action.id in _WITHOUT_SSH else self_checking(_nothing), **how)
+
+        monkeypatch.setattr(PlanBuilder, "add", add_without_ssh)
 
     def run(self, *words: str) -> Result:
         return CliRunner().invoke(provision, words, catch_exceptions=False)
@@ -73,18 +86,5 @@ class Commands:
         assert pinned >= {host.reached_at for host in spec.hosts}
 
 
-async def _create_machines(run: Any, record: Any) -> tuple[()]:
-    """Do what `apply_cluster` does before it connects: create machines only if one is not running."""
-    run.home.write_record(record)
-    if set(run.provider.observe(run.spec.hosts).values()) != {MachineState.RUNNING}:
-        await run.provider.create(run.spec.hosts, run.progress.line)
-    return ()
-
-
-async def _nothing(*_: Any) -> tuple[()]:
-    return ()
-
-
-async def _no_follow_up(home: ClusterHome, _: Any) -> tuple[DescribedCluster, tuple[()]]:
-    record = home.read_record()
-    return DescribedCluster(describe_record(home, record), record), ()
+async def _nothing(*_: Any, **__: Any) -> None:
+    """Stand in for work on the hosts."""

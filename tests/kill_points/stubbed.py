@@ -26,7 +26,7 @@ from cluster.snapshots.keep import file_name
 from cluster.snapshots.seal import SnapshotLabel, sealed
 from inventory.model import HostSpec
 from provisioner.actions.certs import rotate_ca
-from provisioner.actions.cluster import apply
+from provisioner.actions.cluster import apply, observe
 from provisioner.actions.describe import describe_record
 from provisioner.actions.nodes import change_control_plane
 from provisioner.actions.secrets import rotate_key
@@ -36,18 +36,15 @@ from provisioner.cli import provision
 from provisioner.execution import execute, failpoints
 from provisioner.execution.actions import Action
 from provisioner.execution.execute import EntryCallback, Step
-from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.facts import facts_script
 from provisioner.facts.host_facts import ALL_UNITS
 from provisioner.operations import etcd_members
 from provisioner.operations.etcd_members import Quorum
 from provisioner.operations.membership import Member
-from provisioner.phase_titles import INSTALL_FILES
 from provisioner.phases import connect
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.releases import keep_release
-from provisioner.run import Run
 from provisioner.snapshots.keys import ensure_keys
 from provisioner.state import ClusterHome, ClusterRecord
 from provisioner.transports.base import CommandResult
@@ -157,7 +154,7 @@ class StubbedSite:
             patched.setattr(rotate_key, "are_written", lambda *_: True)
             patched.setattr(etcd_members, "find_quorum", _quorum)
             patched.setattr(apply, "validate_hosts", lambda *_: None)
-            patched.setattr(apply, "_apply", _each_host)
+            patched.setattr(observe, "expect_file_changes", _no_differences)
             for module in (connect, read):
                 patched.setattr(module, "connect", _connect)
             # Anything not stubbed fails to connect, so no packet is sent, not even over loopback.
@@ -205,12 +202,8 @@ async def _pass_gate(*_: object) -> None:
     """Pass a gate immediately."""
 
 
-async def _each_host(run: Run, *_: object) -> None:
-    """Stand in for the phases that create a cluster."""
-    with run.progress.phase("Issue certificates"):
-        issue_certificates(run.spec, run.home.pki, dt.datetime.now(dt.UTC))
-    with run.progress.phase(INSTALL_FILES):
-        await for_each(run.spec.hosts, _pass_gate)
+async def _no_differences(*_: object) -> dict[str, Any]:
+    return {}
 
 
 async def _quorum(*_: object, **__: object) -> tuple[Quorum, FakeTransport]:

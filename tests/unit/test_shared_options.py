@@ -19,7 +19,7 @@ def parse(command: click.Command, *arguments: str) -> dict[str, Any]:
 
 
 def test_only_the_provisioner_has_dry_run_and_nothing_else_is_missing() -> None:
-    assert flags(federation.init) - flags(control_plane.init) == {"--dry-run"}
+    assert flags(federation.init) - flags(control_plane.init) == {"--dry-run", "--plan"}
 
 
 def test_forwarded_options_reach_the_provisioner_unchanged() -> None:

@@ -1,355 +1,369 @@
 """
-`provision cluster`: create a cluster or reconcile it with its desired state. Start reading here.
+The actions that create hosts and bring them to their desired state, for clusters and for a federation's control plane.
 
-`provision federation init` uses the same code, but starts name servers instead of joining nodes.
-
-`observe` reads the current state, `plan.make_plan` computes the changes, and `apply_cluster` applies them in the order
-of `plan.PHASES`. Each phase checks the actual state, so the next run completes a run that was killed at any point.
+Each phase is one action for all hosts. It checks the actual state, so the next run completes a run that was killed.
 """
 
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+import functools
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 
-from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.status_errors import ApiError
-from inventory.model import ClusterSpec, HostSpec, Role
-from provisioner.actions.action_log import admin_client
-from provisioner.actions.describe import describe_record, with_applied_settings
+from inventory.model import ClusterSpec, HostSpec
+from provisioner.actions.action_log import admin_client, save_state
+from provisioner.actions.cluster.cloud import NETWORK, TRYING_FALLBACK, ensure_endpoints, with_fallback_placement
+from provisioner.actions.cluster.observe import build_bundle, observe, with_file_changes
+from provisioner.actions.describe import DescribedCluster, describe_record, with_applied_settings
+from provisioner.actions.hooks import hook_action, run_hook
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
-from provisioner.actions.settings.roll_out import roll_out_settings, with_staged_files
+from provisioner.actions.settings.roll_out import plan_settings, with_staged_files
 from provisioner.background import in_background
 from provisioner.bundle.model import UNBUILT, Bundle
 from provisioner.errors import ProvisionError
-from provisioner.execution.fan_out import failures_in, raise_together
-from provisioner.execution.in_order import in_order
+from provisioner.execution.actions import Action, Change
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.execute import self_checking
+from provisioner.execution.fan_out import raise_together
 from provisioner.execution.ledger import Ledger, read_entries
-from provisioner.execution.logged_phases import LoggedPhases
 from provisioner.facts.host_facts import units_of
 from provisioner.machines.base import MachineState
-from provisioner.phases.addon_files import pending_prunes
-from provisioner.phases.apply_addons import apply_addons, pending_addons
-from provisioner.phases.configure_hosts import (
-    configure_hosts,
-    expect_file_changes,
-    expecting_files,
-    read_recorded,
-    wanted_inputs,
-)
-from provisioner.phases.connect import connect_hosts, locked_hosts
+from provisioner.phase_titles import display_title
+from provisioner.phases.apply_addons import apply_addons
+from provisioner.phases.configure_hosts import configure_hosts, expecting_files, read_recorded, wanted_inputs
+from provisioner.phases.connect import connect_hosts, disconnect, locked_hosts, require_matching_clocks
 from provisioner.phases.gather_facts import gather_facts
-from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates, pending_certificates
+from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.phases.join_nodes import (
     delete_replaced_nodes,
     label_nodes,
-    missing_labels,
-    not_ready,
-    require_bird,
     start_node_services,
     start_runtime,
     wait_nodes_ready,
 )
-from provisioner.phases.operator_files import keep_operator_files, pending_operator_files, skipped_addons
-from provisioner.phases.push_bundle import architectures_of, push_bundle, share_bundle
-from provisioner.phases.served_certificates import record_served_certificates
-from provisioner.phases.settings.images import pending_images
-from provisioner.phases.settings.own_ca import check_own_ca, install_own_ca
-from provisioner.phases.settings.variables import report_missing_hardening
+from provisioner.phases.operator_files import keep_operator_files
+from provisioner.phases.push_bundle import push_bundle, share_bundle
+from provisioner.phases.settings.own_ca import install_own_ca
 from provisioner.phases.ship_logs import require_log_shipper
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
-from provisioner.phases.start_monitoring import monitoring_differs, require_prometheus, start_monitoring
+from provisioner.phases.start_monitoring import monitoring_differs, start_monitoring
 from provisioner.phases.start_name_servers import start_name_servers
-from provisioner.phases.validate_hosts import unfit_hosts, validate_hosts
-from provisioner.phases.zone_keys import keep_zone_keys, pending_zone_keys
-from provisioner.plan import PHASES, Change, Observed, Phase, hosts_of, make_plan, needing_files, needing_release
+from provisioner.phases.validate_hosts import validate_hosts
+from provisioner.phases.zone_keys import keep_zone_keys
+from provisioner.plan import PHASES, Observed, Phase, hosts_of, make_plan, needing_files, needing_release
 from provisioner.preflight.results import errors_of, warnings_of
 from provisioner.preflight.run import preflight
-from provisioner.releases import bundle_of, keep_release
+from provisioner.releases import keep_release
 from provisioner.report.runs import open_runs, runs_in
 from provisioner.run import Run
 from provisioner.state import ClusterRecord
 
+BUILD = "Build the bundle"
 
-async def plan_cluster(run: Run) -> tuple[Change, ...]:
-    """Return the changes that `apply_cluster` would make. Changes nothing and builds nothing."""
-    with with_staged_files(run) as staged:
-        return await _plan(staged)
+RunFactory = Callable[[DescribedCluster], Run]
 
 
-async def _plan(run: Run) -> tuple[Change, ...]:
-    observed, bundle = await observe(run, dry=True)
-    validate_hosts(run.spec, run.facts, run.skipped_checks)
-    await require_log_shipper(run, observed.release)
-    # Hosts that already have files can be diffed, if all inputs of the files are known.
-    complete = hosts_with_certificates(run.spec, run.home.pki, utc_now())
-    unready = needing_files(run.spec, observed)
-    if requested := [host for host in unready if observed.of(host).files_hash and host.name in complete]:
-        with run.progress.phase("Compare files"):
-            observed = dataclasses.replace(
-                observed, file_changes=await expect_file_changes(run, bundle.digest, requested)
-            )
-    plan = make_plan(run.spec, observed)
-    return (Change("Build the bundle", "build the installed release"), *plan) if bundle is UNBUILT else plan
-
-
-async def apply_cluster(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
-    """Apply the pending changes and return them. The caller holds the cluster lock."""
-    observed, bundle = await observe(run)
-    changes = make_plan(run.spec, observed)
-    ledger = Ledger(run.home.ledger, "converge")
-    if changes:
-        # Check existing hosts before writing anything. New machines are checked once they are reachable.
-        validate_hosts(run.spec, run.facts, run.skipped_checks)
-        await require_log_shipper(run, observed.release)
-        known = run.home.read_record()
-        previous = describe_record(run.home, known) if known and known.quorum_formed else None
-        if previous is None:
-            run.home.write_record(record)
-        with ledger.running(f"converge {run.spec.name}"):
-            logged = dataclasses.replace(run, progress=LoggedPhases(run.progress, ledger))
-            if previous is not None:
-                await roll_out_settings(logged, previous)
-                keep_operator_files(run.operator_files, run.home.files)
-                run.home.write_record(record)
-                observed = dataclasses.replace(observed, recorded=read_recorded(run.home))
-            await _apply(logged, observed, bundle, previous)
-    elif ledger.verb in open_runs(runs_in(read_entries(ledger.path))):
-        with ledger.running(f"confirm that {run.spec.name} is up to date"):
-            pass  # the interrupted run's work has since completed on its own
-    if not changes and record != run.home.read_record():
-        run.home.write_record(record)  # some fields, such as `components`, take effect only in a later command
-    await asyncio.to_thread(keep_release, run.home, bundle)
-    await write_kubeconfig(run)
-    return changes
+async def apply_cluster(run: Run, record: ClusterRecord) -> None:
+    """Reconcile the hosts, as part of another command. The caller holds the cluster lock."""
+    async with converging(run, record) as work:
+        await work.plan_phases()
+        await work.execute()
+        await work.record_result()
 
 
 async def install_hosts(run: Run) -> None:
     """Create the machines and install the release and the files, but start no service. The caller holds the lock."""
-    observed, bundle = await observe(run)
-    ledger = Ledger(run.home.ledger, "converge")
-    with ledger.running(f"install {run.spec.name}"):
-        logged = dataclasses.replace(run, progress=LoggedPhases(run.progress, ledger))
-        await _apply(logged, observed, bundle, None, last=Phase.CONFIGURE_HOSTS)
+    record = run.home.read_record()
+    assert record is not None  # noqa: S101 - the caller has stored it
+    async with converging(run, record) as work:
+        work.plan_build()
+        work.plan_machines()
+        work.plan_installation([Phase.PUSH_BUNDLE, Phase.CONFIGURE_HOSTS])
+        await work.execute("install")
 
 
-async def ensure_machines(run: Run, record: ClusterRecord) -> None:
-    """Create or start the machines ahead of `apply_cluster`, for a hook that prepares them."""
-    machines = await asyncio.to_thread(run.provider.observe, run.spec.hosts)
-    if any(state is not MachineState.RUNNING for state in machines.values()):
-        check_own_ca(run)
-        run.home.write_record(with_applied_settings(run.home, record))
-        with run.progress.phase(Phase.CREATE_MACHINES):
-            await _create_machines(run)
-
-
-async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
+@contextlib.asynccontextmanager
+async def converging(
+    run: Run,
+    record: ClusterRecord,
+    new_run: RunFactory | None = None,
+    *,
+    network: Sequence[Change] = (),
+    dry: bool = False,
+    compare_files: bool = False,
+) -> AsyncIterator["Convergence"]:
     """
-    Observe the operator's machine, the reachable hosts and the API, and determine the release to run.
+    Observe the cluster, and yield the means to plan and apply its changes.
 
-    A `dry` run first prints which hosts it contacts, and builds nothing.
+    Args:
+        new_run: Creates the run after a cloud has assigned other addresses. Without it, they must not change.
+        network: The pending changes of the cloud network.
+        dry: Whether this is a dry run.
+        compare_files: Whether the plan names each file that changes, which takes an Ansible run.
     """
-    check_own_ca(run)
-    machines = await asyncio.to_thread(run.provider.observe, run.spec.hosts)
-    running = [host for host in run.spec.hosts if machines[host.name] is MachineState.RUNNING]
-    if dry:
-        run.progress.line(_dry_run_notice(run, running))
-    for warning in skipped_addons(run.spec) if run.operator_files is not None else ():
-        run.progress.line(warning)
-    with run.progress.phase("Inspect the current state"):
-        async with asyncio.TaskGroup() as tasks:
-            finding = tasks.create_task(asyncio.to_thread(_find_bundle, run))
-            tasks.create_task(_observe_hosts(run, running))
-        bundle = finding.result()
-        if bundle is None:  # build only now, so that host errors are reported before a build that takes minutes
-            bundle = UNBUILT if dry else await in_background(partial(_build_bundle, run))
-        require_prometheus(run, bundle.digest)
-        require_bird(run, bundle.digest)
-        report_missing_hardening(run, bundle.digest)
-        now = utc_now()
-        observed = Observed(
-            release=bundle.digest,
-            machines=machines,
-            facts=dict(run.facts),
-            certificates=[
-                *pending_certificates(run.spec, run.home.pki, now),
-                *pending_zone_keys(run.zone_keys, run.home.pki),
-                *pending_operator_files(run.operator_files, run.home.files),
-            ],
-            wanted_inputs=wanted_inputs(run, bundle.digest),
-            recorded=read_recorded(run.home),
-            api=[*await _observe_api(run), *_pending_prunes(run)],
-            images=await pending_images(run),
-        )
-    return observed, bundle
+    with with_staged_files(run) as staged:
+        observed, bundle = await observe(staged, dry=dry, may_be_cut_off=bool(network))
+        if compare_files:
+            observed = await with_file_changes(staged, observed)
+        async with contextlib.AsyncExitStack() as held:
+            yield Convergence(run, record, new_run, observed, bundle, network, staged.staged_files, held)
 
 
-def _pending_prunes(run: Run) -> list[str]:
-    known = run.home.read_record()
-    if known is None or not known.quorum_formed:
-        return []
-    return pending_prunes(describe_record(run.home, known), run.spec, run.home.files, run.operator_files)
+@dataclasses.dataclass
+class Convergence:
+    """Contributes the hosts' actions to `builder`, and holds what their steps share."""
 
+    run: Run
+    record: ClusterRecord
+    """The desired record. It and `run` are replaced when a cloud assigns addresses."""
+    new_run: RunFactory | None
+    observed: Observed
+    bundle: Bundle
+    network: Sequence[Change]
+    staged_files: Path | None
+    held: contextlib.AsyncExitStack
+    """The hosts' locks and the Ansible process that is started in advance."""
 
-def _dry_run_notice(run: Run, running: Sequence[HostSpec]) -> str:
-    if not running:
-        return "dry run: no host exists yet, so none is contacted and nothing is changed"
-    listed = ", ".join(f"{host.name} ({host.ssh.user}@{host.reached_at})" for host in running)
-    return f"dry run: inspecting these hosts over SSH without changing them: {listed}"
+    def __post_init__(self) -> None:
+        run = self.run
+        self._ledger = Ledger(run.home.ledger, "converge")
+        self.builder = PlanBuilder(run.spec.name, self._ledger, run.progress)
+        running = [name for name, state in self.observed.machines.items() if state is MachineState.RUNNING]
+        self._uninspected = [name for name in running if name not in run.facts]
+        """The hosts that are unreachable until the network is changed."""
+        self._changes = [
+            *(change for change in make_plan(run.spec, self.observed) if change.host not in self._uninspected),
+            *(
+                Change(Phase.CHECK_HOSTS, "inspect the host and repair what differs", name)
+                for name in self._uninspected
+            ),
+        ]
+        self._previous = self._running_cluster()
+        self._before_hook = hook_action(run.spec, "before_provision")
+        self._locked: set[str] = set()
+        self.has_changes = bool(self._changes or self.network)
+        self._checks_first = not self._before_hook and all(host.name in run.facts for host in run.spec.hosts)
+        """Whether all checks can precede the plan. A hook may be what makes the hosts pass."""
 
+    async def check(self) -> None:
+        """Run the checks that need only facts, on the hosts that exist. Raises ProvisionError."""
+        if not self._before_hook:
+            validate_hosts(self.run.spec, self.run.facts, self.run.skipped_checks)
+            await require_log_shipper(self.run, self.observed.release)
+        await require_matching_clocks(self.run, self._connected())
 
-def _find_bundle(run: Run) -> Bundle | None:
-    """Return the cluster's release. For a new cluster, return the requested release, or else the installed one."""
-    return bundle_of(run.home, run.progress.line, run.spec.components, initial_release=run.initial_release, build=False)
+    def plan_build(self) -> None:
+        if self.bundle is UNBUILT:
+            self._add(BUILD, self._build, effects=[Change(BUILD, "build the installed release")])
 
+    async def plan_phases(self, *, hook: bool = False) -> None:
+        """Add the actions up to the last phase, and with `hook` the before_provision hook. Raises ProvisionError."""
+        self._before_hook = self._before_hook if hook else None
+        if not self.has_changes:
+            self.plan_hook(self._before_hook)
+            return
+        self.plan_build()
+        if self.network:
+            effects = tuple(self.network)
+            self.builder.add(
+                Action(NETWORK, display_title(NETWORK), effects=effects), self_checking(self._make_network)
+            )
+        if self._uninspected:
+            self.builder.add(Action("connect", "connect to the hosts"), self_checking(self._connect_running))
+        if self._before_hook:
+            self._plan_creation()
+            self.builder.add(Action("lock", "lock the hosts and check their clocks"), self_checking(self._lock))
+            self.plan_hook(self._before_hook)
+            self._add(Phase.CHECK_HOSTS, self._check_hosts)
+        if self._previous:
+            await plan_settings(self.builder, self._settings_change, self._uninspected)
+        self.builder.add(Action("record", "store the inventory and its files"), self_checking(self._store))
+        if self._before_hook:
+            self._add(Phase.ISSUE_CERTIFICATES, self._issue_certificates)
+        else:
+            self.plan_machines()
+        self.plan_installation(list(PHASES))
 
-def _build_bundle(run: Run) -> Bundle:
-    architectures = architectures_of(run, run.spec.hosts)
-    return bundle_of(
-        run.home,
-        run.progress.line,
-        run.spec.components,
-        initial_release=run.initial_release,
-        architectures=architectures,
-    )
+    def plan_hook(self, action: Action | None) -> None:
+        async def run_everywhere(hook: str) -> None:
+            await run_hook(self.run, hook, self.run.spec.hosts)
 
+        if action:
+            self.builder.add(action, self_checking(partial(run_everywhere, action.id.partition("/")[2])))
 
-async def _observe_hosts(run: Run, hosts: Sequence[HostSpec]) -> None:
-    """Gather facts. If a host is unreachable, the error also lists the problems of the other hosts."""
-    failures: list[ProvisionError] = []
-    try:
-        await connect_hosts(run, hosts, booting=not run.facts and run.spec.provider.makes_machines)
-    except ProvisionError as error:
-        failures = failures_in(error)
-    await gather_facts(run, [host for host in hosts if host.name in run.transports])
-    for host in run.spec.hosts:
-        if host.name not in run.facts:
-            record_served_certificates(
-                run.home.pki, host.name, {}
-            )  # a re-created machine uses the certificates it is sent
-    if failures:
-        raise_together([*failures, *unfit_hosts(run.spec, run.facts, run.skipped_checks)], len(hosts))
+    def plan_machines(self) -> None:
+        """Add the actions that create and check the machines, and that issue their certificates."""
+        earlier = self.builder.last
+        self._plan_creation()
+        if not self._checks_first:
+            self._add(Phase.CHECK_HOSTS, self._check_hosts)
+        # Certificates are dated by this machine's clock, which local machines share.
+        is_local = self.run.spec.provider.is_local
+        self._add(Phase.ISSUE_CERTIFICATES, self._issue_certificates, after=earlier if is_local else None)
 
-
-async def _observe_api(run: Run) -> list[str]:
-    """Return the changes pending in the API. If the API is not up yet, all of them are pending."""
-    nothing_yet = [f"create the {run.spec.kind}'s built-in objects"]
-    if run.spec.with_role(Role.NODE):
-        nothing_yet.append("wait until every Node is Ready")
-    if not run.home.kubeconfig.exists():
-        return nothing_yet
-    try:
-        async with asyncio.timeout(5), admin_client(run) as client:
-            pending = await pending_addons(client, run.spec)
-            if run.spec.federation:
-                return pending
-            pending += await missing_labels(client, run.spec)
-            nodes = await client.list(resources.NODES)
-            pending += [f"wait until Node {name} is Ready" for name in not_ready(run.spec, nodes["items"])]
-            return pending
-    except (ApiError, TimeoutError, OSError):
-        return nothing_yet
-
-
-async def _apply(
-    run: Run, observed: Observed, bundle: Bundle, previous: ClusterSpec | None, last: Phase | None = None
-) -> None:
-    phases = list(PHASES)[: list(PHASES).index(last) + 1] if last else list(PHASES)
-    async with (
-        expecting_files(run) if needing_files(run.spec, observed) else contextlib.nullcontext(),
-        contextlib.AsyncExitStack() as locks,
-    ):
-        work = _Applying(run, observed, bundle, locks).phases(previous)
-
-        async def do(phase: Phase) -> None:
-            if not PHASES[phase].roles or hosts_of(phase, run.spec):
-                await work[phase]()
-
-        await in_order({phase: PHASES[phase].after for phase in phases}, do)
-
-
-class _Applying:
-    """Implements each phase. Phases with nothing to do are not shown."""
-
-    def __init__(self, run: Run, observed: Observed, bundle: Bundle, locks: contextlib.AsyncExitStack) -> None:
-        self._run = run
-        self._observed = observed
-        self._bundle = bundle
-        self._locks = locks
-
-    def phases(self, previous: ClusterSpec | None = None) -> Mapping[Phase, Callable[[], Awaitable[None]]]:
-        return {
-            Phase.CREATE_MACHINES: self._create_machines,
-            Phase.ISSUE_CERTIFICATES: self._issue_certificates,
-            Phase.CHECK_HOSTS: self._check_hosts,
-            Phase.PUSH_BUNDLE: self._push_bundle,
-            Phase.CONFIGURE_HOSTS: self._configure_hosts,
-            Phase.START_RUNTIME: partial(self._run_phase, Phase.START_RUNTIME, start_runtime),
-            Phase.START_ETCD: partial(self._run_phase, Phase.START_ETCD, start_etcd),
-            Phase.START_CONTROL_PLANE: partial(self._run_phase, Phase.START_CONTROL_PLANE, start_control_plane),
-            Phase.JOIN_NODES: partial(self._run_phase, Phase.JOIN_NODES, partial(_join_nodes, previous=previous)),
-            Phase.START_NAME_SERVERS: partial(self._run_phase, Phase.START_NAME_SERVERS, start_name_servers),
-            Phase.APPLY_ADDONS: partial(self._run_phase, Phase.APPLY_ADDONS, _apply_addons),
-            Phase.START_MONITORING: self._start_monitoring,
+    def plan_installation(self, phases: Sequence[Phase]) -> None:
+        work: Mapping[Phase, Callable[[], Awaitable[object]]] = {
+            Phase.PUSH_BUNDLE: lambda: push_bundle(self.run, self.bundle, self._needing_release()),
+            Phase.CONFIGURE_HOSTS: lambda: configure_hosts(self.run, self.bundle.digest, self._needing_files),
+            Phase.START_RUNTIME: lambda: start_runtime(self.run),
+            Phase.START_ETCD: lambda: start_etcd(self.run),
+            Phase.START_CONTROL_PLANE: lambda: start_control_plane(self.run),
+            Phase.JOIN_NODES: lambda: _join_nodes(self.run, self._previous),
+            Phase.APPLY_ADDONS: lambda: _apply_addons(self.run),
+            Phase.START_NAME_SERVERS: lambda: start_name_servers(self.run),
+            Phase.START_MONITORING: lambda: start_monitoring(self.run),
         }
+        is_needed: Mapping[Phase, Callable[[], object]] = {
+            Phase.PUSH_BUNDLE: self._needing_release,
+            Phase.CONFIGURE_HOSTS: lambda: self._needing_files,
+            Phase.START_MONITORING: lambda: monitoring_differs(self.run),
+        }
+        earlier, ends = self.builder.last, dict[Phase, Sequence[str]]()
+        for phase in phases:
+            after = [*dict.fromkeys(end for need in PHASES[phase].after for end in ends[need])] or earlier
+            if PHASES[phase].roles and not hosts_of(phase, self.run.spec):
+                ends[phase] = after
+            else:
+                self._add(phase, work[phase], is_needed.get(phase, lambda: True), after=after)
+                ends[phase] = [phase]
 
-    async def _run_phase(self, phase: Phase, action: Callable[[Run], Awaitable[None]]) -> None:
-        with self._run.progress.phase(phase):
-            await action(self._run)
+    async def execute(self, verb: str = "converge") -> None:
+        """Lock and check the hosts that exist, then run the plan."""
+        name = self.run.spec.name
+        if len(self.builder.plan):
+            if self.has_changes and self._checks_first:
+                with self.run.progress.phase(Phase.CHECK_HOSTS):
+                    await self._check_hosts()
+            await self._lock()
+            await self.builder.execute(f"{verb} {name}", save_state(self.run.home))
+        elif self._ledger.verb in open_runs(runs_in(read_entries(self._ledger.path))):
+            with self._ledger.running(f"confirm that {name} is up to date"):
+                pass  # the interrupted run's work has since completed on its own
+
+    async def record_result(self) -> None:
+        """Store the release and the kubeconfig of the running cluster."""
+        home = self.run.home
+        if not self.has_changes and self.record != home.read_record():
+            home.write_record(self.record)  # some fields, such as `components`, take effect only in a later command
+        await asyncio.to_thread(keep_release, home, self.bundle)
+        await write_kubeconfig(self.run)
+
+    async def let_go(self) -> None:
+        """Unlock and disconnect the hosts, for actions that have runs of their own."""
+        await self.held.aclose()
+        await disconnect(self.run)
+
+    def _add(
+        self,
+        phase: str,
+        do: Callable[[], Awaitable[object]],
+        is_needed: Callable[[], object] = lambda: True,
+        *,
+        after: Sequence[str] | None = None,
+        effects: Sequence[Change] = (),
+    ) -> None:
+        listed = (*effects, *(change for change in self._changes if change.phase == phase))
+        action = Action(phase, display_title(phase), effects=listed)
+        self.builder.add(action, self_checking(do, is_needed), phase=phase, after=after)
+
+    def _plan_creation(self) -> None:
+        earlier = self.builder.last
+        if self.network or self._lacks_machines():
+            self._add(Phase.CREATE_MACHINES, self._create_machines, self._lacks_machines)
+        if self.run.provider.shared_releases and self._needing_release():
+            step = self_checking(lambda: share_bundle(self.run, self.bundle))
+            self.builder.add(Action("share-release", "unpack the release for local machines"), step, after=earlier)
+
+    def _lacks_machines(self) -> bool:
+        return any(state is not MachineState.RUNNING for state in self.observed.machines.values())
+
+    def _running_cluster(self) -> ClusterSpec | None:
+        known = self.run.home.read_record()
+        return describe_record(self.run.home, known) if known and known.quorum_formed else None
+
+    def _settings_change(self) -> tuple[Run, ClusterSpec]:
+        return dataclasses.replace(self.run, staged_files=self.staged_files), self._previous or self.run.spec
+
+    def _connected(self) -> list[HostSpec]:
+        return [host for host in self.run.spec.hosts if host.name in self.run.transports]
+
+    def _needing_release(self) -> list[HostSpec]:
+        return needing_release(self.run.spec, Observed(release=self.bundle.digest, facts=self.run.facts))
+
+    @functools.cached_property
+    def _needing_files(self) -> list[HostSpec]:
+        """Read it only once the hosts have the release and their certificates are issued."""
+        run, release = self.run, self.bundle.digest
+        inputs, recorded = wanted_inputs(run, release), read_recorded(run.home)
+        observed = Observed(release=release, facts=run.facts, wanted_inputs=inputs, recorded=recorded)
+        return needing_files(run.spec, observed)
+
+    async def _build(self) -> None:
+        self.bundle = await in_background(partial(build_bundle, self.run))
+
+    async def _make_network(self) -> None:
+        await self._use_endpoints(DescribedCluster(self.run.spec, self.record))
+        self._previous = self._running_cluster()
+
+    async def _use_endpoints(self, cluster: DescribedCluster) -> None:
+        assert self.new_run is not None  # noqa: S101 - required for changes of addresses
+        run, (_, record) = self.run, await ensure_endpoints(self.run.home, cluster, self.run.progress)
+        moved = await asyncio.to_thread(self.new_run, DescribedCluster(describe_record(run.home, record), record))
+        self.run, self.record = dataclasses.replace(moved, transports=run.transports, facts=run.facts), record
+        machines = await asyncio.to_thread(moved.provider.observe, moved.spec.hosts)
+        self.observed = dataclasses.replace(self.observed, machines=machines)
+
+    async def _connect_running(self) -> None:
+        hosts = [host for host in self.run.spec.hosts if host.name in self._uninspected]
+        await connect_hosts(self.run, hosts, booting=True)
+        await gather_facts(self.run, hosts)
+        await self._lock()
 
     async def _create_machines(self) -> None:
-        run, machines = self._run, self._observed.machines
-        async with asyncio.TaskGroup() as tasks:
-            if needing_release(run.spec, self._observed):
-                tasks.create_task(share_bundle(run, self._bundle))
-            if any(machines[host.name] is not MachineState.RUNNING for host in run.spec.hosts):
-                tasks.create_task(self._run_phase(Phase.CREATE_MACHINES, _create_machines))
+        home = self.run.home
+        home.write_record(with_applied_settings(home, self.record))
+        while True:
+            try:
+                await self.run.provider.create(self.run.spec.hosts, self.run.progress.line)
+                break
+            except (ProvisionError, ExceptionGroup) as failure:
+                cluster = DescribedCluster(self.run.spec, self.record)
+                if self.new_run is None or (fallback := with_fallback_placement(home, cluster, failure)) is None:
+                    raise
+            self.run.progress.line(TRYING_FALLBACK)
+            await self._use_endpoints(fallback)
+        await connect_hosts(self.run, self.run.spec.hosts, booting=True)
 
-    async def _issue_certificates(self) -> None:
-        run = self._run
-        with run.progress.phase(Phase.ISSUE_CERTIFICATES):
-            install_own_ca(run)
-            await asyncio.to_thread(issue_certificates, run.spec, run.home.pki, utc_now())
-            keep_zone_keys(run.zone_keys, run.home.pki)
-            keep_operator_files(run.operator_files, run.home.files)
-            write_for(run, run.spec.api_endpoint)
+    async def _lock(self) -> None:
+        """Lock the connected hosts for the rest of the phases, which also checks their owner and their clocks."""
+        if hosts := [host for host in self._connected() if host.name not in self._locked]:
+            await self.held.enter_async_context(locked_hosts(self.run, hosts))
+            self._locked |= {host.name for host in hosts}
 
     async def _check_hosts(self) -> None:
-        """Lock the hosts for the rest of the run, then check them."""
-        await self._locks.enter_async_context(locked_hosts(self._run))
-        with self._run.progress.phase(Phase.CHECK_HOSTS):
-            await gather_facts(self._run, [h for h in self._run.spec.hosts if h.name not in self._run.facts])
-            await check_hosts(self._run)
+        run = self.run
+        await self._lock()
+        await gather_facts(run, [host for host in run.spec.hosts if self._before_hook or host.name not in run.facts])
+        await check_hosts(run)
+        await require_log_shipper(run, self.bundle.digest)
 
-    def _refreshed_state(self) -> Observed:
-        """Return the observed state, updated with the facts of new hosts and the newly issued certificates."""
-        run, release = self._run, self._observed.release
-        return dataclasses.replace(
-            self._observed, facts=dict(run.facts), wanted_inputs=wanted_inputs(run, release), file_changes={}
-        )
+    async def _store(self) -> None:
+        self.run.home.write_record(self.record)
+        keep_operator_files(self.run.operator_files, self.run.home.files)
+        if needing_files(self.run.spec, dataclasses.replace(self.observed, recorded=read_recorded(self.run.home))):
+            await self.held.enter_async_context(expecting_files(self.run))
 
-    async def _push_bundle(self) -> None:
-        if incomplete := needing_release(self._run.spec, self._refreshed_state()):
-            with self._run.progress.phase(Phase.PUSH_BUNDLE):
-                await push_bundle(self._run, self._bundle, incomplete)
-
-    async def _configure_hosts(self) -> None:
-        if unready := needing_files(self._run.spec, self._refreshed_state()):
-            with self._run.progress.phase(Phase.CONFIGURE_HOSTS):
-                await configure_hosts(self._run, self._bundle.digest, unready)
-
-    async def _start_monitoring(self) -> None:
-        if monitoring_differs(self._run):
-            await self._run_phase(Phase.START_MONITORING, start_monitoring)
-
-
-async def _create_machines(run: Run) -> None:
-    await run.provider.create(run.spec.hosts, run.progress.line)
-    await connect_hosts(run, run.spec.hosts, booting=True)
+    async def _issue_certificates(self) -> None:
+        run = self.run
+        install_own_ca(run)
+        await asyncio.to_thread(issue_certificates, run.spec, run.home.pki, utc_now())
+        keep_zone_keys(run.zone_keys, run.home.pki)
+        write_for(run, run.spec.api_endpoint)
 
 
 async def check_hosts(run: Run) -> None:

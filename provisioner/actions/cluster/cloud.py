@@ -11,13 +11,13 @@ from inventory.sources.cloud import FIRST_HOST, ZONE_LABEL, CloudSettings, home_
 from inventory.sources.placement import with_next_placement, with_preferred_placement
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider, with_applied_settings
 from provisioner.errors import ProvisionError
+from provisioner.execution.actions import Change
 from provisioner.journal import Journal
 from provisioner.machines.cloud.driver import CapacityError, ExistingResource
 from provisioner.machines.cloud.host_identities import move_pins
 from provisioner.machines.cloud.machines import CloudMachines, admin_access_message
 from provisioner.machines.cloud.options import admin_networks
 from provisioner.phase_titles import CREATE_NETWORK
-from provisioner.plan import Change
 from provisioner.progress import Progress
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
@@ -30,7 +30,9 @@ async def planned_network(run: Run, record: ClusterRecord) -> tuple[Change, ...]
     """Return the network changes that `ensure_endpoints` would make. Changes nothing."""
     if not isinstance(run.provider, CloudMachines) or record.cloud is None:
         return ()
-    pending, _ = await asyncio.to_thread(_inspect, run.provider, run.spec, record.cloud)
+    pending, existing = await asyncio.to_thread(_inspect, run.provider, run.spec, record.cloud)
+    if not pending and _with_endpoints(record.cloud, run.spec, existing) != record.cloud:
+        pending = ["record the addresses of the endpoints"]
     return tuple(Change(NETWORK, description) for description in pending)
 
 
@@ -96,19 +98,23 @@ async def record_with_endpoints(home: ClusterHome, record: ClusterRecord, progre
         with progress.phase(NETWORK):
             existing = await machines.make_network(spec.hosts, progress.line)
             await asyncio.to_thread(machines.admit, admin_networks(record.cloud.admin_cidrs), progress.line)
-    addresses = {
-        host.name: existing[f"address/{host.name}"] for host in spec.masters if f"address/{host.name}" in existing
-    }
+    settings = _with_endpoints(record.cloud, spec, existing)
     for name, old in record.cloud.addresses.items():
-        if name in addresses and addresses[name].address != old:  # someone released the old one
-            move_pins(home, old, addresses[name].address)
-    settings = dataclasses.replace(
-        record.cloud,
+        if settings.addresses.get(name, old) != old:  # someone released the old one
+            move_pins(home, old, settings.addresses[name])
+    return dataclasses.replace(record, cloud=settings)
+
+
+def _with_endpoints(
+    settings: CloudSettings, spec: ClusterSpec, existing: Mapping[str, ExistingResource]
+) -> CloudSettings:
+    keys = {host.name: f"address/{host.name}" for host in spec.masters}
+    return dataclasses.replace(
+        settings,
         load_balancer=existing["load-balancer"].address if "load-balancer" in existing else "",
-        addresses={name: resource.address for name, resource in addresses.items()},
+        addresses={name: existing[key].address for name, key in keys.items() if key in existing},
         is_prepared=True,
     )
-    return dataclasses.replace(record, cloud=settings)
 
 
 def with_fallback_placement(
@@ -124,7 +130,7 @@ def with_fallback_placement(
     if (fallback := next_placement_record(cluster, failure)) is None:
         return None
     record, is_full = fallback
-    home.write_record(record)
+    home.write_record(with_applied_settings(home, record))
     return None if is_full else DescribedCluster(describe_record(home, record), record)
 
 

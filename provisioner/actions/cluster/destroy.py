@@ -74,9 +74,10 @@ def _partly_installed_hosts(run: Run) -> list[HostSpec]:
 
 def _uncleaned_hosts_error(run: Run, unreachable: Sequence[ProvisionError]) -> ProvisionError:
     names = ", ".join(error.host for error in unreachable)
+    total = len(run.spec.hosts) + len(_partly_installed_hosts(run))
+    others = "The other hosts are clean. " if len(unreachable) < total else ""
     return HostUnreachableError(
-        f"{len(unreachable)} of {len(run.spec.hosts)} hosts were not cleaned",
+        f"{len(unreachable)} of {total} hosts were not cleaned" if total > 1 else "the host was not cleaned",
         why="; ".join(f"{error.host}: {error.what}: {error.why}" for error in unreachable),
-        next_step=f"The other hosts are clean. Restore {names} and run again, or add --forget-unreachable "
-        f"to skip them.",
+        next_step=f"{others}Restore {names} and run again, or add --forget-unreachable to skip them.",
     )

@@ -3,9 +3,11 @@
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from functools import partial
 
 from cluster.api import resources
+from cluster.machinery.status_errors import ApiError
 from inventory.pools.model import MemberState, NodePool, NodePools, PoolMember
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_placement
@@ -13,10 +15,12 @@ from provisioner.actions.describe import DescribedCluster, describe_record, host
 from provisioner.actions.nodes.add import add_nodes
 from provisioner.actions.nodes.plan import plan_removal
 from provisioner.actions.nodes.remove import remove_nodes
-from provisioner.actions.pools.plan import PHASE, plan_pool
+from provisioner.actions.pools.plan import forget_action, join_action, leave_action, pool_action
 from provisioner.actions.settings.roll_out import api_is_ready, roll_out_settings
 from provisioner.errors import ProvisionError
-from provisioner.execution.actions import ActionPlan
+from provisioner.execution.actions import Action
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.execute import Step, self_checking
 from provisioner.machines.base import MachineState
 from provisioner.operations.node_taints import taint_actions, taint_steps
 from provisioner.operations.node_traffic import return_to_service
@@ -25,14 +29,12 @@ from provisioner.phases.connect import connect_reachable_hosts, disconnect
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.health_gate import wait_serving
 from provisioner.phases.join_nodes import label_nodes, not_ready
-from provisioner.plan import Change
-from provisioner.pools.record import recorded_context, with_pools, without_hosts
+from provisioner.pools.record import recorded_context, unfinished_pools, with_pools, without_hosts
 from provisioner.pools.steps import (
     Join,
     Leave,
-    PoolContext,
     abandoned,
-    next_step,
+    after_steps,
     remaining_steps,
     with_members,
 )
@@ -40,6 +42,10 @@ from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
 
 DRAIN_TIMEOUT = 300.0  # seconds
+API_TIMEOUT = 30.0  # seconds that `provision cluster` waits for the API while it plans
+
+Claims = Mapping[str, Sequence[str]]
+"""Member name -> the claims whose data would be lost with it."""
 
 
 def _report_billing(run: Run, members: Sequence[PoolMember]) -> None:
@@ -51,42 +57,100 @@ def _report_billing(run: Run, members: Sequence[PoolMember]) -> None:
 
 
 class PoolUpdater:
-    """Brings pools to their desired state. The caller holds the cluster lock."""
+    """Plans the actions that bring pools to their desired state. Their steps work on the stored record."""
 
     def __init__(
         self,
         home: ClusterHome,
-        record: ClusterRecord,
         new_run: Callable[[DescribedCluster], Run],
         *,
         drain_timeout: float = DRAIN_TIMEOUT,
         delete_volumes: bool = False,
     ) -> None:
-        """
-        Args:
-            record: The record with the desired pools. It is stored with the first change.
-            new_run: Creates a run. Each step needs its own, because the hosts change.
-        """
-        self._home, self._record, self._new_run = home, record, new_run
+        """`new_run` creates a run. Each step needs its own, because the hosts change."""
+        self._home, self._new_run = home, new_run
         self._drain_timeout, self._delete_volumes = drain_timeout, delete_volumes
         self.added: list[str] = []
         self.removed: list[str] = []
 
     @property
-    def cluster(self) -> DescribedCluster:
-        return DescribedCluster(describe_record(self._home, self._record), self._record)
+    def record(self) -> ClusterRecord:
+        record = self._home.read_record()
+        assert record is not None  # noqa: S101 - it is stored before any member is created
+        return record
 
-    async def plan(self, before: NodePool | None, pool: NodePool) -> ActionPlan:
-        """Return the plan without changing anything. Raises ProvisionError if it would delete data without consent."""
-        steps = list(remaining_steps(self._record.pools, pool, await self._observe(pool)))
-        leaving = [step.member.name for step in steps if isinstance(step, Leave)]
-        return plan_pool(self._home.name, before, pool, steps, await self._claims_to_delete(pool.name, leaving))
+    async def plan_pool(self, builder: PlanBuilder, wanted: ClusterRecord, pool: NodePool) -> None:
+        """Add the actions for one pool of `wanted`. Raises ProvisionError if they would delete data without consent."""
+        if wanted != self.record:
+            action = pool_action(self.record.pools.pool(pool.name), pool)
+            builder.add(action, self_checking(partial(self._update, wanted, pool)))
+        lost = await self._find_lost(wanted, wanted.pools.members_of(pool.name))
+        async for action, step in self._steps(wanted, [pool], partial(self._find_data, wanted), lost):
+            builder.add(action, step)
 
-    async def update(self, before: ClusterRecord, pool: NodePool) -> None:
-        """Store the desired pool, apply its labels and taints to the members, and take the remaining steps."""
-        async with self._running() as run:
-            previous = describe_record(self._home, before)
-            members = hosts_named(run.spec, [member.name for member in self._record.pools.members_of(pool.name)])
+    async def remaining_steps(self, wanted: ClusterRecord) -> list[tuple[Action, Step]]:
+        """Like `plan_pool`, for all pools. They follow the phases of `provision cluster`, which repair lost members."""
+
+        async def find_data_if_possible(members: Sequence[PoolMember]) -> Claims:
+            with contextlib.suppress(ApiError, OSError):  # `_leave` checks again, once the API is repaired
+                async with asyncio.timeout(API_TIMEOUT):
+                    return await self._find_data(wanted, members)
+            return {}
+
+        pools = [pool for pool in wanted.pools.pools if pool.name in unfinished_pools(self._home.name, wanted)]
+        return [planned async for planned in self._steps(wanted, pools, find_data_if_possible, ())]
+
+    async def find_abandoned(self, wanted: ClusterRecord) -> list[PoolMember]:
+        """Return the unwanted members that never joined or are half removed, which a repair would only re-create."""
+        unwanted = abandoned(wanted.pools, recorded_context(self._home.name, wanted))
+        leaving = [member for member in wanted.pools.members if member.state is MemberState.LEAVING]
+        if not wanted.quorum_formed or not (unwanted or leaving):
+            return unwanted
+        async with self._running(wanted) as run:
+            if not await api_is_ready(run):  # the repair must come first
+                return []
+            hosts = hosts_named(run.spec, [member.name for member in leaving])
+            states = await asyncio.to_thread(run.provider.observe, hosts)
+        members = [*unwanted, *(member for member in leaving if states[member.name] is MachineState.ABSENT)]
+        self._require_consent(members, await self._find_data(wanted, members))
+        return members
+
+    def plan_discarding(self, builder: PlanBuilder, members: Sequence[PoolMember]) -> None:
+        for member in members:
+            builder.add(leave_action(member), Step(partial(self._leave, member), partial(self._has_left, member)))
+
+    async def _steps(
+        self,
+        wanted: ClusterRecord,
+        pools: Sequence[NodePool],
+        find_data: Callable[[Sequence[PoolMember]], Awaitable[Claims]],
+        lost: Collection[str],
+    ) -> AsyncIterator[tuple[Action, Step]]:
+        state, context = wanted.pools, recorded_context(self._home.name, wanted)
+        for pool in pools:
+            with_data = await find_data(state.members_of(pool.name))
+            steps = list(remaining_steps(state, pool, dataclasses.replace(context, lost=lost, with_data=with_data)))
+            state = after_steps(state, steps)
+            leaving = [step.member for step in steps if isinstance(step, Leave)]
+            data = await find_data(leaving)
+            self._require_consent(leaving, data)
+            for step in steps:
+                if isinstance(step, Join):  # the first member's action joins them all together
+                    join = partial(self._join, step.members)
+                    for new in step.members:
+                        yield join_action(new), Step(join, partial(self._has_joined, new))
+                else:
+                    old = step.member
+                    leave = Step(partial(self._leave, old, is_lost=old.name in lost), partial(self._has_left, old))
+                    yield leave_action(old, data.get(old.name, ())), leave
+            if pool.removing:
+                yield forget_action(pool), self_checking(partial(self._forget, pool))
+
+    async def _update(self, wanted: ClusterRecord, pool: NodePool) -> None:
+        """Apply the pool's labels and taints to its members, then store it."""
+        async with self._running(wanted) as run:
+            previous = describe_record(self._home, self.record)
+            members = hosts_named(run.spec, [member.name for member in wanted.pools.members_of(pool.name)])
             if changed := [host for host in members if host not in previous.hosts]:
                 await connect_reachable_hosts(run, changed)
                 await gather_facts(run, [host for host in changed if host.name in run.transports])
@@ -94,84 +158,51 @@ class PoolUpdater:
             async with admin_client(run) as client:
                 for step in taint_steps(client, taint_actions(previous, run.spec)).values():
                     await step.do()
-                self._store(self._record)
                 nodes = {node["metadata"]["name"] for node in (await client.list(resources.NODES))["items"]}
                 await label_nodes(client, run.narrowed(host for host in members if host.name in nodes).spec)
-        await self._converge(pool)
+        self._home.write_record(wanted)
 
-    async def converge_all(self) -> tuple[Change, ...]:
-        """Take the remaining steps of every pool, and return the changes."""
-        for pool in self._record.pools.pools:
-            await self.plan(pool, pool)
-            await self._converge(pool)
-        added = [Change(PHASE, "join the node", name) for name in self.added]
-        return (*added, *(Change(PHASE, "remove the node", name) for name in self.removed))
-
-    async def discard_abandoned(self) -> None:
-        """Remove unwanted members that never joined or are half removed, before `provision cluster` repairs them."""
-        unwanted = abandoned(self._record.pools, recorded_context(self._home.name, self._record))
-        if not self._record.quorum_formed:
-            for member in unwanted:
-                async with self._running() as run:
-                    await run.provider.remove(hosts_named(run.spec, [member.name]), run.progress.line)
-                self._store(without_hosts(self._record, [member.name], shrink=False))
-                self.removed.append(member.name)
-            return
-        leaving = [member for member in self._record.pools.members if member.state is MemberState.LEAVING]
-        if not (unwanted or leaving):
-            return
-        async with self._running() as run:
-            if not await api_is_ready(run):  # the repair must come first
-                return
-            states = await asyncio.to_thread(
-                run.provider.observe, hosts_named(run.spec, [candidate.name for candidate in leaving])
-            )
-        for member in (
-            *unwanted,
-            *(candidate for candidate in leaving if states[candidate.name] is MachineState.ABSENT),
-        ):
-            await self._leave(member, is_lost=False)
-
-    async def _converge(self, pool: NodePool) -> None:
-        while True:
-            context = await self._observe(pool)
-            step = next_step(self._record.pools, pool, context)
-            if step is None:
-                break
-            if isinstance(step, Join):
-                await self._join(step.members)
-            else:
-                await self._leave(step.member, is_lost=step.member.name in context.lost)
-        if pool.removing:
-            others = tuple(other for other in self._record.pools.pools if other.name != pool.name)
-            self._store_pools(dataclasses.replace(self._record.pools, pools=others))
-
-    async def _observe(self, pool: NodePool) -> PoolContext:
+    async def _find_lost(self, record: ClusterRecord, members: Sequence[PoolMember]) -> set[str]:
         """A member is lost only if the provider and the API agree, because credentials may be for another account."""
-        members = self._record.pools.members_of(pool.name)
         joined = [member.name for member in members if member.state is not MemberState.JOINING]
-        async with self._running() as run, admin_client(run) as client:
+        async with self._running(record) as run, admin_client(run) as client:
             hosts = hosts_named(run.spec, joined)
             states = await asyncio.to_thread(run.provider.observe, hosts)
             down = not_ready(run.narrowed(hosts).spec, (await client.list(resources.NODES))["items"])
-            data = await find_data(client, [member.name for member in members])
-        lost = {name for name in down if states[name] is MachineState.ABSENT}
-        return dataclasses.replace(recorded_context(self._home.name, self._record), lost=lost, with_data=data.keys())
+        return {name for name in down if states[name] is MachineState.ABSENT}
+
+    async def _find_data(self, record: ClusterRecord, members: Sequence[PoolMember]) -> Claims:
+        if not (members and record.quorum_formed):
+            return {}
+        async with self._running(record) as run, admin_client(run) as client:
+            holders = await find_data(client, [member.name for member in members])
+        return {host: sorted(map(str, kept)) for host, kept in holders.items()}
+
+    def _require_consent(self, leaving: Sequence[PoolMember], data: Claims) -> None:
+        holders = sorted((member for member in leaving if member.name in data), key=lambda member: member.name)
+        if holders and not self._delete_volumes:
+            listed = "; ".join(f"{member.name} has {', '.join(data[member.name])}" for member in holders)
+            raise ProvisionError(
+                f"changing pool {holders[0].pool} would delete data",
+                why=f"the data of these claims exists only on nodes that would be removed: {listed}",
+                next_step="Move the data and delete the claims, or make the change with `provision pools` and "
+                "--delete-volumes. No data was deleted.",
+            )
 
     async def _join(self, members: Sequence[PoolMember]) -> None:
-        names = [member.name for member in members]
-        self._record = with_pools(self._record, with_members(self._record.pools, members))
+        record = with_pools(self.record, with_members(self.record.pools, members))
         while True:
-            async with self._running() as run:
-                hosts = hosts_named(run.spec, names)
+            async with self._running(record) as run:
+                hosts = hosts_named(run.spec, [member.name for member in members])
                 try:
-                    await add_nodes(run, hosts, self._record)
+                    await add_nodes(run, hosts, record)
                 except (ProvisionError, ExceptionGroup) as failure:
-                    if (fallback := with_fallback_placement(self._home, self.cluster, failure)) is None:
+                    fallback = with_fallback_placement(self._home, DescribedCluster(run.spec, record), failure)
+                    if fallback is None:
                         _report_billing(run, members)
                         raise
                     run.progress.line(TRYING_FALLBACK)
-                    self._record = fallback.record
+                    record = fallback.record
                     continue
                 async with admin_client(run) as client:
                     for member, host in zip(members, hosts, strict=True):
@@ -179,47 +210,45 @@ class PoolUpdater:
                             await return_to_service(client, host.name)
                         await wait_serving(run, client, host)  # no old node leaves for one that cannot run Pods
                 break
-        self._store_pools(with_members(self._record.pools, members, MemberState.READY))
+        self._store_pools(with_members(record.pools, members, MemberState.READY))
         self.added += [member.name for member in members if member.state is MemberState.JOINING]
 
-    async def _leave(self, member: PoolMember, *, is_lost: bool) -> None:
-        data = await self._claims_to_delete(member.pool, [member.name])
+    async def _has_joined(self, member: PoolMember) -> bool:
+        stored = self.record.pools.member(member.name)
+        return stored is not None and stored.state is MemberState.READY
+
+    async def _leave(self, member: PoolMember, *, is_lost: bool = False) -> None:
+        data = await self._find_data(self.record, [member])
+        self._require_consent([member], data)
         if member.state is MemberState.READY:
-            self._store_pools(with_members(self._record.pools, [member], MemberState.LEAVING))
-        after = without_hosts(self._record, [member.name], shrink=False)
-        async with self._running() as run:
+            self._store_pools(with_members(self.record.pools, [member], MemberState.LEAVING))
+        after = without_hosts(self.record, [member.name], shrink=False)
+        async with self._running(self.record) as run:
             leaving = hosts_named(run.spec, [member.name])
-            plan = plan_removal(run.spec, leaving, dead=is_lost, data=data)
-            await remove_nodes(run, leaving, after, plan, drain_timeout=self._drain_timeout)
-        self._record = after
+            if after.quorum_formed:
+                plan = plan_removal(run.spec, leaving, dead=is_lost, data=data)
+                await remove_nodes(run, leaving, after, plan, drain_timeout=self._drain_timeout)
+            else:
+                await run.provider.remove(leaving, run.progress.line)
+                self._home.write_record(after)
         self.removed.append(member.name)
 
-    async def _claims_to_delete(self, pool: str, leaving: Sequence[str]) -> dict[str, list[str]]:
-        if not leaving:
-            return {}
-        async with self._running() as run, admin_client(run) as client:
-            data = {host: sorted(map(str, kept)) for host, kept in (await find_data(client, leaving)).items()}
-        if data and not self._delete_volumes:
-            listed = "; ".join(f"{host} has {', '.join(claims)}" for host, claims in sorted(data.items()))
-            raise ProvisionError(
-                f"changing pool {pool} would delete data",
-                why=f"the data of these claims exists only on nodes that would be removed: {listed}",
-                next_step="Move the data and delete the claims, or make the change with `provision pools` and "
-                "--delete-volumes. No data was deleted.",
-            )
-        return data
+    async def _has_left(self, member: PoolMember) -> bool:
+        return self.record.pools.member(member.name) is None
+
+    async def _forget(self, pool: NodePool) -> None:
+        pools = self.record.pools
+        self._store_pools(
+            dataclasses.replace(pools, pools=tuple(kept for kept in pools.pools if kept.name != pool.name))
+        )
 
     @contextlib.asynccontextmanager
-    async def _running(self) -> AsyncIterator[Run]:
-        run = self._new_run(self.cluster)
+    async def _running(self, record: ClusterRecord) -> AsyncIterator[Run]:
+        run = self._new_run(DescribedCluster(describe_record(self._home, record), record))
         try:
             yield run
         finally:
             await disconnect(run)
 
     def _store_pools(self, pools: NodePools) -> None:
-        self._store(with_pools(self._record, pools))
-
-    def _store(self, record: ClusterRecord) -> None:
-        self._home.write_record(record)
-        self._record = record
+        self._home.write_record(with_pools(self.record, pools))

@@ -1,60 +1,44 @@
 """Describe pools and their pending changes for the operator. Pure."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any
 
-from inventory.pools.model import MachineSettings, MemberState, NodePool, NodePools
+from inventory.pools.model import MachineSettings, MemberState, NodePool, NodePools, PoolMember
 from provisioner.actions.nodes.plan import lost_claims
-from provisioner.execution.actions import Action, ActionPlan, Difference, chain
-from provisioner.plan import Change
-from provisioner.pools.record import recorded_context
-from provisioner.pools.steps import Join, PoolContext, PoolStep, after_steps, is_outdated, is_settled, remaining_steps
-from provisioner.state import ClusterRecord
+from provisioner.execution.actions import Action, Change, Difference
+from provisioner.pools.steps import PoolContext, is_outdated, is_settled
 
 PHASE = "Update node pools"
 
 
-def plan_pool(
-    cluster: str, before: NodePool | None, pool: NodePool, steps: Sequence[PoolStep], data: dict[str, list[str]]
-) -> ActionPlan:
-    """`data` maps the names of leaving members to the claims that are deleted with them."""
+def pool_action(before: NodePool | None, pool: NodePool) -> Action:
+    """Return the action that stores the pool's settings."""
     old, new = _shown(before) if before else {}, {} if pool.removing else _shown(pool)
     changes = tuple(
         Difference(key, old.get(key, ""), new.get(key, "")) for key in old | new if old.get(key, "") != new.get(key, "")
     )
     verb = "remove" if pool.removing else "update" if before else "add"
-    own = [Action(f"pool/{pool.name}", f"{verb} pool {pool.name}", changes=changes)] if changes else []
-    return ActionPlan("pools", cluster, chain([*own, *_actions(steps, data)]))
+    return Action(f"pool/{pool.name}", f"{verb} pool {pool.name}", changes=changes)
 
 
-def pending_pool_changes(cluster: str, record: ClusterRecord) -> tuple[Change, ...]:
-    """Return the changes to members that follow the other phases of `provision cluster`."""
-    if not record.quorum_formed:
-        return ()
-    pools, changes = record.pools, []
-    context = recorded_context(cluster, record)
-    for pool in pools.pools:
-        steps = list(remaining_steps(pools, pool, context))
-        changes += [Change(PHASE, action.what, action.host) for action in _actions(steps, {})]
-        pools = after_steps(pools, steps)
-    return tuple(changes)
+def join_action(member: PoolMember) -> Action:
+    what = "uncordon the node" if member.state is MemberState.LEAVING else "create the machine and join it"
+    zone = (Difference("zone", "", member.zone),) if member.zone else ()
+    return _listed(f"{member.name}/join", what, member.name, zone)
 
 
-def _actions(steps: Sequence[PoolStep], data: dict[str, list[str]]) -> Iterator[Action]:
-    for step in steps:
-        if isinstance(step, Join):
-            for member in step.members:
-                description = (
-                    "uncordon the node" if member.state is MemberState.LEAVING else "create the machine and join it"
-                )
-                zone = (Difference("zone", "", member.zone),) if member.zone else ()
-                yield Action(f"{member.name}/join", description, member.name, changes=zone)
-        else:
-            name, description = (
-                step.member.name,
-                "drain the node, respecting disruption budgets, and delete its machine",
-            )
-            yield Action(f"{name}/leave", description, name, changes=(lost_claims(data[name]),) if name in data else ())
+def leave_action(member: PoolMember, claims: Sequence[str] = ()) -> Action:
+    """`claims` are deleted with the member."""
+    what = "drain the node, respecting disruption budgets, and delete its machine"
+    return _listed(f"{member.name}/leave", what, member.name, (lost_claims(claims),) if claims else ())
+
+
+def forget_action(pool: NodePool) -> Action:
+    return _listed(f"pool/{pool.name}/forget", f"delete the empty pool {pool.name}")
+
+
+def _listed(name: str, what: str, host: str = "", changes: tuple[Difference, ...] = ()) -> Action:
+    return Action(name, what, host, changes=changes, effects=(Change(PHASE, what, host),))
 
 
 def _shown(pool: NodePool) -> dict[str, str]:

@@ -9,23 +9,28 @@ Only a check that a host passed before the change can undo it, because the chang
 
 import contextlib
 import dataclasses
+import functools
 import math
 import tempfile
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster.client.rest import ApiClient
-from inventory.field import Change, fields_of
+from inventory.field import Change as FieldChange, fields_of
 from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.topology import CONTROL_PLANE_TAINT
-from provisioner.actions.action_log import admin_client
+from provisioner.actions.action_log import admin_client, save_state
 from provisioner.actions.write_files import are_written, group_by_release, write_files
 from provisioner.errors import ProvisionError
+from provisioner.execution.actions import Action, Change
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.execute import Step, self_checking
 from provisioner.execution.fan_out import for_each
+from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import ETCD_UNIT, units_of
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import operator_tls, readiness
+from provisioner.operations.etcd_members import connected_members
 from provisioner.operations.units import restart_units, start_units
 from provisioner.phases.connect import locked_hosts
 from provisioner.phases.gather_facts import gather_facts
@@ -52,40 +57,64 @@ def with_staged_files(run: Run) -> Iterator[Run]:
         yield dataclasses.replace(run, staged_files=Path(folder))
 
 
-async def roll_out_settings(run: Run, previous: ClusterSpec) -> None:
+async def plan_settings(
+    builder: PlanBuilder, current: Callable[[], tuple[Run, ClusterSpec]], uninspected: Collection[str] = ()
+) -> None:
     """
-    Apply the settings of `run.spec` to the installed hosts whose settings differ from `previous`.
+    Add an action for each installed host whose settings differ. The hosts must be locked when the plan runs.
 
-    Nothing is applied while no apiserver is ready: there is no service to protect, and the change may be the repair.
+    Nothing is planned while no apiserver is ready: there is no service to protect, and the change may be the repair.
+    A failed action undoes the earlier ones, and its error says whether that succeeded.
+
+    Args:
+        current: Returns the run with the wanted settings, and the previous cluster. It is called again when the first
+            action starts, because earlier actions may change the hosts' addresses.
+        uninspected: Hosts that are reachable only after earlier actions, so their settings may differ.
 
     Raises:
-        ProvisionError: A host failed with the new settings. The message says whether they were undone.
+        ProvisionError: etcd is out of space and would stay so.
     """
-    logins = {host.name: host.ssh for host in run.spec.hosts}  # the previous ones may no longer work
-    reachable = tuple(dataclasses.replace(host, ssh=logins.get(host.name, host.ssh)) for host in previous.hosts)
-    previous = dataclasses.replace(previous, hosts=reachable)
-    before = dataclasses.replace(run, spec=previous)
-    with with_staged_files(dataclasses.replace(run, spec=with_settings_of(run.spec, previous))) as after:
-        current, wanted = _settings(before), _settings(after)
-        hosts = [
-            (old, new)
-            for old, new in zip(before.spec.hosts, after.spec.hosts, strict=True)
-            if current.get(old.name) != wanted.get(new.name)
-        ]
-        if not hosts or not await api_is_ready(before):
-            return
-        async with locked_hosts(run, [old for old, _ in hosts]), admin_client(run) as client:
-            is_full = etcd.NOSPACE in await read_alarms(run)
-            if is_full:
-                await _require_room(after)
-            with run.progress.phase(PHASE):
-                await _RollOut(before, after, client, is_full=is_full).apply(hosts)
+    planned = _RollOut(*current())
+    names = [host.name for host in planned.before.spec.hosts if host.name in {*planned.hosts, *uninspected}]
+    if not names or not (uninspected or await api_is_ready(planned.before)):
+        return
+    is_full = etcd.NOSPACE in await read_alarms(planned.before)
+    if is_full:
+        await _require_room(planned.after)
+    started = functools.cache(lambda: _RollOut(*current(), postponed=_NEED_WRITES if is_full else ()))
+
+    def add(name: str, what: str, step: Step, host: str = "") -> None:
+        builder.add(Action(name, what, host, effects=(Change(PHASE, what, host),)), step, phase=PHASE)
+
+    def add_host(name: str) -> None:
+        step = Step(lambda: started().apply(name), lambda: started().is_applied(name))
+        add(f"{name}/settings", "apply the new settings and check its health", step, name)
+
+    def add_health_check(name: str) -> None:
+        step = self_checking(lambda: started().check_writes(name))
+        add(f"{name}/health", "check that it runs Pods with the new settings", step, name)
+
+    for name in names:
+        add_host(name)
+    if is_full:  # the alarm stays until every member has the new quota
+        add("etcd/disarm", "disarm the NOSPACE alarm", self_checking(lambda: started().disarm()))
+        for name in names:
+            if name not in planned.only_etcd:
+                add_health_check(name)
+
+
+async def roll_out_settings(run: Run, previous: ClusterSpec) -> None:
+    """Plan and apply the settings of `run.spec`, as part of another command. Raises ProvisionError."""
+    builder = PlanBuilder(run.spec.name, Ledger(run.home.ledger, "settings"), run.progress)
+    await plan_settings(builder, lambda: (run, previous))
+    if names := {action.host for action in builder.plan}:
+        async with locked_hosts(run, [host for host in run.spec.hosts if host.name in names]):
+            await builder.execute(f"change the settings of {run.spec.name}", save_state(run.home))
 
 
 async def _require_room(run: Run) -> None:
     """Raise ProvisionError unless the wanted quota lets etcd accept writes again, which the health checks need."""
-    members = [host for host in run.spec.with_role(Role.ETCD) if host.name in run.transports]
-    states = await for_each(members, lambda host: etcd.state(run.transport(host)))
+    states = await for_each(connected_members(run.spec, run.transports), lambda host: etcd.state(run.transport(host)))
     needed = math.ceil(max((state.db_bytes for state in states.values() if state), default=0) / etcd.MAX_QUOTA_FRACTION)
     if needed > run.spec.etcd.quota_bytes:
         raise ProvisionError(
@@ -103,7 +132,7 @@ def with_settings_of(wanted: ClusterSpec, previous: ClusterSpec) -> ClusterSpec:
         for host in previous.hosts
         for other in [new.get(host.name, host)]
     )
-    rolled_out = [name for name, field in fields_of(ClusterSpec).items() if field.change is Change.ROLLED_OUT]
+    rolled_out = [name for name, field in fields_of(ClusterSpec).items() if field.change is FieldChange.ROLLED_OUT]
     sections = {name: getattr(wanted, name) for name in rolled_out}
     return dataclasses.replace(previous, hosts=hosts, settings=wanted.settings, **sections)
 
@@ -145,48 +174,66 @@ def _unit_problem(run: Run, host: HostSpec, unit: str) -> str:
 
 
 class _RollOut:
-    def __init__(self, before: Run, after: Run, client: ApiClient, *, is_full: bool) -> None:
-        self._before, self._after, self._client = before, after, client
-        self._is_full = is_full
-        """Whether etcd has the NOSPACE alarm, which stays until every member has the new quota."""
+    def __init__(self, run: Run, previous: ClusterSpec, postponed: Collection[Check] = ()) -> None:
+        """`postponed` are the checks that cannot pass until `disarm`."""
+        logins = {host.name: host.ssh for host in run.spec.hosts}  # the previous ones may no longer work
+        reachable = tuple(dataclasses.replace(host, ssh=logins.get(host.name, host.ssh)) for host in previous.hosts)
+        previous = dataclasses.replace(previous, hosts=reachable)
+        self.before = dataclasses.replace(run, spec=previous, staged_files=None)
+        self.after = dataclasses.replace(run, spec=with_settings_of(run.spec, previous))
+        current, wanted = _settings(self.before), _settings(self.after)
+        self.hosts = {
+            old.name: (old, new)
+            for old, new in zip(previous.hosts, self.after.spec.hosts, strict=True)
+            if current.get(old.name) != wanted.get(new.name)
+        }
+        """Host name -> the host before and after, for the hosts whose settings differ."""
+        self.only_etcd = {name for name in self.hosts if current[name].digest == wanted[name].digest}
+        self._postponed = postponed
+        self._changed: list[HostSpec] = []
         self._failed_before: dict[str, set[str]] = {}
         """Host name -> the checks and units that failed before the change."""
 
-    async def apply(self, hosts: Sequence[tuple[HostSpec, HostSpec]]) -> None:
-        changed: list[HostSpec] = []
-        for old, host in hosts:
-            self._failed_before[host.name] = await self._existing_failures(old)
-            changed.append(old)
-            async with self._undoing(changed, host):
-                await self._change(self._after, host)
-                await self._require_runtimes(host)
-        if self._is_full:
-            self._after.progress.line("disarm the NOSPACE alarm")
-            members = self._after.spec.with_role(Role.ETCD)
-            await etcd.disarm(
-                next(self._after.transport(host) for host in members if host.name in self._after.transports)
-            )
-            self._is_full = False
-            current, wanted = _settings(self._before), _settings(self._after)
-            for _, host in hosts:
-                if current[host.name].digest != wanted[host.name].digest:  # more than etcd's settings
-                    async with self._undoing(changed, host):
-                        await self._wait_serving(self._after, host)
+    async def apply(self, name: str) -> None:
+        old, host = self.hosts[name]
+        self._failed_before[name] = await self._existing_failures(old)
+        self._changed.append(old)
+        async with self._undoing(host):
+            await self._change(self.after, host)
+            await self._require_runtimes(host)
+
+    async def is_applied(self, name: str) -> bool:
+        """Also true if there is nothing to apply. Files that an interrupted run wrote still need the health check."""
+        if not self._changed and not await api_is_ready(self.before):
+            self.hosts = {}
+        return name not in self.hosts or self.hosts[name][0] in self._changed
+
+    async def disarm(self) -> None:
+        self.after.progress.line("disarm the NOSPACE alarm")
+        await etcd.disarm(self.after.transport(connected_members(self.after.spec, self.after.transports)[0]))
+        self._postponed = ()
+
+    async def check_writes(self, name: str) -> None:
+        if name in self.hosts:
+            _, host = self.hosts[name]
+            async with self._undoing(host):
+                await self._wait_serving(self.after, host)
 
     async def _existing_failures(self, host: HostSpec) -> set[str]:
-        run = self._before
+        run = self.before
         if not are_written(run, [host]):
             return set()  # an interrupted run may have broken the host with the new settings
         units = {unit for unit in units_of(host) if _unit_problem(run, host, unit)}
-        return {*units, *await failing_checks(run, self._client, host)}
+        async with admin_client(run) as client:
+            return {*units, *await failing_checks(run, client, host)}
 
     @contextlib.asynccontextmanager
-    async def _undoing(self, changed: Sequence[HostSpec], host: HostSpec) -> AsyncIterator[None]:
+    async def _undoing(self, host: HostSpec) -> AsyncIterator[None]:
         try:
             yield
         except ProvisionError as error:
-            self._after.progress.line(f"{FAILED}: {error.what}", host.name)
-            failure = await self._undo(changed, error)
+            self.after.progress.line(f"{FAILED}: {error.what}", host.name)
+            failure = await self._undo(self._changed, error)
             failure.host = host.name
             raise failure from error
 
@@ -197,26 +244,30 @@ class _RollOut:
         except ProvisionError as error:
             if check not in self._failed_before[host.name]:
                 raise
-            self._after.progress.line(f"warning: as before the change, {error.what}: {error.why}", host.name)
+            self.after.progress.line(f"warning: as before the change, {error.what}: {error.why}", host.name)
 
     async def _wait_serving(self, run: Run, host: HostSpec) -> None:
         for check in checks_of(host):
-            if not (self._is_full and check in _NEED_WRITES):
-                with self._unless_failed_before(host, check):
-                    await wait_passing(run, self._client, host, check)
+            if check not in self._postponed:
+                await self._wait_passing(run, host, check)
+
+    async def _wait_passing(self, run: Run, host: HostSpec, check: Check) -> None:
+        with self._unless_failed_before(host, check):
+            async with admin_client(run) as client:
+                await wait_passing(run, client, host, check)
 
     async def _undo(self, hosts: Sequence[HostSpec], error: ProvisionError) -> ProvisionError:
         """Restore the previous settings in reverse order, and return the error to report."""
         why = f"{error.what}: {error.why}"
         for host in reversed(hosts):
-            self._before.progress.line("restore the previous settings", host.name)
+            self.before.progress.line("restore the previous settings", host.name)
             try:
-                await self._change(self._before, host)
+                await self._change(self.before, host)
             except ProvisionError as second:
                 return ProvisionError(
                     f"{FAILED}, and {host.name} is not healthy with the previous ones either",
                     why=f"{why}; then {second.what}: {second.why}",
-                    next_step=f"Run `{self._before.home.reconcile_command}` without --inventory to restore all hosts.",
+                    next_step=f"Run `{self.before.home.reconcile_command}` without --inventory to restore all hosts.",
                 )
         return ProvisionError(
             f"{FAILED} and were rolled back",
@@ -236,8 +287,7 @@ class _RollOut:
                     run.progress.line(f"restart {unit}", host.name)
                     await restart_units(transport, [unit])
             if check := _CHECK_OF_UNIT.get(unit):
-                with self._unless_failed_before(host, check):
-                    await wait_passing(run, self._client, host, check)
+                await self._wait_passing(run, host, check)
         await self._wait_serving(run, host)
         units = [unit for unit in units_of(host) if unit not in self._failed_before[host.name]]
         if units:
@@ -249,6 +299,6 @@ class _RollOut:
     async def _require_runtimes(self, host: HostSpec) -> None:
         """containerd starts without a runtime's program, and the smoke test uses the default runtime."""
         for name, runtime in host.settings.runtimes.items() if host.has(Role.NODE) else ():
-            if runtime.binary and (await self._after.transport(host).run(["test", "-x", runtime.binary])).exit_code:
+            if runtime.binary and (await self.after.transport(host).run(["test", "-x", runtime.binary])).exit_code:
                 why = f"{runtime.binary} is not a program on the host"
                 raise ProvisionError(f"runtime {name} cannot run", why=why, next_step="", host=host.name)

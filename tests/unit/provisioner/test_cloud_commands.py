@@ -24,7 +24,7 @@ from provisioner.machines.cloud.driver import CapacityError, CloudError, Volume
 from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.existing import ExistingMachines
 from provisioner.phases.choose_bastion import with_reachable_bastion
-from provisioner.progress import JsonProgress, Progress
+from provisioner.progress import JsonProgress
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
 from provisioner.transports.login import SshAccess
@@ -101,14 +101,14 @@ def test_state_is_removed_if_no_resource_was_created(
 ) -> None:
     home, record = ClusterHome(tmp_path, "prod"), ClusterRecord(provider="aws", nodes=5, cloud=SETTINGS)
 
-    async def refuse(home: ClusterHome, cluster: DescribedCluster, _: Progress) -> DescribedCluster:
-        home.write_record(cluster.record)
+    def refuse(*_, **__):
+        home.write_record(record)
         for name in made:
             Journal(home.journal).record_creation("cloud", name)
         raise CloudError("the account's quotas do not suffice", why="", next_step="")
 
     monkeypatch.setattr(lifecycle, "describe_options", lambda *_: DescribedCluster(SPEC, record))
-    monkeypatch.setattr(lifecycle, "ensure_endpoints", refuse)
+    monkeypatch.setattr(lifecycle, "reconciling", refuse)
     monkeypatch.setattr(lifecycle, "_check_inventory", lambda *_: None)
     with pytest.raises(CloudError):
         lifecycle.reconcile(home, ClusterOptions(), JsonProgress(), ConnectionOptions())

@@ -11,10 +11,12 @@ import pytest
 
 from provisioner.errors import ConnectionLostError, ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, Difference, InvalidPlanError, chain
-from provisioner.execution.execute import Step, execute_plan
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.execute import Step, execute_plan, self_checking
 from provisioner.execution.failpoints import VARIABLE
 from provisioner.execution.fan_out import MAX_CONNECTION_LOSSES, SeveralHostsError, retry_on_connection_loss
 from provisioner.execution.ledger import Ledger, read_entries
+from provisioner.progress import PlainProgress
 
 
 class World:
@@ -211,3 +213,23 @@ async def test_repeated_connection_loss_fails_the_run() -> None:
         await retry_on_connection_loss(do, done)
 
     assert tries == MAX_CONNECTION_LOSSES + 1
+
+
+async def test_failure_can_cancel_the_actions_that_are_running(tmp_path):
+    world, plan = World(), a_plan()
+    world.broken = {"a"}
+    steps = world.steps(plan) | {"e": self_checking(asyncio.Event().wait)}
+
+    with pytest.raises(ProvisionError, match="one: broken"):
+        await execute_plan(plan, steps, Ledger(tmp_path / "ledger", "grow"), cancel_on_failure=True)
+
+    assert not {"c", "d"} & set(world.order)
+
+
+def test_contributed_action_follows_all_earlier_ones_by_default(tmp_path):
+    builder, step = PlanBuilder("dev", Ledger(tmp_path / "ledger", "grow"), PlainProgress()), World().step("")
+
+    for name, after in (("a", None), ("b", None), ("c", ["a"]), ("d", None)):
+        builder.add(Action(name, name), step, after=after)
+
+    assert [action.after for action in builder.plan] == [(), ("a",), ("a",), ("b", "c")]

@@ -1,5 +1,6 @@
 """The run report is complete, escaped, free of secrets, and self-contained."""
 
+import asyncio
 import datetime as dt
 import html.parser
 import json
@@ -11,9 +12,11 @@ from click.testing import CliRunner
 from inventory.model import HostSpec
 from provisioner.cli import provision
 from provisioner.errors import ProvisionError
+from provisioner.execution.actions import Action
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.execute import ignore_entry, self_checking
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Entry, Event, Ledger, read_entries
-from provisioner.execution.logged_phases import LoggedPhases
 from provisioner.progress import PlainProgress
 from provisioner.report.page import render
 from provisioner.report.runs import runs_in
@@ -90,14 +93,19 @@ def test_secrets_are_redacted() -> None:
     assert "redacted" in page
 
 
+async def join_nodes(ledger, work):
+    builder = PlanBuilder("dev", ledger, PlainProgress())
+    builder.add(Action("Join nodes", "Join nodes"), self_checking(work), phase="Join nodes")
+    await builder.execute("converge dev", ignore_entry)
+
+
 def test_the_command_writes_one_file(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HANSE_HOME", str(tmp_path / "home"))
     folder = tmp_path / "home" / "clusters" / "dev"
     folder.mkdir(parents=True)
     (folder / "cluster.json").write_text(json.dumps({"provider": "local", "nodes": 1, "subnet": "10.89.0.0/24"}))
     ledger = Ledger(folder / "ledger", "converge")
-    with ledger.running("converge dev"), LoggedPhases(PlainProgress(), ledger).phase("Join nodes"):
-        pass
+    asyncio.run(join_nodes(ledger, lambda: asyncio.sleep(0)))
 
     done = CliRunner().invoke(provision, ["report", "dev", "--output", str(tmp_path / "page.html")])
 
@@ -111,15 +119,14 @@ def test_the_command_writes_one_file(tmp_path: pathlib.Path, monkeypatch: pytest
 
 async def test_phases_are_recorded_for_each_of_their_hosts(tmp_path):
     ledger = Ledger(tmp_path / "ledger", "converge")
-    progress = LoggedPhases(PlainProgress(), ledger)
     hosts = [HostSpec(name=f"dev-{number}", address=f"127.0.0.{number}") for number in (1, 2)]
 
     async def start(host):
         if host.name == "dev-2":
             raise ProvisionError("cannot start", why="the disk is full", next_step="Free space.")
 
-    with pytest.raises(ProvisionError), ledger.running("converge dev"), progress.phase("Join nodes"):
-        await for_each(hosts, start)
+    with pytest.raises(ProvisionError):
+        await join_nodes(ledger, lambda: for_each(hosts, start))
 
     [run] = runs_in(read_entries(ledger.path))
     assert [(step.host, step.outcome) for step in run.steps] == [("", "failed"), ("dev-1", "done"), ("dev-2", "failed")]

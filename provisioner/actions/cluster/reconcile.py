@@ -1,0 +1,129 @@
+"""
+`provision cluster` and `provision federation init`: one plan, to which each feature adds its actions. Start here.
+
+Planning observes and checks, but changes nothing. A dry run prints the plan, and any other run executes it.
+"""
+
+import contextlib
+import dataclasses
+import hashlib
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+
+from provisioner.actions import user_kubeconfigs
+from provisioner.actions.cluster.apply import Convergence, RunFactory, converging
+from provisioner.actions.cluster.cloud import planned_network
+from provisioner.actions.cluster.disks import CLOUD_DISKS, disks_action, prepare_disks
+from provisioner.actions.describe import DescribedCluster, describe_record
+from provisioner.actions.hooks import hook_action
+from provisioner.actions.nodes.joining import end_joining
+from provisioner.actions.pools.apply import PoolUpdater
+from provisioner.bundle.build import expected_digest
+from provisioner.bundle.model import UNBUILT
+from provisioner.execution.actions import Action, ActionPlan, Change
+from provisioner.execution.execute import self_checking
+from provisioner.first_boot_keys import replace_first_boot_keys, with_first_boot_key
+from provisioner.phases.connect import disconnect
+from provisioner.phases.settings.images import wanted_archives
+from provisioner.pools.record import without_hosts
+from provisioner.run import Run
+from provisioner.state import ClusterHome
+
+HOST_KEYS = "Replace SSH host keys"
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Reconciliation:
+    plan: ActionPlan
+    run: Run
+    execute: Callable[[], Awaitable[None]]
+    """Executes the plan. The caller holds the cluster lock."""
+
+
+@contextlib.asynccontextmanager
+async def reconciling(
+    home: ClusterHome,
+    cluster: DescribedCluster,
+    new_run: RunFactory,
+    *,
+    dry: bool = False,
+    exact: bool = False,
+    merge: bool = False,
+) -> AsyncIterator[Reconciliation]:
+    """
+    Yield the plan. Raises ProvisionError if a check fails.
+
+    Args:
+        dry: Whether this is a dry run.
+        exact: Whether the plan must be complete enough for its digest to be printed or compared.
+        merge: Whether to update the user's kubeconfig.
+    """
+    pools = PoolUpdater(home, new_run)
+    abandoned = await pools.find_abandoned(cluster.record)  # they may be unreachable, so the phases must not see them
+    if abandoned:
+        record = without_hosts(cluster.record, [member.name for member in abandoned], shrink=False)
+        cluster = DescribedCluster(describe_record(home, record), record)
+    run, record = new_run(cluster), cluster.record
+    network, disks = await planned_network(run, record), await disks_action(run, record)
+
+    async def finish() -> None:
+        await work.record_result()
+        end_joining(home)
+        if merge:
+            user_kubeconfigs.merge_login(home)
+
+    async def execute() -> None:
+        await work.execute()
+        if not len(builder.plan):
+            await finish()
+
+    try:
+        async with converging(run, record, new_run, network=network, dry=dry, compare_files=exact) as work:
+            if work.has_changes or exact:
+                await work.check()
+            builder, keys = work.builder, _keys_action(run)
+            after_hook, pool_steps = hook_action(run.spec, "after_provision"), await pools.remaining_steps(record)
+            pools.plan_discarding(builder, abandoned)
+            await work.plan_phases(hook=True)
+            if len(builder.plan) or after_hook or keys or disks or pool_steps:
+                builder.add(Action("kubeconfig", "store the release and the kubeconfig"), self_checking(finish))
+            work.plan_hook(after_hook)
+            if keys:
+                step = self_checking(lambda: replace_first_boot_keys(work.run, work.run.spec.hosts))
+                builder.add(keys, step, phase=HOST_KEYS)
+            if disks:
+                builder.add(disks, self_checking(lambda: prepare_disks(work.run, work.record)), phase=CLOUD_DISKS)
+            if pool_steps:
+                builder.add(Action("unlock", "unlock the hosts"), self_checking(work.let_go))
+            for action, step in pool_steps:  # a new cluster's members are listed with its other machines
+                builder.add(action if record.quorum_formed else dataclasses.replace(action, effects=()), step)
+            builder.inputs = _inputs_hash(work) if exact else ""
+            yield Reconciliation(builder.plan, run, execute)
+    finally:
+        await disconnect(run)
+
+
+def _keys_action(run: Run) -> Action | None:
+    hosts = with_first_boot_key(run.home, run.spec, run.spec.hosts)
+    effects = tuple(Change(HOST_KEYS, "replace the SSH host key from the user data", host.name) for host in hosts)
+    return Action(HOST_KEYS, HOST_KEYS, effects=effects) if effects else None
+
+
+def _inputs_hash(work: Convergence) -> str:
+    """Return a hash of the inventory, the operator's files, the release, and the files that the hosts have."""
+    run, record = work.run, dataclasses.replace(work.record, inventory_name="")
+    if run.home.read_record() is None:  # each run chooses its own
+        cloud = record.cloud and dataclasses.replace(record.cloud, cluster_id="")
+        record = dataclasses.replace(record, subnet="", cloud=cloud)
+    playbooks = {hook: [Path(path).read_bytes() for path in paths] for hook, paths in run.spec.hooks.items()}
+    inputs = [
+        dataclasses.asdict(record),
+        dict(run.operator_files or {}),
+        dict(run.zone_keys or {}),
+        playbooks,
+        [archive.digest for archive in wanted_archives(run.spec)] if run.operator_files is not None else [],
+        expected_digest(run.home.cache, run.spec.components) if work.bundle is UNBUILT else work.bundle.digest,
+        {name: (facts.files_hash, work.observed.wanted_inputs[name]) for name, facts in run.facts.items()},
+    ]
+    return hashlib.sha256(json.dumps(inputs, sort_keys=True, default=repr).encode()).hexdigest()
