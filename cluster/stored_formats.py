@@ -91,14 +91,22 @@ def _records_with_edits(content: Content) -> Content:
     return content | {key: _options_as_edits(content[key]) for key in ("before", "after") if key in content}
 
 
+def _as_operation(key: str) -> Migration:
+    """Return the migration from a file with one operation to the record of all operations."""
+    return lambda content: {key: content}
+
+
 HOME = Format("the layout of $HANSE_HOME")
 CLUSTER = Format("a cluster's inventory", (_fields_added, _options_as_edits))
-CHANGE = Format("a pending change", (_fields_added, _records_with_edits))
-MOVE = Format("a restore on new hosts", (_fields_added, _records_with_edits))
-RESTORE = Format("an etcd restore")
-JOINING = Format("the list of joining hosts")
-ADOPTION = Format("the stage of an adoption")
-CA_ROTATION = Format("the stage of a CA rotation")
+OPERATIONS = Format("the operation record", (_fields_added, _records_with_edits, _as_operation("master_change")))
+OPERATION_FILES = {
+    "moving.json": Format("a restore on new hosts", (_fields_added, _records_with_edits, _as_operation("move"))),
+    "restoring.json": Format("an etcd restore", (_as_operation("restore"),)),
+    "joining.json": Format("the list of joining hosts", (_as_operation("joining"),)),
+    "adopting.json": Format("the stage of an adoption", (_as_operation("adoption"),)),
+    "pki/rotation/stage.json": Format("the stage of a CA rotation", (_as_operation("ca_rotation"),)),
+}
+"""The files that the operation record has replaced, by their path in a cluster's directory. They are only read."""
 CLAIMED_VOLUMES = Format("the list of claimed disks")
 JOURNAL = Format("a cluster's journal")
 LEDGER = Format("a cluster's ledger")

@@ -4,6 +4,7 @@ The state on the operator's machine: `$HANSE_HOME`, with one directory per clust
     format.json                  the layout version; each file below has its own format version
     cache/                       bundles and the local machines' base image; safe to delete
     clusters/NAME/cluster.json   the inventory and the machines, so that status, verify and destroy need no arguments
+    clusters/NAME/changing.json  the record of unfinished operations
     clusters/NAME/pki/           CA keys and certificates, 0600 in a 0700 directory
     clusters/NAME/files/         the last read copy of the operator's files for the hosts
     clusters/NAME/known_hosts    pinned host keys
@@ -42,10 +43,12 @@ from provisioner.remove_tree import remove_tree
 from provisioner.state_files import read_stored, write_stored
 
 CLUSTER, FEDERATION = "cluster", "federation"
+RECONCILE = "cluster"
+"""The verb of `provision cluster` and `provision federation init`."""
 _HALF_WRITTEN = re.compile(r"\..+\.[a-z0-9_]{8}")
 """Matches the temporary file names of `write_atomically` and `tempfile`."""
-_OF_SNAPSHOTS = ("snapshots", "pki", "highest-revision")
-"""The entries needed to restore a snapshot later."""
+_OF_SNAPSHOTS = ("snapshots", "pki", "highest-revision", "changing.json")
+"""The entries needed to restore a snapshot later, and to finish a rotation of the kept CAs."""
 _FOLDERS = {CLUSTER: "clusters", FEDERATION: home_layout.FEDERATION_HOSTS}
 
 
@@ -119,7 +122,7 @@ class ClusterHome:
         self.snapshots = self.path / "snapshots"
         self.machines = self.path / "machines"
         self.releases = self.path / "releases"
-        self.adoption = self.path / "adopting.json"
+        self.operations = self.path / "changing.json"
         self.checkpoint: Callable[[], None] = lambda: None
         """Uploads a shared state. Actions and phases do it; call it also before a new key leaves this machine."""
         self._record = self.path / "cluster.json"
@@ -128,12 +131,12 @@ class ClusterHome:
         """
         Return a command line for this cluster, e.g. `provision upgrade dev` or `provision federation upgrade prod`.
         """
-        return f"provision {'federation ' if self.kind == FEDERATION else ''}{verb} {self.name}"
+        return command_line(self.kind, self.name, verb)
 
     @property
     def reconcile_command(self) -> str:
         """The command that reconciles this cluster and completes unfinished work."""
-        return f"provision {'federation init' if self.kind == FEDERATION else 'cluster'} {self.name}"
+        return self.command(RECONCILE)
 
     def lock_holder(self) -> str:
         """
@@ -249,6 +252,13 @@ class ClusterHome:
             for name in files:
                 if _HALF_WRITTEN.fullmatch(name):
                     Path(folder, name).unlink(missing_ok=True)
+
+
+def command_line(kind: str, name: str, verb: str) -> str:
+    """Return the command line of a verb for a cluster or a federation."""
+    if kind == FEDERATION:
+        verb = f"federation {'init' if verb == RECONCILE else verb}"
+    return f"provision {verb} {name}"
 
 
 def current_command() -> str:

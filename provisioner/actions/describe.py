@@ -46,15 +46,15 @@ from provisioner.actions.inventory_file import (
     with_stored_secrets,
 )
 from provisioner.actions.machines_section import cloud_options_of, machines_section
-from provisioner.actions.pending_change import require_no_pending_change
-from provisioner.errors import InventoryError, ProvisionError
+from provisioner.errors import InventoryError
 from provisioner.machines.base import MachineProvider
 from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.programs import require_programs
 from provisioner.machines.registry import descriptor_of
 from provisioner.machines.subnets import choose_subnet
+from provisioner.operation_record import Adoption, require_may_start
 from provisioner.pools.declare import with_declared_pools
-from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
+from provisioner.state import FEDERATION, RECONCILE, ClusterHome, ClusterRecord
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -106,19 +106,7 @@ class DescribedCluster(NamedTuple):
 def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bool = False) -> DescribedCluster:
     """Return the desired cluster. Writes nothing. Raises InventoryError or InvalidInventoryError."""
     known = home.read_record()
-    if known and known.destroying:
-        raise ProvisionError(
-            f"{home.kind} {home.name} is partially destroyed",
-            why="an earlier destroy did not finish",
-            next_step=f"Run `{home.command('destroy')}` again, then create it again.",
-        )
-    if home.adoption.exists() and not adopting:
-        raise ProvisionError(
-            f"cluster {home.name} is partially adopted",
-            why="an earlier `provision adopt` did not finish",
-            next_step="Run the same `provision adopt` command again.",
-        )
-    require_no_pending_change(home)
+    require_may_start(home, Adoption.verb if adopting else RECONCILE)
     file = with_stored_secrets(options.inventory, known) if options.inventory else None
     text, source = (file.text, file.source) if file else (known.inventory, known.inventory_name) if known else ("", "")
     edits = _edits(known, options, file)

@@ -13,7 +13,8 @@ from provisioner.actions.certs.schedule import schedule as schedule_renewals, un
 from provisioner.actions.certs.status import SOON_EXIT_CODE, advice, invalid_authorities, lines, read_certificates
 from provisioner.cli.frame import ASK_BECOME_PASS, FEDERATION, JSON, ConnectionOptions, print_json, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
-from provisioner.phases.ca_generations import Progress, Stage, read_progress
+from provisioner.operation_record import CaRotation, Stage
+from provisioner.phases.ca_generations import read_rotation
 
 NAME = click.argument("name", default="dev")
 
@@ -46,8 +47,8 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
             print_json(dataclasses.asdict(certificate))
         for line in [] if as_json else lines(statuses):
             click.echo(line)
-        rotation = read_progress(pki)
-        if rotation != Progress():
+        rotation = read_rotation(work.home)
+        if rotation != CaRotation():
             click.echo(describe_rotation(rotation, work.home), err=True)
         if message := advice(statuses, work.home):
             click.echo(message, err=True)
@@ -129,7 +130,7 @@ def rotate_ca(
         raise click.UsageError("--rollback reverts one stage and cannot be combined with --stage")
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run, pki = work.run(), work.home.pki
-        rotation = read_progress(pki)
+        rotation = read_rotation(work.home)
         dead = bool(invalid_authorities(pki, utc_now()))
         wanted = Stage(until) if until else None
         stages = (stage_before(rotation),) if rollback else stages_ahead(rotation, wanted, dead=dead)
@@ -138,7 +139,7 @@ def rotate_ca(
             return
         if stages:
             work.finish(run, rotate_authorities(run, stages, back=rollback, dead=dead))
-        rotation = read_progress(pki)
+        rotation = read_rotation(work.home)
         work.print_result(describe_rotation(rotation, work.home), stage=rotation.stage, stages=list(stages))
         if work.home.kind == FEDERATION and not as_json:
             click.echo(

@@ -14,7 +14,7 @@ from provisioner.actions.etcd.defragment import defragment_etcd
 from provisioner.actions.etcd.plan_restore import plan_restore, without_hosts
 from provisioner.actions.etcd.repair import plan_etcd_repair, repair_etcd
 from provisioner.actions.etcd.replace import plan_member_replacement, replace_member
-from provisioner.actions.etcd.restore import restore_etcd, resume_or_start_restore, unfinished_restore
+from provisioner.actions.etcd.restore import restore_etcd, resume_or_start_restore
 from provisioner.actions.etcd.restore_release import find_release
 from provisioner.actions.etcd.salvage import salvage
 from provisioner.actions.etcd.status import as_json as status_as_json, lines, read_members, snapshots_of
@@ -32,6 +32,7 @@ from provisioner.cli.frame import (
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.cli.snapshots import NAME, S3, S3_ENDPOINT, chosen_snapshot, collect, snapshot, snapshots, with_etcd
 from provisioner.errors import InventoryError
+from provisioner.operation_record import Move, Restore, read_operation
 from provisioner.phases.encryption_keys import retired_names
 from provisioner.phases.require_dead import WITHOUT_OPTION_ADVICE, require_dead
 from provisioner.run import Run
@@ -123,7 +124,7 @@ def restore(
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
         left = without_hosts(run.spec, without)
-        earlier = unfinished_restore(work.home)
+        earlier = read_operation(work.home, Restore)
         if earlier is None or earlier.without != without:
             gone = [host for host in run.spec.hosts if host.name in without]
             work.finish(run, require_dead(run, gone, option="--without", next_step=WITHOUT_OPTION_ADVICE))
@@ -203,20 +204,21 @@ def restore_elsewhere(
     """
     connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with working_on(name, as_json, connection) as work:
-        file = chosen_snapshot(work, snapshot or moving.begun_with(work.home), s3_url, s3_endpoint)
+        earlier = read_operation(work.home, Move)
+        file = chosen_snapshot(work, snapshot or (earlier.snapshot if earlier else ""), s3_url, s3_endpoint)
         hosts = work.inventory(inventory)
         keeps_workers = moving.has_running_workers(work.run())
         move = moving.planned_move(work.home, work.cluster.record, hosts, file, keeps_workers=keeps_workers)
         old = work.run(DescribedCluster(describe_record(work.home, move.before), move.before))
         kept = moving.kept_workers(work.home, move)  # also rejects an invalid inventory
         moving.check_before(old, file)
-        if not move.begun:
+        if not moving.has_begun(work.home, move):
             work.finish(old, moving.require_old_hosts_down(old, kept))
             if inventory is not None:
                 new = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
                 work.finish(new, moving.check_new_hosts(new, old.spec, kept))
             work.confirm(moving.consequences(old.spec, kept, file), sure=sure)
-        work.finish(old, moving.leave_old_hosts(old, move, hosts))
+        work.finish(old, moving.leave_old_hosts(old, move))
         move = work.finish(old, moving.with_endpoints(work.home, move, work.progress))
         run = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
         gone = work.finish(run, moving.restore_on_new_hosts(run, move, file))

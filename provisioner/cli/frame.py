@@ -37,6 +37,7 @@ from provisioner.actions.inventory_file import InventoryFile, home_for, read_inv
 from provisioner.actions.team_state import locked_state, refresh_state
 from provisioner.cli.secret_input import ASK_PASS, secret_in_file, ssh_password
 from provisioner.errors import InventoryError, ProvisionError
+from provisioner.operation_record import require_may_start
 from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import disconnect
 from provisioner.phases.distribution.from_hosts import ReleaseCopier
@@ -44,7 +45,7 @@ from provisioner.preflight.run import require_known
 from provisioner.progress import PROMPTING, Display, JsonProgress, LiveProgress, PlainProgress, Progress
 from provisioner.releases import runtime_archive
 from provisioner.run import Run
-from provisioner.state import ClusterHome, ClusterRecord, cluster_names, hanse_home
+from provisioner.state import RECONCILE, ClusterHome, ClusterRecord, cluster_names, hanse_home
 from provisioner.transports.login import SshAccess
 
 ResultT = TypeVar("ResultT")
@@ -147,12 +148,12 @@ def _resolved(
 def require_record(home: ClusterHome) -> ClusterRecord:
     record = home.read_record()
     if record is None:
+        require_may_start(home, RECONCILE)  # an adoption writes the record last
         known = ", ".join(cluster_names(hanse_home(), home.kind)) or "none"
-        making = "federation init" if home.kind == FEDERATION else "cluster"
         raise InventoryError(
             f"there is no {home.kind} {home.name}",
             why=f"{home.kind}s in {hanse_home()}: {known}",
-            next_step=f"Create it with `provision {making} {home.name} --nodes 3`, or set HANSE_HOME.",
+            next_step=f"Create it with `{home.reconcile_command} --nodes 3`, or set HANSE_HOME.",
         )
     return record
 
@@ -302,7 +303,7 @@ class CommandContext:
 
 @contextlib.contextmanager
 def working_on(
-    name: str, as_json: bool, connection: ConnectionOptions, *, changes: bool = True
+    name: str, as_json: bool, connection: ConnectionOptions, *, changes: bool = True, command: str = ""
 ) -> Iterator[CommandContext]:
     """
     Set up a command on an existing cluster: convert errors to messages and exit codes, require the cluster record, and
@@ -312,7 +313,8 @@ def working_on(
         name: Name of the cluster or federation.
         as_json: Whether to report in JSON.
         connection: Options for connecting to hosts.
-        changes: Whether the command needs the lock.
+        changes: Whether the command needs the lock, and must wait for unfinished operations.
+        command: The command line by which an operation of this command is resumed.
     """
     with reported(as_json) as progress:
         home = home_of(name)
@@ -320,7 +322,19 @@ def working_on(
         if not changes:
             refresh_state(home, progress)
         with locked_state(home, progress) if changes else contextlib.nullcontext():
-            yield CommandContext(home, read_cluster(home), progress, connection, as_json)
+            cluster = read_cluster(home)
+            if changes:
+                require_may_start(home, _current_verb(), command, [host.name for host in cluster.spec.hosts])
+            yield CommandContext(home, cluster, progress, connection, as_json)
+
+
+def _current_verb() -> str:
+    """Return the current command without the program and `federation`, e.g. `nodes add`."""
+    context, words = click.get_current_context(), list[str]()
+    while context.parent is not None and context.info_name != FEDERATION:
+        words.insert(0, context.info_name or "")
+        context = context.parent
+    return " ".join(words)
 
 
 def _display(as_json: bool) -> Display:

@@ -19,12 +19,10 @@ from provisioner.actions.nodes.begin_change import (
     without,
 )
 from provisioner.actions.nodes.change_control_plane import Plan
-from provisioner.actions.nodes.joining import begin_joining, end_joining, joining
 from provisioner.actions.nodes.plan import check_addition, plan_addition, plan_removal
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange
 from provisioner.actions.nodes.remove import remove_nodes
 from provisioner.actions.nodes.resize import with_new_hosts, with_replaced_hosts
-from provisioner.actions.pending_change import PendingChange, pending_change_of
 from provisioner.cli.frame import (
     ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS,
@@ -39,6 +37,7 @@ from provisioner.cli.frame import (
 from provisioner.cli.host_keys import accept_key
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.execution.actions import ActionPlan
+from provisioner.operation_record import Joining, MasterChange, end_operation, read_operation, record_operation
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.require_dead import require_dead
 
@@ -103,10 +102,11 @@ def add(
         "add", name, *(("--control-plane",) if control_plane else ()), count=count, inventory=inventory
     )
     wanted = _approval(digest, dry_run=dry_run, as_json=as_json)
-    with working_on(name, as_json, connection) as work:
-        if pending := pending_change_of(work.home, command_line):
+    with working_on(name, as_json, connection, command=command_line) as work:
+        joining = read_operation(work.home, Joining)
+        if pending := read_operation(work.home, MasterChange):
             names = _resume_adding_masters(work, pending, wanted)
-        elif new_hosts := joining(work.home, work.cluster.spec, command_line):
+        elif joining and (new_hosts := [host for host in work.cluster.spec.hosts if host.name in joining.coming]):
             names = _add_workers(work, work.cluster, new_hosts, command_line, wanted)
         else:
             grows = with_new_hosts(
@@ -147,9 +147,9 @@ def remove(
     """
     connection = ConnectionOptions(False, sudo_password(ask_become_pass))
     command_line = _command_line("remove", name, *hosts)
-    with working_on(name, as_json, connection) as work:
+    with working_on(name, as_json, connection, command=command_line) as work:
         home, (spec, record) = work.home, work.cluster
-        if pending := pending_change_of(home, command_line):
+        if pending := read_operation(home, MasterChange):
             change, names = resumed_change(home, spec, "nodes remove", pending, dead=dead), list(pending.going)
         else:
             leaving = hosts_named(spec, hosts)
@@ -212,9 +212,9 @@ def replace(
     """Replace running or dead hosts with new ones. Works for any master."""
     connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     command_line = _command_line("replace", name, *hosts, inventory=inventory)
-    with working_on(name, as_json, connection) as work:
+    with working_on(name, as_json, connection, command=command_line) as work:
         home, spec = work.home, work.cluster.spec
-        pending = pending_change_of(home, command_line)
+        pending = read_operation(home, MasterChange)
         resumed = pending is not None
         if pending:
             change = resumed_change(home, spec, "nodes replace", pending, dead=dead)
@@ -234,13 +234,11 @@ def replace(
         work.print_result(f"Replaced {pairs} in cluster {name}.", cluster=name, added=added, removed=removed)
 
 
-def _command_line(
-    verb: str, name: str, *words: str, count: int | None = None, inventory: Path | None = None
-) -> list[str]:
+def _command_line(verb: str, name: str, *words: str, count: int | None = None, inventory: Path | None = None) -> str:
     """Return the command line that repeats this command."""
     options = [f"--count={count}"] if count else []
     options += [f"--inventory={shlex.quote(str(inventory))}"] if inventory else []
-    return ["provision", "nodes", verb, name, *words, *options]
+    return " ".join(["provision", "nodes", verb, name, *words, *options])
 
 
 def _approval(digest: str, *, dry_run: bool, as_json: bool) -> Approval:
@@ -263,7 +261,7 @@ def _confirmed(work: CommandContext, wanted: Approval, leaving: Sequence[str], *
 def _execute_change(
     work: CommandContext,
     change: ControlPlaneChange,
-    pending: PendingChange,
+    pending: MasterChange,
     wanted: Approval,
     drain_timeout: float = 300.0,
     *,
@@ -309,7 +307,7 @@ def _add_new(
     work: CommandContext,
     cluster: DescribedCluster,
     new: Sequence[HostSpec],
-    command_line: list[str],
+    command_line: str,
     wanted: Approval,
 ) -> list[str]:
     """
@@ -325,7 +323,7 @@ def _add_new(
     return [host.name for host in new] if done else []
 
 
-def _resume_adding_masters(work: CommandContext, pending: PendingChange, wanted: Approval) -> list[str]:
+def _resume_adding_masters(work: CommandContext, pending: MasterChange, wanted: Approval) -> list[str]:
     change = resumed_change(work.home, work.cluster.spec, "nodes add", pending, dead=False)
     return list(pending.coming) if _execute_change(work, change, pending, wanted, resumed=True) else []
 
@@ -334,13 +332,13 @@ def _add_workers(
     work: CommandContext,
     cluster: DescribedCluster,
     new_hosts: Sequence[HostSpec],
-    command_line: Sequence[str],
+    command_line: str,
     wanted: Approval,
 ) -> list[str]:
     names = [host.name for host in new_hosts]
     if not wanted(plan_addition(cluster.spec, new_hosts)):
         return []
-    begin_joining(work.home, command_line, names)
+    record_operation(work.home, Joining(command_line, tuple(names)))
     while True:
         run = work.run(cluster)
         try:
@@ -352,5 +350,5 @@ def _add_workers(
             work.progress.line(TRYING_FALLBACK)
             cluster = fallback
         else:
-            end_joining(work.home)
+            end_operation(work.home, Joining)
             return names

@@ -12,7 +12,6 @@ from inventory.load_pools import as_declared, pool_from_options
 from inventory.model import Provider
 from inventory.pools.model import NodePool
 from provisioner.actions.action_log import save_state
-from provisioner.actions.pending_change import require_no_pending_change
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.actions.pools.plan import pool_summary
 from provisioner.cli.frame import JSON, YES, CommandContext, ConnectionOptions, print_json, run_to_end, working_on
@@ -240,10 +239,9 @@ def _require_pools_possible(work: CommandContext) -> None:
             why="it consists of existing hosts, and a pool creates and deletes its machines",
             next_step="Use `groups` in the inventory, and `provision nodes add`.",
         )
-    if record.destroying or not record.quorum_formed:
+    if not record.quorum_formed:
         raise InventoryError(
             f"cluster {home.name} is not running",
-            why=f"it is partially {'destroyed' if record.destroying else 'created'}",
-            next_step=f"Run `{home.command('destroy') if record.destroying else home.reconcile_command}` first.",
+            why="it is partially created",
+            next_step=f"Run `{home.reconcile_command}` first.",
         )
-    require_no_pending_change(home)

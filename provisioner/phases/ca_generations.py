@@ -2,106 +2,55 @@
 The CA files on the operator's machine during a rotation: two generations of all CAs and the ServiceAccount key.
 
     pki/rotation/old, pki/rotation/new   the same files as in pki/: ca.crt, ca.key, etcd/ca.crt, … sa.key, sa.pub
-    pki/rotation/stage.json              the desired stage, which determines the files in pki/
 
 Hosts receive the files in pki/, so all other commands keep working during a rotation. Calls block for milliseconds.
 """
 
 import datetime as dt
-import os
 import shutil
-import tempfile
-from dataclasses import asdict, dataclass
-from enum import StrEnum
 from pathlib import Path
 
 from cluster.pki import catalogue, service_account_key
 from cluster.pki.authority import make_authority
 from cluster.process.atomic_file import write_atomically
-from cluster.stored_formats import CA_ROTATION
 from inventory.model import ClusterSpec
+from provisioner.operation_record import CaRotation, Stage, end_operation, read_operation, record_operation
 from provisioner.phases.issue_certificates import authority_name
-from provisioner.state_files import read_stored, write_stored
+from provisioner.state import ClusterHome
 
 FOLDER = "rotation"
 
 
-class Stage(StrEnum):
+def read_rotation(home: ClusterHome) -> CaRotation:
+    """Return the state of the rotation, or stage START if none is in progress."""
+    return read_operation(home, CaRotation) or CaRotation()
+
+
+def begin(spec: ClusterSpec, home: ClusterHome, now: dt.datetime, *, new_rotation: bool = False) -> None:
     """
-    A stage of the rotation. Every stage except the first and last trusts both generations or can roll back to that.
-    """
-
-    START = "start"
-    """Only the old CAs."""
-    TRUST = "trust"
-    """Both are trusted, the old ones sign."""
-    SIGN = "sign"
-    """Both are trusted, the new ones sign."""
-    DROP = "drop"
-    """Only the new CAs; tokens signed with the old key are still valid."""
-    RETIRE = "retire"
-    """The old generation is removed entirely."""
-
-
-@dataclass(frozen=True, slots=True)
-class Progress:
-    """The state of a rotation, stored in stage.json."""
-
-    stage: Stage = Stage.START
-    whole: bool = True
-    """Whether all hosts have reached the stage and its gate has passed."""
-    back: bool = False
-    """Whether the stage is the target of a rollback."""
-
-
-def read_progress(pki: Path) -> Progress:
-    """Return the rotation state, or START if none is in progress. Raises ProvisionError if the file is corrupt."""
-    known = read_stored(
-        pki / FOLDER / "stage.json",
-        CA_ROTATION,
-        lambda reported: Progress(Stage(reported["stage"]), bool(reported["whole"]), bool(reported["back"])),
-        next_step="Restore it from a backup of the cluster's directory; the CA files are intact.",
-    )
-    return known or Progress()
-
-
-def write_progress(pki: Path, progress: Progress) -> None:
-    write_stored(pki / FOLDER / "stage.json", CA_ROTATION, asdict(progress))
-
-
-def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, new_rotation: bool = False) -> None:
-    """
-    Atomically create a new generation of CAs, without changing the active ones.
+    Create a new generation of CAs, without changing the active ones. It counts only when the rotation is recorded.
 
     Args:
         spec: The cluster.
-        pki: Its PKI directory.
+        home: Its state directory.
         now: The current time, timezone-aware.
         new_rotation: Start over from a rotation at stage DROP, whose new generation becomes the old one. The accepted
     tokens do not change until this rotation retires them.
     """
-    if (pki / FOLDER).exists() and not new_rotation:
+    if read_operation(home, CaRotation) and not new_rotation:
         return
-    shutil.rmtree(pki / f".{FOLDER}.former", ignore_errors=True)
-    folder = Path(tempfile.mkdtemp(dir=pki, prefix=f".{FOLDER}."))
-    try:
-        for name in _names():
-            _copy(pki / name, folder / "old" / name)
-        for entry in catalogue.AUTHORITIES:
-            authority = make_authority(authority_name(entry, spec), now=now)
-            write_atomically(folder / "new" / f"{entry.path}.crt", authority.certificate_pem, mode=0o644)
-            write_atomically(folder / "new" / f"{entry.path}.key", authority.key_pem, mode=0o600)
-        private, public = service_account_key.make_service_account_key()
-        write_atomically(folder / "new" / service_account_key.PRIVATE_FILE, private, mode=0o600)
-        write_atomically(folder / "new" / service_account_key.PUBLIC_FILE, public, mode=0o644)
-        write_stored(folder / "stage.json", CA_ROTATION, asdict(Progress(Stage.START, whole=False)))
-        if new_rotation:  # if interrupted here, no rotation exists and the active files are intact
-            os.rename(pki / FOLDER, pki / f".{FOLDER}.former")
-        os.rename(folder, pki / FOLDER)
-        shutil.rmtree(pki / f".{FOLDER}.former", ignore_errors=True)
-    except BaseException:
-        shutil.rmtree(folder, ignore_errors=True)
-        raise
+    end(home)  # if interrupted after this, no rotation exists and the active files are intact
+    folder = home.pki / FOLDER
+    for name in _names():
+        _copy(home.pki / name, folder / "old" / name)
+    for entry in catalogue.AUTHORITIES:
+        authority = make_authority(authority_name(entry, spec), now=now)
+        write_atomically(folder / "new" / f"{entry.path}.crt", authority.certificate_pem, mode=0o644)
+        write_atomically(folder / "new" / f"{entry.path}.key", authority.key_pem, mode=0o600)
+    private, public = service_account_key.make_service_account_key()
+    write_atomically(folder / "new" / service_account_key.PRIVATE_FILE, private, mode=0o600)
+    write_atomically(folder / "new" / service_account_key.PUBLIC_FILE, public, mode=0o644)
+    record_operation(home, CaRotation(Stage.START, whole=False))
 
 
 def settle(pki: Path, stage: Stage) -> None:
@@ -116,9 +65,10 @@ def is_settled(pki: Path, stage: Stage) -> bool:
     return all((pki / name).read_bytes() == content_at_stage(pki, name, stage) for name in _names())
 
 
-def end(pki: Path) -> None:
-    """Delete the inactive generation, including its keys."""
-    shutil.rmtree(pki / FOLDER, ignore_errors=True)
+def end(home: ClusterHome) -> None:
+    """End the rotation, and delete the inactive generation with its keys."""
+    end_operation(home, CaRotation)
+    shutil.rmtree(home.pki / FOLDER, ignore_errors=True)
 
 
 def generation(pki: Path, age: str, name: str) -> bytes:

@@ -21,6 +21,7 @@ from provisioner.actions.describe import (
     machine_provider,
 )
 from provisioner.actions.etcd.restore_on_new_hosts import (
+    has_begun,
     leave_old_hosts,
     planned_move,
     with_endpoints,
@@ -178,12 +179,12 @@ def test_lost_hosts_are_recreated_behind_the_same_load_balancer(project: Project
         old = new_run(
             home, DescribedCluster(describe_record(home, move.before), move.before), progress, ConnectionOptions()
         )
-        asyncio.run(leave_old_hosts(old, move, None))
+        asyncio.run(leave_old_hosts(old, move))
         after = asyncio.run(with_endpoints(home, move, progress)).after
         spec = describe_record(home, after)
         asyncio.run(machine_provider(home, after).create(spec.hosts, progress.line))
         move = planned_move(home, after, None, pathlib.Path("newest"))
-        assert move.begun
+        assert has_begun(home, move)
 
     # The servers are requested concurrently.
     assert sorted(server["name"] for server in project.of("servers").values()) == ["lost-1", "lost-2", "lost-3"]

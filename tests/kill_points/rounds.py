@@ -145,5 +145,5 @@ def _is_done(world: World, verb: Verb) -> bool:
     """Return whether `nodes add` or `nodes remove` has finished. These two cannot be repeated once they have."""
     existing = len(world.site.status().get("hosts") or ())
     if verb.name == "add":
-        return existing == world.masters + 2 and not (world.site.state.path / "joining.json").exists()
+        return existing == world.masters + 2 and not world.site.state.operations.exists()
     return verb.name == "remove" and existing == world.masters + 1

@@ -31,18 +31,15 @@ from cluster.snapshots import seal
 from cluster.stored_formats import Content, Format
 from federation.host.home import FederationConfig, Home
 from playbooks.library import hanse_files
-from provisioner import releases
-from provisioner.actions import pending_change, user_kubeconfigs
-from provisioner.actions.adopt import apply as adoption
+from provisioner import operation_record, releases
+from provisioner.actions import user_kubeconfigs
 from provisioner.actions.cluster import claim_volumes
-from provisioner.actions.etcd import restore, restore_on_new_hosts
-from provisioner.actions.nodes import joining
 from provisioner.bundle import build, files
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.model import Bundle
 from provisioner.execution import ledger
 from provisioner.journal import Journal
-from provisioner.phases import ca_generations, configure_hosts, served_certificates
+from provisioner.phases import configure_hosts, served_certificates
 from provisioner.sharing import archive, bucket, link
 from provisioner.state import ClusterHome, ClusterRecord
 
@@ -74,7 +71,9 @@ def example(annotation: Any) -> Any:
     if issubclass(annotation, enum.Enum):
         return "|".join(member.value for member in annotation)
     if dataclasses.is_dataclass(annotation) or issubclass(annotation, tuple):
-        return annotation(**{name: example(hint) for name, hint in typing.get_type_hints(annotation).items()})
+        hints = typing.get_type_hints(annotation).items()
+        fields = {name: hint for name, hint in hints if typing.get_origin(hint) is not typing.ClassVar}
+        return annotation(**{name: example(hint) for name, hint in fields.items()})
     return {str: ANY, int: 1, bool: True, bytes: b"\0", Path: Path(ANY)}[annotation]
 
 
@@ -154,12 +153,7 @@ def _write_cluster_state(home: ClusterHome) -> None:
 
 
 def _write_unfinished_work(home: ClusterHome) -> None:
-    pending_change.write_pending(home, example(pending_change.PendingChange))
-    restore_on_new_hosts.note_move(home, example(restore_on_new_hosts.Move), None)
-    restore.record_restore(home, example(restore.Restore))
-    joining.begin_joining(home, [ANY], [ANY])
-    adoption.record_stage(home, example(adoption.Stage))
-    ca_generations.write_progress(home.pki, example(ca_generations.Progress))
+    operation_record._store(home, {kind.key: example(kind) for kind in operation_record.KINDS})
     claim_volumes.record_claims(home.path / "claims.json", {ANY: example(claim_volumes.Claimed)})
 
 

@@ -19,7 +19,6 @@ from cluster.pki import catalogue
 from cluster.pki.authority import load_authority, make_authority
 from cluster.pki.issue import issue_key_pair
 from cluster.process.atomic_file import write_atomically
-from cluster.stored_formats import ADOPTION
 from inventory.defaults import ON_MASTERS
 from inventory.model import HostSpec, Provider, Role
 from inventory.settings.service_accounts import with_earlier_issuers
@@ -42,11 +41,12 @@ from provisioner.actions.write_files import with_etcd_as_it_runs, write_files
 from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.failpoints import reach
 from provisioner.execution.fan_out import for_each
+from provisioner.execution.invocation import typed_command
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import ETCD_UNIT
+from provisioner.operation_record import Adoption, Stage, end_operation, read_operation, record_operation
 from provisioner.operations import etcd
 from provisioner.phases import ca_generations
-from provisioner.phases.ca_generations import Stage
 from provisioner.phases.configure_hosts import configure_hosts
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
@@ -59,7 +59,6 @@ from provisioner.releases import begin_upgrade, keep_release, unpacked_bundle
 from provisioner.run import Run
 from provisioner.snapshots.keys import ensure_keys
 from provisioner.state import ClusterHome, ClusterRecord
-from provisioner.state_files import read_stored, write_stored
 
 OLD_SNAPSHOTS = f"{settings.SNAPSHOT_DIR}/before-adoption"
 _STAGES = {
@@ -79,7 +78,7 @@ done
 def describe_adoption(home: ClusterHome, options: ClusterOptions) -> DescribedCluster:
     """Return the cluster to adopt. Raises InventoryError if this machine already has a state for it."""
     has_keys = (home.pki / "ca.key").exists()
-    if not home.adoption.exists() and (home.read_record() is not None or has_keys):
+    if read_operation(home, Adoption) is None and (home.read_record() is not None or has_keys):
         raise InventoryError(
             f"this machine already has a state for cluster {home.name}",
             why=f"it is in {home.path}",
@@ -94,9 +93,7 @@ def describe_adoption(home: ClusterHome, options: ClusterOptions) -> DescribedCl
 async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> None:
     """Adopt the cluster, or resume. The caller holds the local lock. Raises ProvisionError."""
     home = run.home
-    stage = read_stored(
-        home.adoption, ADOPTION, lambda content: Stage(content["stage"]), next_step=f"Delete {home.path} and run again."
-    )
+    stage = (read_operation(home, Adoption) or Adoption(Stage.START)).stage
     with run.progress.phase("Read the state from the hosts"):
         # `locked_hosts` checks the ownership of the hosts before any of them is changed.
         await connect_hosts(run, run.spec.hosts, booting=False, foreign_too=True)
@@ -107,14 +104,14 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> 
     record = dataclasses.replace(record, defaults=defaults_of(run.spec, files_by_host), earlier_issuers=issuers)
     spec = dataclasses.replace(with_earlier_issuers(run.spec, issuers), defaults=record.defaults)
     run = dataclasses.replace(run, spec=spec)
-    if stage in (None, Stage.START):
+    if stage is Stage.START:
         await _prepare(run, files_by_host, overwrite=overwrite)
         stage = Stage.TRUST
     async with locked_hosts(run):
         with Ledger(home.ledger, "adopt").running(f"adopt {run.spec.name}"):
             await gather_facts(run, run.spec.hosts)
             for next_stage in list(_STAGES)[list(_STAGES).index(stage) :]:
-                record_stage(home, next_stage)
+                record_operation(home, Adoption(next_stage, typed_command()))
                 with run.progress.phase(_STAGES[next_stage]):
                     await _run_stage(run, next_stage)
                 reach(f"after adopt/{next_stage}")
@@ -122,19 +119,15 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool) -> 
             await write_kubeconfig(run)
             with run.progress.phase("Take a snapshot"):
                 await take_snapshot(run, keep=KEPT_SNAPSHOTS)
-    ca_generations.end(home.pki)
+    ca_generations.end(home)
     home.write_record(record)
-    home.adoption.unlink()
-
-
-def record_stage(home: ClusterHome, stage: Stage) -> None:
-    write_stored(home.adoption, ADOPTION, {"stage": stage})
+    end_operation(home, Adoption)
 
 
 async def _prepare(run: Run, files_by_host: Mapping[str, HostFiles], *, overwrite: bool) -> None:
     """Build the local state and check it against the cluster. Changes no host, and keeps no keys on failure."""
     home = run.home
-    record_stage(home, Stage.START)
+    record_operation(home, Adoption(Stage.START, typed_command()))
     try:
         with run.progress.phase("Compare the inventory with the cluster"):
             for path, content in local_files(run.spec, files_by_host, home.pki).items():
@@ -150,8 +143,9 @@ async def _prepare(run: Run, files_by_host: Mapping[str, HostFiles], *, overwrit
         for folder in (home.pki, home.files):
             if folder.exists():
                 shutil.rmtree(folder)
-        for path in (home.kubeconfig, home.path / "admin.conf", home.adoption):
+        for path in (home.kubeconfig, home.path / "admin.conf"):
             path.unlink(missing_ok=True)
+        end_operation(home, Adoption)
         raise
 
 

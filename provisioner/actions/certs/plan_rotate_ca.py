@@ -7,21 +7,15 @@ Decision 0005 explains the stages and their effect on clients.
 from inventory.model import ClusterSpec, Role
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference
-from provisioner.phases.ca_generations import Progress, Stage, trusted
+from provisioner.operation_record import CaRotation, Stage
+from provisioner.phases.ca_generations import trusted
 from provisioner.state import ClusterHome
 
 VERB = "rotate-ca"
 ORDER = (Stage.START, Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.RETIRE)
-_CHANGES = {
-    Stage.START: "only the old CAs are trusted",
-    Stage.TRUST: "both generations of CAs are trusted, the old one signs",
-    Stage.SIGN: "both generations of CAs are trusted, the new one signs",
-    Stage.DROP: "only the new CAs are trusted",
-    Stage.RETIRE: "tokens signed with the old ServiceAccount key are rejected",
-}
 
 
-def stages_ahead(progress: Progress, until: Stage | None, *, dead: bool = False) -> tuple[Stage, ...]:
+def stages_ahead(progress: CaRotation, until: Stage | None, *, dead: bool = False) -> tuple[Stage, ...]:
     """
     Return the remaining stages, including one that is in progress.
 
@@ -33,10 +27,10 @@ def stages_ahead(progress: Progress, until: Stage | None, *, dead: bool = False)
     Raises:
         InventoryError: The rotation is already past `until`.
     """
-    if progress == Progress(Stage.DROP) and (until is Stage.TRUST or (dead and until is None)):
+    if progress == CaRotation(Stage.DROP) and (until is Stage.TRUST or (dead and until is None)):
         return (Stage.TRUST,) if until else (Stage.TRUST, Stage.SIGN, Stage.DROP)
     at = ORDER.index(progress.stage)
-    begun = progress.stage is not Stage.START and not progress.whole
+    begun = progress.stage is Stage.RETIRE or (progress.stage is not Stage.START and not progress.whole)
     first = at if begun else at + 1
     wanted = until or (Stage.RETIRE if progress.stage in (Stage.DROP, Stage.RETIRE) and first > 3 else Stage.DROP)
     last = ORDER.index(wanted)
@@ -49,12 +43,12 @@ def stages_ahead(progress: Progress, until: Stage | None, *, dead: bool = False)
     return ORDER[first : last + 1]
 
 
-def starts_new_rotation(progress: Progress, stages: tuple[Stage, ...]) -> bool:
+def starts_new_rotation(progress: CaRotation, stages: tuple[Stage, ...]) -> bool:
     """Return whether these stages start a new rotation instead of continuing the current one."""
     return progress.stage is Stage.DROP and stages[:1] == (Stage.TRUST,)
 
 
-def stage_before(progress: Progress) -> Stage:
+def stage_before(progress: CaRotation) -> Stage:
     """
     Return the target of `--rollback`: the previous stage, or the target of an interrupted rollback.
 
@@ -79,7 +73,7 @@ def stage_before(progress: Progress) -> Stage:
 
 
 def plan_rotation(
-    spec: ClusterSpec, progress: Progress, stages: tuple[Stage, ...], *, dead: bool = False
+    spec: ClusterSpec, progress: CaRotation, stages: tuple[Stage, ...], *, dead: bool = False
 ) -> ActionPlan:
     """
     Plan the actions for the given stages.
@@ -103,7 +97,7 @@ def plan_rotation(
 
 
 def _stage(spec: ClusterSpec, now: Stage, stage: Stage, before: tuple[str, ...], *, blind: bool) -> list[Action]:
-    changes = (Difference("CAs", _CHANGES[now], _CHANGES[stage]),) if now is not stage else ()
+    changes = (Difference("CAs", now.effect, stage.effect),) if now is not stage else ()
     actions = []
     if stage is Stage.RETIRE:
         actions.append(
@@ -130,19 +124,9 @@ def restarts_etcd(now: Stage, stage: Stage) -> bool:
     return now is stage or trusted(now) != trusted(stage)
 
 
-def describe_rotation(progress: Progress, home: ClusterHome) -> str:
+def describe_rotation(progress: CaRotation, home: ClusterHome) -> str:
     """Describe the state of the rotation and the next step."""
-    if progress.stage is Stage.START:
+    if progress == CaRotation():
         return "One generation of CAs is in use; no rotation is in progress."
-    if not progress.whole:
-        return (
-            f"The rotation was interrupted before completing stage {progress.stage}. Resume it with "
-            f"`{home.command('certs rotate-ca')}`."
-        )
-    following = {
-        Stage.TRUST: "Restart Pods that read the CA only at startup, then continue",
-        Stage.SIGN: "Distribute the new kubeconfig to everyone who has a copy, then continue",
-        Stage.DROP: "Kubelets renew the tokens signed with the old key within 50 minutes; after that, finish",
-    }[progress.stage]
-    changed = _CHANGES[progress.stage]
-    return f"{changed[0].upper()}{changed[1:]}. {following}: `{home.command('certs rotate-ca')}`."
+    summary = progress.summary(home)
+    return f"{summary[0].upper()}{summary[1:]}: {progress.next_step(progress.resume_command(home))}."

@@ -25,18 +25,16 @@ from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import ETCD_UNIT
+from provisioner.operation_record import CaRotation, Stage, record_operation
 from provisioner.operations import etcd
 from provisioner.operations.pod_credentials import read_pod_credentials, signed_by
 from provisioner.phases.ca_generations import (
-    Progress,
-    Stage,
     begin,
     end,
     generation,
     is_settled,
-    read_progress,
+    read_rotation,
     settle,
-    write_progress,
 )
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
@@ -62,7 +60,7 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
     Raises:
         ProvisionError: A gate failed. The cluster stays at that stage and can continue or roll back.
     """
-    progress = read_progress(run.home.pki)
+    progress = read_rotation(run.home)
     plan = plan_rotation(run.spec, progress, stages, dead=dead)
     await connect_hosts(run, run.spec.hosts, booting=False)
     ledger = Ledger(run.home.ledger, plan.verb)
@@ -71,12 +69,10 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
         if not dead:
             await require_no_alarm(run)
         new_rotation = not back and starts_new_rotation(progress, stages)
-        await asyncio.to_thread(begin, run.spec, run.home.pki, utc_now(), new_rotation=new_rotation)
+        await asyncio.to_thread(begin, run.spec, run.home, utc_now(), new_rotation=new_rotation)
         work = _CaRotationSteps(run, back=back, dead=dead)
         with run.progress.phase("Rotate the CAs"), ledger.running(f"rotate to stage {stages[-1]}" if stages else ""):
             await execute_plan(plan, work.steps(stages), ledger, on_entry=log_actions(run))
-    if read_progress(run.home.pki) in (Progress(Stage.RETIRE), Progress(Stage.START, back=True)):
-        end(run.home.pki)
     return plan
 
 
@@ -125,7 +121,7 @@ class _CaRotationSteps:
         return self._tokens_checked
 
     async def _issue(self, stage: Stage) -> None:
-        write_progress(self._pki, Progress(stage, whole=False, back=self._back))
+        record_operation(self._run.home, CaRotation(stage, whole=False, back=self._back))
         now = utc_now()
         await asyncio.to_thread(settle, self._pki, stage)
         if self._dead and stage in (Stage.START, Stage.TRUST):
@@ -134,7 +130,7 @@ class _CaRotationSteps:
         refresh_kubeconfig(self._run)
 
     async def _is_issued(self, stage: Stage) -> bool:
-        if read_progress(self._pki).stage is not stage or not is_settled(self._pki, stage):
+        if read_rotation(self._run.home).stage is not stage or not is_settled(self._pki, stage):
             return False
         blind = self._dead and stage in (Stage.START, Stage.TRUST)
         return blind or not pending_certificates(self._run.spec, self._pki, utc_now())
@@ -176,7 +172,10 @@ class _CaRotationSteps:
         if not (self._dead and stage in (Stage.START, Stage.TRUST)):
             await wait_settled(self._run, stage)
         self._passed.add(stage)
-        write_progress(self._pki, Progress(stage, whole=True, back=self._back))
+        if stage in (Stage.START, Stage.RETIRE):
+            end(self._run.home)
+        else:
+            record_operation(self._run.home, CaRotation(stage, whole=True, back=self._back))
 
     async def _has_passed(self, stage: Stage) -> bool:
         return stage in self._passed

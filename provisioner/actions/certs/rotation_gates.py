@@ -24,10 +24,11 @@ from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import admin_client
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
+from provisioner.operation_record import Stage
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import readiness
 from provisioner.operations.pod_credentials import read_pod_credentials, with_outdated_bundle
-from provisioner.phases.ca_generations import Stage, generation, signs_new, trusted
+from provisioner.phases.ca_generations import generation, signs_new, trusted
 from provisioner.phases.join_nodes import not_ready
 from provisioner.polling import still_pending
 from provisioner.run import Run

@@ -10,11 +10,11 @@ from provisioner.actions import user_kubeconfigs
 from provisioner.actions.certs.schedule import unschedule
 from provisioner.actions.cluster.claim_volumes import clean_up_volumes, find_claimed
 from provisioner.actions.describe import describe_record
-from provisioner.actions.pending_change import read_pending
 from provisioner.cloud_disks.prepare import revoke_credentials
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.facts.ownership import ForeignHostError
 from provisioner.machines.cloud.machines import CloudMachines
+from provisioner.operation_record import KINDS, CaRotation, MasterChange, end_operation, read_operation
 from provisioner.phases.clean_hosts import clean_hosts
 from provisioner.phases.connect import try_connect_hosts
 from provisioner.run import Run
@@ -52,6 +52,8 @@ async def destroy_cluster(
     user_kubeconfigs.remove_login(run.home, run.progress)
     if run.home.kind == CLUSTER:
         await asyncio.to_thread(unschedule, run.home)
+    # The keys may be kept for the snapshots, and their rotation with them.
+    end_operation(run.home, *(kind for kind in KINDS if kind is not CaRotation))
     await asyncio.to_thread(functools.partial(run.home.remove, snapshots=purge))
 
 
@@ -67,7 +69,7 @@ def _reject_foreign(run: Run, failures: Sequence[ProvisionError]) -> None:
 
 def _partly_installed_hosts(run: Run) -> list[HostSpec]:
     """Return the hosts that an unfinished control plane change had started to install."""
-    pending = read_pending(run.home)
+    pending = read_operation(run.home, MasterChange)
     described = describe_record(run.home, pending.after).hosts if pending else ()
     return [host for host in described if pending and host.name in pending.coming]
 

@@ -17,13 +17,13 @@ from provisioner.actions.cluster.cloud import planned_network
 from provisioner.actions.cluster.disks import CLOUD_DISKS, disks_action, prepare_disks
 from provisioner.actions.describe import DescribedCluster, describe_record
 from provisioner.actions.hooks import hook_action
-from provisioner.actions.nodes.joining import end_joining
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.bundle.build import expected_digest
 from provisioner.bundle.model import UNBUILT
 from provisioner.execution.actions import Action, ActionPlan, Change
 from provisioner.execution.execute import self_checking
 from provisioner.first_boot_keys import replace_first_boot_keys, with_first_boot_key
+from provisioner.operation_record import end_reconciled_operations
 from provisioner.phases.connect import disconnect
 from provisioner.phases.settings.images import wanted_archives
 from provisioner.pools.record import without_hosts
@@ -69,7 +69,7 @@ async def reconciling(
 
     async def finish() -> None:
         await work.record_result()
-        end_joining(home)
+        end_reconciled_operations(home)
         if merge:
             user_kubeconfigs.merge_login(home)
 

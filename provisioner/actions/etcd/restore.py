@@ -10,7 +10,6 @@ import asyncio
 import dataclasses
 import hashlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
@@ -18,7 +17,6 @@ from cluster.clock import utc_now
 from cluster.process.atomic_file import write_atomically
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.seal import SealError, label_of, opened
-from cluster.stored_formats import RESTORE
 from inventory.model import HostSpec, Role, url_host
 from provisioner.actions.action_log import log_actions
 from provisioner.actions.etcd.plan_restore import plan_restore
@@ -31,6 +29,7 @@ from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, FEDERATION_UNITS
+from provisioner.operation_record import Restore, end_operation, read_operation, record_operation
 from provisioner.operations import etcd
 from provisioner.operations.units import kill_unit, start_units, stop_units
 from provisioner.phases.connect import connect_hosts, locked_hosts
@@ -43,7 +42,7 @@ from provisioner.releases import keep_release
 from provisioner.run import Run
 from provisioner.snapshots.keys import private_key
 from provisioner.state import ClusterHome
-from provisioner.state_files import known_format, read_stored, write_stored
+from provisioner.state_files import known_format
 
 ResultT = TypeVar("ResultT")
 
@@ -64,21 +63,6 @@ chown -R hanse-etcd: member
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Restore:
-    """The state of one restore, which may span several runs."""
-
-    id: str
-    snapshot: str
-    """File name."""
-    floor: int = 0
-    """An upper bound of all revisions issued so far. Revisions after the restore are higher."""
-    without: tuple[str, ...] = ()
-    """Excluded hosts, which are no longer members."""
-    salvaged: str = ""
-    """The host whose data directory the snapshot was made from, if any."""
-
-
 def bump(snapshot_revision: int, floor: int) -> int:
     """
     Return the revision bump that puts the restored revision above all issued ones. Pure.
@@ -86,20 +70,6 @@ def bump(snapshot_revision: int, floor: int) -> int:
     BUMP alone would go backwards when the same snapshot is restored twice.
     """
     return max(BUMP, floor - snapshot_revision + BUMP)
-
-
-def unfinished_restore(home: ClusterHome) -> Restore | None:
-    """Return the restore that an earlier run started but did not finish, if any."""
-    return read_stored(
-        _restore_file(home),
-        RESTORE,
-        lambda reported: Restore(**{**reported, "without": tuple(reported.get("without", ()))}),
-        next_step="Restore the file, or remove it and start the restore again.",
-    )
-
-
-def record_restore(home: ClusterHome, restore: Restore) -> None:
-    write_stored(_restore_file(home), RESTORE, dataclasses.asdict(restore))
 
 
 def resume_or_start_restore(run: Run, snapshot: Path, *, without: Sequence[str] = (), salvaged: str = "") -> Restore:
@@ -110,12 +80,13 @@ def resume_or_start_restore(run: Run, snapshot: Path, *, without: Sequence[str] 
             why="no such file",
             next_step=f"`provision etcd snapshots {run.spec.name}` lists the available snapshots.",
         )
-    begun = unfinished_restore(run.home)
+    begun = read_operation(run.home, Restore)
     if begun is not None and (begun.snapshot, begun.without) == (snapshot.name, tuple(without)):
         return begun
     now = utc_now().strftime("%Y%m%dT%H%M%SZ")
     new_id = f"{now}-{hashlib.sha256(snapshot.name.encode()).hexdigest()[:6]}"
-    return Restore(new_id, snapshot.name, highest_revision(run.home), tuple(without), salvaged)
+    has_replaced_data = begun is not None and begun.has_replaced_data
+    return Restore(new_id, snapshot.name, highest_revision(run.home), tuple(without), salvaged, has_replaced_data)
 
 
 def highest_revision(home: ClusterHome) -> int:
@@ -153,12 +124,12 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
     steps = _RestoreSteps(run, snapshot, key, restore).steps() | (Releasing(run, release).steps() if release else {})
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, hosts):
-        record_restore(run.home, restore)
+        record_operation(run.home, restore)
         with run.progress.phase("Restore etcd"), ledger.running(f"restore {snapshot.name}"):
             await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
     if release:
         await asyncio.to_thread(keep_release, run.home, release)
-    _restore_file(run.home).unlink()
+    end_operation(run.home, Restore)
     return plan
 
 
@@ -166,7 +137,7 @@ async def _with_live_revision_floor(run: Run, restore: Restore) -> Restore:
     """Raise the revision floor to the revisions reported by members that still respond."""
     states = await for_each(run.spec.with_role(Role.ETCD), lambda host: etcd.state(run.transport(host)))
     known = [state.revision for state in states.values() if state is not None]
-    if unfinished_restore(run.home) == restore:
+    if read_operation(run.home, Restore) == restore:
         return restore  # the members may already run with the restored data
     return dataclasses.replace(restore, floor=max([restore.floor, *known]))
 
@@ -191,10 +162,6 @@ def check_snapshot(home: ClusterHome, snapshot: Path) -> None:
         )
 
 
-def _restore_file(home: ClusterHome) -> Path:
-    return home.path / "restoring.json"
-
-
 class _RestoreSteps:
     """Implements each action and its postcondition."""
 
@@ -202,8 +169,9 @@ class _RestoreSteps:
         self._run = run
         self._snapshot = snapshot
         self._key = key
+        self._operation = restore
         self._id = restore.id
-        self._floor = restore.floor
+        self._sent: set[str] = set()
         self._members = run.spec.with_role(Role.ETCD)
         self._masters = run.spec.masters
         self._serving = FEDERATION_UNITS if run.spec.federation else CONTROL_PLANE_UNITS
@@ -235,15 +203,14 @@ class _RestoreSteps:
     async def _send(self, host: HostSpec) -> None:
         await etcdutl_on(self._run, self._run.transport(host))  # locate or upload etcdutl before anything stops
         await etcd.receive_snapshot(self._run.transport(host), ON_HOST, self._snapshot_chunks())
+        self._sent.add(host.name)
 
     def _snapshot_chunks(self) -> Iterator[bytes]:
         return opened(self._snapshot, self._key)
 
     async def _has_snapshot(self, host: HostSpec) -> bool:
-        if await self._is_restored(host):
-            return True
-        existing = await self._run.transport(host).run(["test", "-f", ON_HOST])
-        return existing.exit_code == 0
+        """A file that an earlier run left on the host does not count, because it may be another snapshot."""
+        return host.name in self._sent or await self._is_restored(host)
 
     async def _stop_masters(self) -> None:
         await for_each(self._masters, lambda host: stop_units(self._run.transport(host), self._serving))
@@ -268,7 +235,7 @@ class _RestoreSteps:
         transport = self._run.transport(host)
         await etcd.run_checked(transport, ["rm", "-rf", f"{DATA}/restoring"], "remove files left by an earlier run")
         revision = (await etcd.snapshot_facts(transport, ON_HOST)).revision
-        raised = bump(revision, self._floor)
+        raised = bump(revision, self._operation.floor)
         write_atomically(_highest(self._run.home), str(revision + raised).encode(), mode=0o600)
         peers = ",".join(f"{member.name}=https://{url_host(member.address)}:2380" for member in self._members)
         argv = [
@@ -285,6 +252,8 @@ class _RestoreSteps:
             "--mark-compacted",
         ]
         await etcd.run_checked(transport, argv, "restore the snapshot", once=True)
+        record_operation(self._run.home, dataclasses.replace(self._operation, has_replaced_data=True))
+        await asyncio.to_thread(self._run.home.checkpoint)
         await etcd.run_checked(
             transport, ["sh", "-c", _SWAP, "sh", DATA, self._id], "move the restored data into place", once=True
         )

@@ -11,13 +11,11 @@ import asyncio
 import contextlib
 import dataclasses
 import hashlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 from cluster.api import resources
 from cluster.machinery.status_errors import NotFound
-from cluster.stored_formats import MOVE, Content
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.apply import apply_cluster, check_hosts, install_hosts
@@ -29,6 +27,7 @@ from provisioner.actions.inventory_file import InventoryFile, read_inventory
 from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.fan_out import for_each
 from provisioner.machines.base import MachineState
+from provisioner.operation_record import MasterChange, Move, end_operation, read_operation, record_operation
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.units import restart_units
 from provisioner.phases.configure_hosts import forget_configured
@@ -36,20 +35,7 @@ from provisioner.phases.gather_facts import find_releases
 from provisioner.phases.require_dead import login_responses
 from provisioner.progress import Progress
 from provisioner.run import Run
-from provisioner.state import ClusterHome, ClusterRecord, record_of
-from provisioner.state_files import read_stored, write_stored
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class Move:
-    """A move from old to new hosts, with the snapshot to restore."""
-
-    before: ClusterRecord
-    after: ClusterRecord
-    snapshot: str
-    """File name."""
-    begun: bool
-    """Whether an earlier, unfinished run started the move."""
+from provisioner.state import ClusterHome, ClusterRecord
 
 
 def planned_move(
@@ -78,11 +64,8 @@ def planned_move(
             next_step="Remove --inventory." if makes_machines else "Specify it with --inventory FILE.",
         )
     wanted = hashlib.sha256(read_inventory(inventory).text.encode()).hexdigest() if inventory else ""
-    if (reported := _read_note(home)) is not None and (reported["snapshot"], reported["inventory"]) == (
-        snapshot.name,
-        wanted,
-    ):
-        return Move(record_of(reported["before"]), record_of(reported["after"]), snapshot.name, begun=True)
+    if (begun := read_operation(home, Move)) and (begun.snapshot, begun.inventory) == (snapshot.name, wanted):
+        return dataclasses.replace(begun, after=record) if begun.is_restored else begun
     if inventory is not None:
         after = dataclasses.replace(
             with_inventory(record, read_inventory(inventory)),
@@ -98,7 +81,13 @@ def planned_move(
     else:
         networks = describe_record(home, record).network
         after = dataclasses.replace(record, subnet=free_subnet(home, networks, record.subnet), quorum_formed=False)
-    return Move(record, after, snapshot.name, begun=False)
+    return Move(record, after, snapshot.name, wanted)
+
+
+def has_begun(home: ClusterHome, move: Move) -> bool:
+    """Return whether an earlier, unfinished run started the move."""
+    begun = read_operation(home, Move)
+    return begun is not None and (begun.snapshot, begun.inventory) == (move.snapshot, move.inventory)
 
 
 def has_running_workers(run: Run) -> bool:
@@ -123,12 +112,6 @@ def _without(spec: ClusterSpec, kept: Sequence[HostSpec]) -> list[HostSpec]:
 
 def _is_worker(host: HostSpec) -> bool:
     return not host.has(Role.ETCD) and not host.serves_api
-
-
-def begun_with(home: ClusterHome) -> str:
-    """Return the snapshot file name of an unfinished move, or "" if there is none."""
-    note = _read_note(home)
-    return str(note["snapshot"]) if note else ""
 
 
 async def require_old_hosts_down(old: Run, kept: Sequence[HostSpec] = ()) -> None:
@@ -182,19 +165,7 @@ def consequences(old: ClusterSpec, kept: Sequence[HostSpec], snapshot: Path) -> 
     return f"This {fate}. Everything written after {snapshot.name} is lost."
 
 
-def note_move(home: ClusterHome, move: Move, inventory: Path | InventoryFile | None) -> None:
-    """Record the move so that the same command resumes it."""
-    wanted = hashlib.sha256(read_inventory(inventory).text.encode()).hexdigest() if inventory else ""
-    note = {
-        "snapshot": move.snapshot,
-        "inventory": wanted,
-        "before": dataclasses.asdict(move.before),
-        "after": dataclasses.asdict(move.after),
-    }
-    write_stored(_note(home), MOVE, note)
-
-
-async def leave_old_hosts(old: Run, move: Move, inventory: Path | InventoryFile | None) -> None:
+async def leave_old_hosts(old: Run, move: Move) -> None:
     """
     Switch the record to the new hosts. Except for kept workers, machines that Hanse created are deleted.
 
@@ -203,12 +174,12 @@ async def leave_old_hosts(old: Run, move: Move, inventory: Path | InventoryFile 
     home, kept = old.home, kept_workers(old.home, move)
     if _place(move.before) == _place(move.after):
         # The record cannot show whether the old masters are gone, so the move begins when they are.
-        if not move.begun:
+        if not has_begun(home, move):
             await _remove_hosts(old, move, kept)
-            note_move(home, move, inventory)
+            record_operation(home, move)
         return
-    if not move.begun:
-        note_move(home, move, inventory)
+    if not has_begun(home, move):
+        record_operation(home, move)
     now = home.read_record()
     if now is None or _place(now) != _place(move.after):
         await _remove_hosts(old, move, kept)
@@ -250,6 +221,17 @@ async def restore_on_new_hosts(run: Run, move: Move, snapshot: Path) -> Sequence
 
     The caller holds the cluster lock. The same command resumes an interrupted run.
     """
+    gone = [] if move.is_restored else await _restore(run, snapshot)
+    restored = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
+    record = dataclasses.replace(move.after, quorum_formed=True)
+    run.home.write_record(record)
+    record_operation(run.home, dataclasses.replace(move, is_restored=True))
+    await apply_cluster(restored, record)
+    end_operation(run.home, Move)
+    return gone
+
+
+async def _restore(run: Run, snapshot: Path) -> list[str]:
     await install_hosts(run)
     await restore_etcd(run, snapshot, resume_or_start_restore(run, snapshot))
     with run.progress.phase("Reconcile Nodes"):
@@ -258,11 +240,7 @@ async def restore_on_new_hosts(run: Run, move: Move, snapshot: Path) -> Sequence
         # Services that are already running may have registered with another API server, or be backing off.
         running = [host for host in run.spec.with_role(Role.NODE) if run.facts_of(host).unit("kubelet").active]
         await for_each(running, lambda host: restart_units(run.transport(host), ("kubelet", "kube-proxy")))
-    restored = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
-    record = dataclasses.replace(move.after, quorum_formed=True)
-    run.home.write_record(record)
-    await apply_cluster(restored, record)
-    _note(run.home).unlink(missing_ok=True)
+    end_operation(run.home, MasterChange)  # its masters are lost
     return gone
 
 
@@ -287,20 +265,3 @@ def check_before(run: Run, snapshot: Path) -> None:
             why=f"{run.home.pki} lacks {', '.join(missing)}",
             next_step="Restore the cluster's entire state directory from your backup.",
         )
-
-
-def _note(home: ClusterHome) -> Path:
-    return home.path / "moving.json"
-
-
-def _read_note(home: ClusterHome) -> Mapping[str, Any] | None:
-    return read_stored(
-        _note(home),
-        MOVE,
-        _parse_note,
-        next_step="Restore the file, or remove it and start the restore again.",
-    )
-
-
-def _parse_note(reported: Content) -> Content:
-    return {key: reported[key] for key in ("snapshot", "inventory", "before", "after")}

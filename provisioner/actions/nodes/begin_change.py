@@ -13,8 +13,8 @@ from provisioner.actions.kubeconfig_files import write_kubeconfig
 from provisioner.actions.nodes.change_control_plane import Plan, change_control_plane, forget_hosts, plan_control_plane
 from provisioner.actions.nodes.plan import roles_of
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, check_change
-from provisioner.actions.pending_change import PendingChange, forget_pending, write_pending
 from provisioner.facts.ownership import raise_if_foreign
+from provisioner.operation_record import MasterChange, end_operation, record_operation
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import require_matching_clocks, try_connect_hosts
@@ -34,8 +34,8 @@ def first_change(
     leaving: Sequence[HostSpec],
     *,
     dead: bool,
-    command: Sequence[str],
-) -> tuple[ControlPlaneChange, PendingChange]:
+    command: str,
+) -> tuple[ControlPlaneChange, MasterChange]:
     """
     Return a new change and its pending record.
 
@@ -49,9 +49,7 @@ def first_change(
         InventoryError: The result would not be a valid cluster.
     """
     names = tuple(host.name for host in leaving)
-    pending = PendingChange(
-        " ".join(command), tuple(host.name for host in joining_hosts), names, names if dead else (), record
-    )
+    pending = MasterChange(command, tuple(host.name for host in joining_hosts), names, names if dead else (), record)
     change = _change(home, before, verb, pending)
     check_change(change)
     return change, pending
@@ -64,7 +62,7 @@ def without(record: ClusterRecord, spec: ClusterSpec, leaving: Sequence[HostSpec
 
 
 def resumed_change(
-    home: ClusterHome, before: ClusterSpec, verb: str, pending: PendingChange, *, dead: bool
+    home: ClusterHome, before: ClusterSpec, verb: str, pending: MasterChange, *, dead: bool
 ) -> ControlPlaneChange:
     """Return the change that an earlier run started. --dead may be added for a host that has died since."""
     gone = dataclasses.replace(pending, dead=pending.going) if dead else pending
@@ -72,8 +70,8 @@ def resumed_change(
 
 
 def change_with_fallback_placement(
-    home: ClusterHome, pending: PendingChange, failure: BaseException
-) -> PendingChange | None:
+    home: ClusterHome, pending: MasterChange, failure: BaseException
+) -> MasterChange | None:
     """
     Return the pending change with fallback placements for hosts that lacked capacity, or None if there is none to try.
     """
@@ -82,11 +80,11 @@ def change_with_fallback_placement(
         return None
     record, is_full = fallback
     pending = dataclasses.replace(pending, after=record)
-    write_pending(home, pending)
+    record_operation(home, pending)
     return None if is_full else pending
 
 
-def _change(home: ClusterHome, before: ClusterSpec, verb: str, pending: PendingChange) -> ControlPlaneChange:
+def _change(home: ClusterHome, before: ClusterSpec, verb: str, pending: MasterChange) -> ControlPlaneChange:
     after = describe_record(home, pending.after)
     return ControlPlaneChange(
         verb,
@@ -101,7 +99,7 @@ def _change(home: ClusterHome, before: ClusterSpec, verb: str, pending: PendingC
 async def execute_change(
     run: Run,
     change: ControlPlaneChange,
-    pending: PendingChange,
+    pending: MasterChange,
     wanted: Callable[[Plan], bool],
     *,
     drain_timeout: float,
@@ -135,24 +133,24 @@ async def execute_change(
     if not run.spec.provider.makes_machines:  # a foreign host must not enter the pending change
         raise_if_foreign(await try_connect_hosts(run, change.coming))
     await require_matching_clocks(run, [host for host in change.after.hosts if host.name in run.transports])
-    write_pending(run.home, pending)
+    record_operation(run.home, pending)
     plan, pending, next_run = await _with_endpoints(run, plan, pending)
     await change_control_plane(run, next_run, plan, drain_timeout=drain_timeout)
     run.home.write_record(pending.after)
     await forget_hosts(run, pending.going)
     await update_kubeconfigs(next_run)
-    forget_pending(run.home)
+    end_operation(run.home, MasterChange)
     return plan
 
 
-async def _with_endpoints(run: Run, plan: Plan, pending: PendingChange) -> tuple[Plan, PendingChange, Run]:
+async def _with_endpoints(run: Run, plan: Plan, pending: MasterChange) -> tuple[Plan, MasterChange, Run]:
     """Create the cloud endpoints of new masters, and return the updated plan, pending change and target run."""
     before = pending.after
     after = await record_with_endpoints(run.home, before, run.progress)
     change = plan.change
     if after != before:
         pending = dataclasses.replace(pending, after=after)
-        write_pending(run.home, pending)
+        record_operation(run.home, pending)
         change = dataclasses.replace(_change(run.home, run.spec, change.verb, pending), data=change.data)
         # The remaining masters may now share a DNS name with the new ones.
         await asyncio.to_thread(issue_certificates, change.after, run.home.pki, utc_now())

@@ -14,7 +14,7 @@ from provisioner.actions.status.model import ClusterStatus, HostStatus
 from provisioner.machines.base import MachineState
 from provisioner.operations.clock import describe_skew, is_skewed
 from provisioner.operations.etcd import CORRUPT, NOSPACE
-from provisioner.state import CLUSTER
+from provisioner.state import CLUSTER, RECONCILE
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,9 +55,9 @@ def _lock(status: ClusterStatus) -> list[Advice]:
         return []
     wait = "Wait until that run finishes."
     if status.lock_id:
-        wait += f" If it was killed, run `{_command(status, 'state unlock')} --id {status.lock_id}`."
+        wait += f" If it was killed, run `{status.command('state unlock')} --id {status.lock_id}`."
     holder = status.worked_on_by if status.lock_id else f"process {status.worked_on_by}"
-    return [Advice(_command(status, "status"), f"The {status.kind} is being changed by {holder}.", wait)]
+    return [Advice(status.command("status"), f"The {status.kind} is being changed by {holder}.", wait)]
 
 
 def _clocks(status: ClusterStatus) -> list[Advice]:
@@ -66,7 +66,7 @@ def _clocks(status: ClusterStatus) -> list[Advice]:
         return []
     reason = f"{skewed[0].name}: {describe_skew(skewed[0].clock_skew)}."
     manual_step = f"Compare `date -u` here and on {_names(skewed)}, and correct the clock that is wrong."
-    return [Advice(_command(status, "status"), reason, manual_step)]
+    return [Advice(status.command("status"), reason, manual_step)]
 
 
 def _resumptions(status: ClusterStatus) -> Iterator[Advice]:
@@ -79,21 +79,21 @@ def _resumptions(status: ClusterStatus) -> Iterator[Advice]:
 def _invalid_certificates(status: ClusterStatus) -> Iterator[Advice]:
     if status.invalid_authorities:
         names = status.invalid_authorities
-        yield Advice(_command(status, "certs rotate-ca"), f"CA {', '.join(names)} {are(len(names))} not valid.")
+        yield Advice(status.command("certs rotate-ca"), f"CA {', '.join(names)} {are(len(names))} not valid.")
     elif status.invalid_certificates and (_has_unknown_host(status) or not any(_stopped(status))):
         # Otherwise `provision cluster` is advised, which renews them too.
         reason = f"Certificate {status.invalid_certificates[0]} has expired, is not yet valid or is damaged."
-        yield Advice(f"{_command(status, 'certs rotate')} --due", reason)
+        yield Advice(f"{status.command('certs rotate')} --due", reason)
 
 
 def _alarms(status: ClusterStatus) -> Iterator[Advice]:
     for host in status.hosts:
         if CORRUPT in host.alarms:
             reason = f"etcd has raised the CORRUPT alarm: the data of {host.name} differs from the others'."
-            yield Advice(f"{_command(status, 'etcd replace')} {host.name}", reason)
+            yield Advice(f"{status.command('etcd replace')} {host.name}", reason)
     if any(NOSPACE in host.alarms for host in status.hosts):
         yield Advice(
-            _command(status, "etcd repair"),
+            status.command("etcd repair"),
             "etcd has raised the NOSPACE alarm and rejects writes. If it is still full afterwards, raise "
             "`etcd.quota_bytes` in the inventory.",
         )
@@ -111,23 +111,23 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
     if stopped := [host for host in others if host.machine == MachineState.STOPPED]:
         start = "machines start" if status.kind == CLUSTER else "start"
         for host in stopped:
-            yield Advice(f"{_command(status, start)} {host.name}", f"{reason} {host.name} is needed for the recovery.")
+            yield Advice(f"{status.command(start)} {host.name}", f"{reason} {host.name} is needed for the recovery.")
     elif any(host.reachable for host in others) and 2 * sum(not host.reachable for host in others) <= len(members):
         return  # the right recovery depends on the members that are unknown
     elif status.kind != CLUSTER and deleted:
         manual_step = "Restore the host from a backup, or create the federation again."
-        yield Advice(_command(status, "status"), reason, manual_step)
+        yield Advice(status.command("status"), reason, manual_step)
     elif 2 * len(others) > len(members):
         if deleted:
-            yield Advice(f"{_command(status, 'nodes replace')} {_names(deleted, ' ')} --dead", reason)
-        yield from (Advice(f"{_command(status, 'etcd replace')} {host.name}", reason) for host in empty)
+            yield Advice(f"{status.command('nodes replace')} {_names(deleted, ' ')} --dead", reason)
+        yield from (Advice(f"{status.command('etcd replace')} {host.name}", reason) for host in empty)
     elif len(deleted) == len(members):
-        yield Advice(_command(status, "etcd restore-on-new-hosts"), f"{reason} Writes after the snapshot are lost.")
+        yield Advice(status.command("etcd restore-on-new-hosts"), f"{reason} Writes after the snapshot are lost.")
     else:
         source = f" --from-data-dir {others[0].name}" if others else ""
         without = "".join(f" --without {host.name}" for host in deleted)
         loss = "" if others else " Writes after the snapshot are lost."
-        yield Advice(f"{_command(status, 'etcd restore')}{source}{without}", f"{reason}{loss}")
+        yield Advice(f"{status.command('etcd restore')}{source}{without}", f"{reason}{loss}")
 
 
 def _has_unknown_host(status: ClusterStatus) -> bool:
@@ -148,7 +148,7 @@ def _unknown_hosts(status: ClusterStatus) -> Iterator[Advice]:
         if status.kind == CLUSTER:
             steps.append(f"After a permanent loss, see `provision runbook show {_runbook(status, silent)}`.")
     if unknown:
-        yield Advice(_command(status, "status"), " ".join(reasons), " ".join(steps))
+        yield Advice(status.command("status"), " ".join(reasons), " ".join(steps))
 
 
 def _runbook(status: ClusterStatus, lost: list[HostStatus]) -> str:
@@ -165,25 +165,25 @@ def _runbook(status: ClusterStatus, lost: list[HostStatus]) -> str:
 
 def _stopped(status: ClusterStatus) -> Iterator[Advice]:
     if off := [host for host in status.hosts if host.machine != MachineState.RUNNING]:
-        yield Advice(_reconcile_command(status), f"{_names(off)} {are(len(off))} not running.")
+        yield Advice(status.command(RECONCILE), f"{_names(off)} {are(len(off))} not running.")
     elif idle := [host for host in status.hosts if host.idle_units]:
-        yield Advice(_reconcile_command(status), f"Services are not running on {_names(idle)}.")
+        yield Advice(status.command(RECONCILE), f"Services are not running on {_names(idle)}.")
 
 
 def _other_faults(status: ClusterStatus) -> Iterator[Advice]:
     """Advise on faults without a known cause."""
     if not status.healthy:
-        yield Advice(_reconcile_command(status), "It repairs changed files and restarts services that report an error.")
+        yield Advice(status.command(RECONCILE), "It repairs changed files and restarts services that report an error.")
         if status.kind == CLUSTER:
-            yield Advice(_command(status, "diagnose"), "If the problem remains, it collects troubleshooting data.")
+            yield Advice(status.command("diagnose"), "If the problem remains, it collects troubleshooting data.")
 
 
 def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
     if late := [host for host in status.hosts if host.not_renewed]:
-        yield Advice(f"{_command(status, 'certs rotate')} --due", f"Certificates of {_names(late)} were not renewed.")
+        yield Advice(f"{status.command('certs rotate')} --due", f"Certificates of {_names(late)} were not renewed.")
     if status.lacks_snapshot_copy:
         yield Advice(
-            _command(status, "etcd collect"),
+            status.command("etcd collect"),
             "This machine has no snapshot from the last 24 hours, and those on the hosts are lost with them. Unless "
             "another machine collects them, run this from a timer.",
         )
@@ -191,11 +191,3 @@ def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
 
 def _names(hosts: Iterable[HostStatus], separator: str = ", ") -> str:
     return separator.join(host.name for host in hosts)
-
-
-def _command(status: ClusterStatus, verb: str) -> str:
-    return f"provision {'' if status.kind == CLUSTER else 'federation '}{verb} {status.name}"
-
-
-def _reconcile_command(status: ClusterStatus) -> str:
-    return f"provision {'cluster' if status.kind == CLUSTER else 'federation init'} {status.name}"

@@ -7,6 +7,7 @@ from provisioner.actions.upgrade.state import UpgradeState
 from provisioner.machines.base import MachineState
 from provisioner.operations.host_snapshots import Freshness
 from provisioner.operations.prometheus_probe import Monitoring
+from provisioner.state import command_line
 
 UNKNOWN = "unknown"
 NO_API = "the API does not respond"
@@ -86,3 +87,6 @@ class ClusterStatus:
     """The CAs and the other certificates that are expired, not yet valid, missing or corrupt."""
     lacks_snapshot_copy: bool = False
     """Whether the hosts have snapshots, but this machine has no recent one."""
+
+    def command(self, verb: str) -> str:
+        return command_line(self.kind, self.name, verb)

@@ -1,23 +1,18 @@
 """
 Find unfinished operations for `provision status`, with their start time and the command that resumes them.
 
-State files in the cluster directory take precedence. For other commands the ledger is used, in which each run records
+The operation record takes precedence. For other commands the ledger is used, in which each run records
 its command line.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
-from provisioner.actions.certs.plan_rotate_ca import describe_rotation as rotation_message
 from provisioner.actions.describe import describe_record
-from provisioner.actions.etcd.restore import Restore, unfinished_restore
-from provisioner.actions.etcd.restore_on_new_hosts import begun_with
-from provisioner.actions.nodes.joining import unfinished_joining
-from provisioner.actions.pending_change import read_pending
 from provisioner.actions.settings.roll_out import FAILED as SETTINGS_FAILED
 from provisioner.actions.upgrade.state import UpgradeState, describe_upgrade as upgrade_message
 from provisioner.execution.ledger import read_entries
-from provisioner.phases.ca_generations import Progress, read_progress
+from provisioner.operation_record import Operation, unfinished_operations
 from provisioner.phases.encryption_keys import active_keys
 from provisioner.pools.record import unfinished_pools
 from provisioner.report.runs import RecordedRun, open_runs, runs_in
@@ -59,36 +54,14 @@ def unfinished_work(
     history = runs_in(read_entries(home.ledger))
     runs = open_runs(history)
     record = home.read_record()
-    if record is not None and record.destroying:
-        summary = f"{home.kind.capitalize()} {home.name} is being destroyed"
-        return [_unfinished(summary, home.command("destroy"), None, is_exclusive=True)]
-    if snapshot := begun_with(home):
-        run = runs.get("etcd restore") or runs.get("converge")
-        command = run.command if run and run.command else f"{home.command('etcd restore-on-new-hosts')} {snapshot}"
-        return [_unfinished("The move to new hosts is unfinished", command, run, is_exclusive=True)]
-    unfinished = []
-    if restore := unfinished_restore(home):
-        run = runs.get("etcd restore")
-        command = run.command if run and run.command else _restore_command(home, restore)
-        unfinished.append(_unfinished("An etcd restore is unfinished", command, run, is_exclusive=True))
-    pending = read_pending(home)
-    if pending:
-        changes = [run for verb, run in runs.items() if verb.startswith("nodes ")]
-        summary = "A change of masters is unfinished"
-        unfinished.append(_unfinished(summary, pending.command, changes[-1] if changes else None, is_exclusive=True))
-    command, names = unfinished_joining(home) or ("", set())
-    # An addition that was rejected never entered the record.
-    if names and record and names & {host.name for host in describe_record(home, record).hosts}:
-        unfinished.append(
-            _unfinished(f"{', '.join(sorted(names))} did not finish joining", command, runs.get("nodes add"))
-        )
-    if (rotation := read_progress(home.pki)) != Progress():
-        unfinished.append(
-            _unfinished_with_message(
-                rotation_message(rotation, home), home.command("certs rotate-ca"), runs.get("rotate-ca")
-            )
-        )
-    if upgrade is not None and not restore:  # a restore may install its own release
+    operations = unfinished_operations(
+        home, [host.name for host in describe_record(home, record).hosts] if record else ()
+    )
+    unfinished = [_of_operation(home, operation, runs.values()) for operation in operations]
+    if any(operation.replaces_hosts for operation in operations):
+        return unfinished[:1]
+    verbs = {operation.verb for operation in operations}
+    if upgrade is not None and "etcd restore" not in verbs:  # a restore may install its own release
         command = f"{home.command('upgrade')}{' --back' if upgrade.back else ''}"
         unfinished.append(_unfinished_with_message(upgrade_message(upgrade), command, runs.get("upgrade")))
     if "rotate-key" not in runs and len(active_keys(home.pki)) > 1:
@@ -102,7 +75,7 @@ def unfinished_work(
         ]
     for verb in _BY_LEDGER:
         run = runs.get(verb)
-        if run is None or (verb == "nodes remove" and (pending or set(run.hosts) <= set(present))):
+        if run is None or (verb == "nodes remove" and ("nodes" in verbs or set(run.hosts) <= set(present))):
             continue
         if verb == "converge" and unfinished:
             continue  # resuming the other operation also converges
@@ -114,9 +87,19 @@ def unfinished_work(
     return unfinished
 
 
-def _unfinished(summary: str, command: str, run: RecordedRun | None, *, is_exclusive: bool = False) -> Unfinished:
+def _of_operation(home: ClusterHome, operation: Operation, runs: Iterable[RecordedRun]) -> Unfinished:
+    run = next((run for run in reversed(list(runs)) if f" {operation.verb} " in run.command), None)
+    command, summary = operation.resume_command(home, run.command if run else ""), operation.summary(home)
+    summary = f"{summary[0].upper()}{summary[1:]}"
+    return _unfinished(summary, command, run, operation.next_step(command), is_exclusive=operation.is_exclusive)
+
+
+def _unfinished(
+    summary: str, command: str, run: RecordedRun | None, next_step: str = "", *, is_exclusive: bool = False
+) -> Unfinished:
     since, began = (f", started {_minute(run)}", run.began.isoformat()) if run else ("", "")
-    return Unfinished(f"{summary}{since}: `{command}` resumes it.", command, began, f"{summary}.", is_exclusive)
+    said = f"{summary}{since}: {next_step or f'`{command}` resumes it'}."
+    return Unfinished(said, command, began, f"{summary}.", is_exclusive)
 
 
 def _unfinished_with_message(message: str, command: str, run: RecordedRun | None) -> Unfinished:
@@ -134,8 +117,3 @@ def _command(home: ClusterHome, verb: str) -> str:
     if verb == "converge":
         return home.reconcile_command
     return home.command({"rotate-key": "secrets rotate-key"}.get(verb, verb))
-
-
-def _restore_command(home: ClusterHome, restore: Restore) -> str:
-    source = f"--from-data-dir {restore.salvaged}" if restore.salvaged else restore.snapshot
-    return " ".join([home.command("etcd restore"), source, *(f"--without {host}" for host in restore.without)])

@@ -9,8 +9,8 @@ import pytest
 
 from inventory.defaults import OLDEST
 from inventory.pools.model import NO_POOLS
-from provisioner.actions.etcd.restore_on_new_hosts import planned_move
-from provisioner.actions.pending_change import read_pending
+from provisioner.actions.etcd.restore_on_new_hosts import has_begun, planned_move
+from provisioner.operation_record import MasterChange, read_operation
 from provisioner.state import ClusterHome, ClusterRecord
 from tests.packages import ROOT
 from tests.released import stored_fields
@@ -36,9 +36,9 @@ def test_new_field_needs_a_new_format_for_every_record_that_contains_it(monkeypa
 
     problems = changes_without_new_format(recorded_fields(), current)
 
-    assert [problem.split()[3] for problem in problems] == ["CHANGE", "CLUSTER", "MOVE"]
-    assert "added: ['.after.colour str'], removed: []" in problems[0]
-    for name in ("CHANGE", "CLUSTER", "MOVE"):
+    assert [problem.split()[3] for problem in problems] == ["CLUSTER", "OPERATIONS"]
+    assert "added: ['.colour str'], removed: []" in problems[0]
+    for name in ("CLUSTER", "OPERATIONS"):
         current[name]["format"] += 1
     assert changes_without_new_format(recorded_fields(), current) == []
 
@@ -66,13 +66,13 @@ def old_home(request, tmp_path):
 def test_format_1_is_read_with_defaults_and_not_rewritten(old_home, tmp_path):
     stored = {path: path.read_bytes() for path in tmp_path.rglob("*.json")}
 
-    record, pending = old_home.read_record(), read_pending(old_home)
+    record, pending = old_home.read_record(), read_operation(old_home, MasterChange)
     move = planned_move(old_home, record, None, tmp_path / "dev.snapshot")
 
     assert (record.nodes, record.roles, record.cloud.zones) == (4, {"dev-4": ("master", "etcd")}, ("eu-west-1a",))
     assert (record.pools, record.earlier_issuers, record.defaults) == (NO_POOLS, (), OLDEST)
     assert (pending.going, pending.after) == (("dev-3",), dataclasses.replace(record, nodes=5))
-    assert (move.begun, move.before, move.after) == (True, record, pending.after)
+    assert (has_begun(old_home, move), move.before, move.after) == (True, record, pending.after)
     assert {path: path.read_bytes() for path in tmp_path.rglob("*.json")} == stored
 
 

@@ -15,14 +15,13 @@ from cluster.stored_formats import NewerFormatError
 from federation.errors import FederateError
 from federation.host.home import FederationConfig, Home
 from playbooks.library import hanse_files
-from provisioner.actions import pending_change
-from provisioner.actions.nodes import joining
 from provisioner.bundle.files import export_bundle, import_bundle
 from provisioner.bundle.model import Bundle
 from provisioner.errors import ProvisionError
 from provisioner.execution.ledger import Ledger, read_entries
 from provisioner.journal import Journal, JournalEntry
-from provisioner.phases import ca_generations, served_certificates
+from provisioner.operation_record import Joining, read_operation, record_operation
+from provisioner.phases import served_certificates
 from provisioner.phases.configure_hosts import read_recorded
 from provisioner.releases import keep_release, read_release_state
 from provisioner.state import ClusterHome, ClusterRecord
@@ -44,9 +43,7 @@ def write_all(home: ClusterHome) -> dict[str, Callable[[], Any]]:
     """Write every state file, and return a reader for each by its path relative to $HANSE_HOME."""
     bundle = Bundle("d" * 16)
     keep_release(home, bundle)
-    pending_change.write_pending(home, pending_change.PendingChange("provision x", ("a",), (), (), RECORD))
-    joining.begin_joining(home, ["provision", "x"], ["a"])
-    ca_generations.write_progress(home.pki, ca_generations.Progress(ca_generations.Stage.START))
+    record_operation(home, Joining("provision x", ("a",)))
     served_certificates._write(home.pki / "hosts" / "a", {"kubelet.crt": "PEM"})
     Journal(home.journal).record_creation("bridge", "b0")
     Ledger(home.ledger, "apply").write("begun", what="x")
@@ -55,8 +52,7 @@ def write_all(home: ClusterHome) -> dict[str, Callable[[], Any]]:
         "format.json": home.read_record,
         "clusters/dev/cluster.json": home.read_record,
         "clusters/dev/release.json": lambda: read_release_state(home),
-        "clusters/dev/changing.json": lambda: pending_change.read_pending(home),
-        "clusters/dev/pki/rotation/stage.json": lambda: ca_generations.read_progress(home.pki),
+        "clusters/dev/changing.json": lambda: read_operation(home, Joining),
         "clusters/dev/pki/hosts/a/shown.json": lambda: served_certificates._read(home.pki / "hosts" / "a"),
         "clusters/dev/journal": lambda: Journal(home.journal).entries(),
         "clusters/dev/ledger": lambda: list(read_entries(home.ledger)),
@@ -65,7 +61,7 @@ def write_all(home: ClusterHome) -> dict[str, Callable[[], Any]]:
 
 
 def test_every_file_records_format_and_writer_version(home: ClusterHome, tmp_path: pathlib.Path) -> None:
-    files = {*write_all(home), "clusters/dev/joining.json"}
+    files = set(write_all(home))
     for name in files:
         text = (tmp_path / name).read_text()
         reported = json.loads(text.splitlines()[0] if name.endswith(("journal", "ledger")) else text)

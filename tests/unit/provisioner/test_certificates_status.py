@@ -8,6 +8,7 @@ import pytest
 from inventory.sources.nspawn import local_cluster
 from provisioner.actions.certs.status import advice, lines, read_certificates, require_valid_authorities
 from provisioner.errors import ProvisionError
+from provisioner.operation_record import Stage
 from provisioner.phases import ca_generations as rotation
 from provisioner.phases.issue_certificates import issue_certificates, pending_certificates
 from provisioner.phases.served_certificates import record_served_certificates
@@ -76,10 +77,11 @@ def test_ca_that_expires_before_a_new_leaf_is_due_for_rotation(tmp_path: pathlib
 
 
 def test_both_ca_generations_are_listed_during_a_rotation(tmp_path: pathlib.Path) -> None:
-    issue_certificates(SPEC, tmp_path, MADE)
-    rotation.begin(SPEC, tmp_path, MADE)
-    rotation.settle(tmp_path, rotation.Stage.TRUST)
-    names = [certificate.name for certificate in read_certificates(SPEC, tmp_path, MADE)]
+    home = ClusterHome(tmp_path, "dev")
+    issue_certificates(SPEC, home.pki, MADE)
+    rotation.begin(SPEC, home, MADE)
+    rotation.settle(home.pki, Stage.TRUST)
+    names = [certificate.name for certificate in read_certificates(SPEC, home.pki, MADE)]
     assert names[:2] == ["ca", "ca, trusted too"]
 
 

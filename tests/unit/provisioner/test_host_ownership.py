@@ -16,8 +16,8 @@ from provisioner.errors import ProvisionError
 from provisioner.facts import ownership
 from provisioner.facts.ownership import INSTALLERS, ForeignHostError, Installer, require_own_host
 from provisioner.machines.existing import ExistingMachines
+from provisioner.operation_record import Stage
 from provisioner.phases import ca_generations, connect
-from provisioner.phases.ca_generations import Stage
 from provisioner.phases.issue_certificates import host_files, issue_certificates
 from provisioner.progress import JsonProgress
 from provisioner.run import Run
@@ -104,7 +104,7 @@ async def test_every_stage_of_a_ca_rotation_is_accepted_but_an_older_copy_of_the
 ) -> None:
     host.install(home, role)
     outdated = copy_state(home, tmp_path / "outdated")
-    ca_generations.begin(SPEC, home.pki, NOW)
+    ca_generations.begin(SPEC, home, NOW)
 
     for stage in (Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.SIGN, Stage.RETIRE):
         ca_generations.settle(home.pki, stage)

@@ -15,8 +15,14 @@ from provisioner.actions.describe import (
 )
 from provisioner.actions.nodes.begin_change import first_change, resumed_change
 from provisioner.actions.nodes.resize import with_new_hosts, with_replaced_hosts
-from provisioner.actions.pending_change import forget_pending, pending_change_of, read_pending, write_pending
 from provisioner.errors import InventoryError, ProvisionError
+from provisioner.operation_record import (
+    MasterChange,
+    end_operation,
+    read_operation,
+    record_operation,
+    require_may_start,
+)
 from provisioner.state import ClusterHome, ClusterRecord
 
 ALL = frozenset({Role.CONTROL_PLANE, Role.ETCD, Role.NODE})
@@ -106,23 +112,24 @@ def test_pending_change_is_resumed_only_by_its_own_command(tmp_path: pathlib.Pat
     home = local(tmp_path, 4, 3)
     old = hosts_of(home, ["c-1"])
     (_, record), new = with_replaced_hosts(home, cluster_of(home), old, None)
-    command = ["provision", "nodes", "replace", "c", "c-1"]
+    command = "provision nodes replace c c-1"
 
     change, pending = first_change(
         home, cluster_of(home).spec, "nodes replace", record, new, old, dead=False, command=command
     )
-    write_pending(home, pending)
+    record_operation(home, pending)
 
-    assert pending_change_of(home, command) == pending == read_pending(home)
+    require_may_start(home, "nodes replace", command)
+    assert read_operation(home, MasterChange) == pending
     resumed = resumed_change(home, cluster_of(home).spec, "nodes replace", pending, dead=True)
     assert (resumed.coming, resumed.going) == (change.coming, change.going)
     assert (change.dead, resumed.dead) == (frozenset(), frozenset({"c-1"}))
     with pytest.raises(ProvisionError, match="Run `provision nodes replace c c-1` again first"):
-        pending_change_of(home, ["provision", "nodes", "add", "c"])
+        require_may_start(home, "nodes replace", "provision nodes replace c c-2")
     with pytest.raises(ProvisionError, match="masters of cluster c are being changed"):
         describe_options(home, ClusterOptions())
-    forget_pending(home)
-    assert read_pending(home) is None
+    end_operation(home, MasterChange)
+    assert read_operation(home, MasterChange) is None
     assert describe_options(home, ClusterOptions())[1].absent == ()
 
 
@@ -131,7 +138,7 @@ def test_a_run_that_was_killed_after_the_last_step_has_nothing_left_to_do(tmp_pa
     old = hosts_of(home, ["c-1"])
     (_, record), new = with_replaced_hosts(home, cluster_of(home), old, None)
     _, pending = first_change(
-        home, cluster_of(home).spec, "nodes replace", record, new, old, dead=True, command=["provision"]
+        home, cluster_of(home).spec, "nodes replace", record, new, old, dead=True, command="provision"
     )
 
     home.write_record(record)

@@ -2,7 +2,6 @@
 
 import contextlib
 import datetime as dt
-import json
 import pathlib
 import ssl
 
@@ -15,11 +14,11 @@ from cluster.pki.authority import load_authority
 from cluster.pki.service_account_key import key_ids
 from cluster.pki.service_account_keys import load_verification_keys
 from inventory.sources.nspawn import local_cluster
-from provisioner.errors import ProvisionError
+from provisioner.operation_record import CaRotation, Stage, end_operation, record_operation
 from provisioner.operations.pod_credentials import PodCredentials, signed_by, with_outdated_bundle
 from provisioner.phases import ca_generations as rotation
-from provisioner.phases.ca_generations import Progress, Stage
 from provisioner.phases.issue_certificates import issue_certificates, leaf_files, pending_certificates
+from provisioner.state import ClusterHome
 
 SPEC = local_cluster("dev", 3, "10.89.0.0/24", "/key")
 NOW = dt.datetime(2026, 3, 1, tzinfo=dt.UTC)
@@ -27,10 +26,15 @@ FORTH = (Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.RETIRE)
 
 
 @pytest.fixture
-def pki(tmp_path: pathlib.Path) -> pathlib.Path:
-    issue_certificates(SPEC, tmp_path, NOW)
-    rotation.begin(SPEC, tmp_path, NOW)
-    return tmp_path
+def home(tmp_path: pathlib.Path) -> ClusterHome:
+    return ClusterHome(tmp_path, "dev")
+
+
+@pytest.fixture
+def pki(home: ClusterHome) -> pathlib.Path:
+    issue_certificates(SPEC, home.pki, NOW)
+    rotation.begin(SPEC, home, NOW)
+    return home.pki
 
 
 def signer(pki: pathlib.Path, which: str) -> x509.Certificate:
@@ -96,26 +100,43 @@ def test_a_leaf_of_the_new_generation_is_trusted_by_the_bundle(pki: pathlib.Path
     assert len(context.get_ca_certs()) == 2
 
 
-def test_starting_twice_keeps_the_new_generation(pki: pathlib.Path) -> None:
+def test_starting_twice_keeps_the_new_generation(home: ClusterHome, pki: pathlib.Path) -> None:
     key = rotation.generation(pki, "new", "ca.key")
-    rotation.begin(SPEC, pki, NOW)
+    rotation.begin(SPEC, home, NOW)
     assert rotation.generation(pki, "new", "ca.key") == key
+    assert rotation.read_rotation(home) == CaRotation(Stage.START, whole=False)
+    rotation.end(home)
+    assert (rotation.read_rotation(home), (pki / rotation.FOLDER).exists()) == (CaRotation(), False)
 
 
-def test_progress_is_stored_and_corruption_is_reported(pki: pathlib.Path) -> None:
-    assert rotation.read_progress(pki) == Progress(Stage.START, whole=False)
-    rotation.write_progress(pki, Progress(Stage.SIGN, whole=False, back=True))
-    assert rotation.read_progress(pki) == Progress(Stage.SIGN, whole=False, back=True)
-    (pki / rotation.FOLDER / "stage.json").write_text(json.dumps({"stage": "later"}))
-    with pytest.raises(ProvisionError, match=r"stage\.json"):
-        rotation.read_progress(pki)
-    rotation.end(pki)
-    assert rotation.read_progress(pki) == Progress()
+def test_generation_that_was_not_recorded_is_replaced(home: ClusterHome, pki: pathlib.Path) -> None:
+    end_operation(home, CaRotation)
+    (pki / rotation.FOLDER / "new" / "ca.key").unlink()
+
+    rotation.begin(SPEC, home, NOW)
+
+    load_authority(rotation.generation(pki, "new", "ca.crt"), rotation.generation(pki, "new", "ca.key"))
+
+
+def test_interrupted_new_rotation_does_not_inherit_the_stage_of_the_last(
+    home: ClusterHome, pki: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise the next run would activate CAs that no host trusts."""
+    record_operation(home, CaRotation(Stage.DROP))
+
+    def interrupt(*_: object) -> None:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(rotation, "record_operation", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        rotation.begin(SPEC, home, NOW, new_rotation=True)
+
+    assert rotation.read_rotation(home) == CaRotation()
 
 
 def test_nothing_of_a_generation_is_readable_by_others(pki: pathlib.Path) -> None:
-    keys = [*(pki / rotation.FOLDER).rglob("*.key"), pki / rotation.FOLDER / "stage.json"]
-    assert len(keys) == 9
+    keys = list((pki / rotation.FOLDER).rglob("*.key"))
+    assert len(keys) == 8
     assert {path.stat().st_mode & 0o777 for path in keys} == {0o600}
 
 
@@ -136,11 +157,11 @@ def test_key_ids_match_those_of_the_apiserver(pki: pathlib.Path) -> None:
     assert len(key_ids(public)) == 2
 
 
-def test_new_rotation_starts_from_the_previous_generation(pki: pathlib.Path) -> None:
+def test_new_rotation_starts_from_the_previous_generation(home: ClusterHome, pki: pathlib.Path) -> None:
     rotation.settle(pki, Stage.DROP)
     in_force = {name: (pki / name).read_bytes() for name in ("ca.crt", "ca.key", "sa.key", "sa.pub")}
 
-    rotation.begin(SPEC, pki, NOW, new_rotation=True)
+    rotation.begin(SPEC, home, NOW, new_rotation=True)
 
     assert {name: (pki / name).read_bytes() for name in in_force} == in_force
     assert rotation.is_settled(pki, Stage.START)

@@ -7,7 +7,7 @@ import pytest
 from inventory.sources.nspawn import local_cluster
 from provisioner.actions.certs.plan_rotate_ca import plan_rotation, stage_before, stages_ahead, starts_new_rotation
 from provisioner.errors import InventoryError
-from provisioner.phases.ca_generations import Progress, Stage
+from provisioner.operation_record import CaRotation, Stage
 
 SPEC = local_cluster("dev", 5, "10.89.0.0/24", "/key")
 TRUST, SIGN, DROP, RETIRE = Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.RETIRE
@@ -16,57 +16,58 @@ TRUST, SIGN, DROP, RETIRE = Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.RETIRE
 @pytest.mark.parametrize(
     ("progress", "until", "ahead"),
     [
-        (Progress(), None, (TRUST, SIGN, DROP)),
-        (Progress(), TRUST, (TRUST,)),
-        (Progress(Stage.START, whole=False), None, (TRUST, SIGN, DROP)),
-        (Progress(TRUST), None, (SIGN, DROP)),
-        (Progress(TRUST, whole=False), None, (TRUST, SIGN, DROP)),
-        (Progress(SIGN, whole=False, back=True), SIGN, (SIGN,)),
-        (Progress(SIGN), SIGN, ()),
-        (Progress(DROP, whole=False), None, (DROP,)),
-        (Progress(DROP), None, (RETIRE,)),
-        (Progress(DROP), TRUST, (TRUST,)),
-        (Progress(RETIRE, whole=False), None, (RETIRE,)),
+        (CaRotation(), None, (TRUST, SIGN, DROP)),
+        (CaRotation(), TRUST, (TRUST,)),
+        (CaRotation(Stage.START, whole=False), None, (TRUST, SIGN, DROP)),
+        (CaRotation(TRUST), None, (SIGN, DROP)),
+        (CaRotation(TRUST, whole=False), None, (TRUST, SIGN, DROP)),
+        (CaRotation(SIGN, whole=False, back=True), SIGN, (SIGN,)),
+        (CaRotation(SIGN), SIGN, ()),
+        (CaRotation(DROP, whole=False), None, (DROP,)),
+        (CaRotation(DROP), None, (RETIRE,)),
+        (CaRotation(DROP), TRUST, (TRUST,)),
+        (CaRotation(RETIRE, whole=False), None, (RETIRE,)),
+        (CaRotation(RETIRE), None, (RETIRE,)),
     ],
 )
-def test_remaining_stages(progress: Progress, until: Stage | None, ahead: tuple[Stage, ...]) -> None:
+def test_remaining_stages(progress: CaRotation, until: Stage | None, ahead: tuple[Stage, ...]) -> None:
     assert stages_ahead(progress, until) == ahead
 
 
 def test_expired_ca_does_not_wait_for_tokens_of_the_previous_rotation() -> None:
-    assert stages_ahead(Progress(DROP), None, dead=True) == (TRUST, SIGN, DROP)
-    assert starts_new_rotation(Progress(DROP), (TRUST, SIGN, DROP))
-    assert not starts_new_rotation(Progress(SIGN), (DROP,))
+    assert stages_ahead(CaRotation(DROP), None, dead=True) == (TRUST, SIGN, DROP)
+    assert starts_new_rotation(CaRotation(DROP), (TRUST, SIGN, DROP))
+    assert not starts_new_rotation(CaRotation(SIGN), (DROP,))
 
 
 @pytest.mark.parametrize(
     ("progress", "target"),
     [
-        (Progress(TRUST, whole=False), Stage.START),
-        (Progress(SIGN), TRUST),
-        (Progress(SIGN, whole=False), TRUST),
-        (Progress(TRUST, whole=False, back=True), TRUST),
-        (Progress(DROP), SIGN),
-        (Progress(Stage.START, whole=False, back=True), Stage.START),
+        (CaRotation(TRUST, whole=False), Stage.START),
+        (CaRotation(SIGN), TRUST),
+        (CaRotation(SIGN, whole=False), TRUST),
+        (CaRotation(TRUST, whole=False, back=True), TRUST),
+        (CaRotation(DROP), SIGN),
+        (CaRotation(Stage.START, whole=False, back=True), Stage.START),
     ],
 )
-def test_rollback_reverts_one_stage_and_can_be_resumed(progress: Progress, target: Stage) -> None:
+def test_rollback_reverts_one_stage_and_can_be_resumed(progress: CaRotation, target: Stage) -> None:
     assert stage_before(progress) is target
 
 
-@pytest.mark.parametrize("progress", [Progress(), Progress(RETIRE, whole=False)])
-def test_impossible_rollback_is_rejected(progress: Progress) -> None:
+@pytest.mark.parametrize("progress", [CaRotation(), CaRotation(RETIRE, whole=False)])
+def test_impossible_rollback_is_rejected(progress: CaRotation) -> None:
     with pytest.raises(InventoryError):
         stage_before(progress)
 
 
 def test_past_stage_is_rejected() -> None:
     with pytest.raises(InventoryError, match="past stage trust"):
-        stages_ahead(Progress(SIGN), TRUST)
+        stages_ahead(CaRotation(SIGN), TRUST)
 
 
 def test_etcd_members_restart_one_at_a_time_when_trusted_cas_change() -> None:
-    plan = plan_rotation(SPEC, Progress(), (TRUST, SIGN, DROP))
+    plan = plan_rotation(SPEC, CaRotation(), (TRUST, SIGN, DROP))
 
     restarts = [action for action in plan if "etcd" in action.id]
     assert [action.id for action in restarts] == [
@@ -80,14 +81,14 @@ def test_etcd_members_restart_one_at_a_time_when_trusted_cas_change() -> None:
 
 
 def test_gates_that_need_tls_are_skipped_with_an_expired_ca() -> None:
-    plan = plan_rotation(SPEC, Progress(), (TRUST, SIGN, DROP), dead=True)
+    plan = plan_rotation(SPEC, CaRotation(), (TRUST, SIGN, DROP), dead=True)
 
     assert [a.id for a in plan if a.id.startswith("trust/etcd")] == ["trust/etcd"]
     assert next(a for a in plan if a.id == "trust/gate").what == "record the progress"
 
 
 def test_same_state_gives_the_same_plan() -> None:
-    stages = stages_ahead(Progress(TRUST, whole=False), None)
-    first, second = (plan_rotation(SPEC, Progress(TRUST, whole=False), stages) for _ in range(2))
+    stages = stages_ahead(CaRotation(TRUST, whole=False), None)
+    first, second = (plan_rotation(SPEC, CaRotation(TRUST, whole=False), stages) for _ in range(2))
     assert first.digest == second.digest
-    assert first.digest != plan_rotation(SPEC, Progress(), stages).digest
+    assert first.digest != plan_rotation(SPEC, CaRotation(), stages).digest

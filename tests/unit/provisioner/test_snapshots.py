@@ -10,8 +10,9 @@ from inventory.sources.nspawn import local_cluster, local_federation
 from provisioner.actions import describe
 from provisioner.actions.etcd.plan_restore import plan_restore, without_hosts
 from provisioner.actions.etcd.restore import BUMP, bump, check_snapshot
-from provisioner.actions.etcd.restore_on_new_hosts import kept_workers, note_move, planned_move
+from provisioner.actions.etcd.restore_on_new_hosts import has_begun, kept_workers, planned_move
 from provisioner.errors import InventoryError
+from provisioner.operation_record import record_operation
 from provisioner.snapshots.keys import PRIVATE_FILE, PUBLIC_FILE, ensure_keys, keys_pending, private_key
 from provisioner.state import ClusterHome, ClusterRecord
 
@@ -131,13 +132,13 @@ def test_move_is_stable_until_it_is_finished(tmp_path: pathlib.Path) -> None:
     record = ClusterRecord(provider="static", inventory="old", roles={"a": ("node",)}, quorum_formed=True)
     (tmp_path / "new.yaml").write_text("hosts: []")
     move = planned_move(home, record, tmp_path / "new.yaml", tmp_path / "one.snapshot")
-    assert (move.before, move.begun) == (record, False)
+    assert (move.before, has_begun(home, move)) == (record, False)
     assert (move.after.inventory, move.after.roles, move.after.quorum_formed) == ("hosts: []", {}, False)
 
-    note_move(home, move, tmp_path / "new.yaml")
+    record_operation(home, move)
     again = planned_move(home, move.after, tmp_path / "new.yaml", tmp_path / "one.snapshot")
-    assert (again.before, again.after, again.begun) == (move.before, move.after, True)
+    assert (again.before, again.after, has_begun(home, again)) == (move.before, move.after, True)
     other = planned_move(home, move.after, tmp_path / "new.yaml", tmp_path / "two.snapshot")
-    assert not other.begun
+    assert not has_begun(home, other)
     with pytest.raises(InventoryError, match=r"--inventory FILE"):
         planned_move(home, record, None, tmp_path / "one.snapshot")

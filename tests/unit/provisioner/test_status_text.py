@@ -7,9 +7,6 @@ from typing import Any
 
 import pytest
 
-from provisioner.actions.etcd.restore import Restore, record_restore
-from provisioner.actions.nodes.joining import begin_joining
-from provisioner.actions.pending_change import PendingChange, write_pending
 from provisioner.actions.settings import roll_out
 from provisioner.actions.status.model import ClusterStatus, HostStatus
 from provisioner.actions.status.text import status_lines
@@ -17,7 +14,7 @@ from provisioner.actions.status.unfinished import unfinished_work
 from provisioner.actions.upgrade.state import describe_upgrade, upgrade_state
 from provisioner.bundle.model import Bundle
 from provisioner.execution.ledger import Ledger
-from provisioner.phases.ca_generations import Progress, Stage, write_progress
+from provisioner.operation_record import CaRotation, Joining, MasterChange, Restore, Stage, record_operation
 from provisioner.phases.encryption_keys import make_key, write_keys
 from provisioner.releases import begin_upgrade, earlier_release, end_upgrade, keep_release, read_release_state
 from provisioner.state import ClusterHome, ClusterRecord
@@ -47,24 +44,33 @@ def said(home: ClusterHome, **known: Any) -> list[str]:
 def test_unfinished_operations_are_listed_with_their_resume_command(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "c")
     home.write_record(RECORD)
-    begin_joining(home, ["provision", "nodes", "add", "c"], ["rejected"])
+    record_operation(home, Joining("provision nodes add c", ("rejected",)))
     assert said(home) == []
 
-    record_restore(home, Restore("x", "s.db", floor=1, without=("c-3",)))
-    write_pending(home, PendingChange("provision nodes replace c c-2", (), ("c-2",), (), RECORD))
-    begin_joining(home, ["provision", "nodes", "add", "c"], ["c-3", "c-2"])
-    write_progress(home.pki, Progress(Stage.TRUST, whole=False))
+    record_operation(home, Restore("x", "s.db", floor=1, without=("c-3",)))
+    record_operation(home, MasterChange("provision nodes replace c c-2", (), ("c-2",), (), RECORD))
+    record_operation(
+        home,
+        Joining(
+            "provision nodes add c",
+            (
+                "c-3",
+                "c-2",
+            ),
+        ),
+    )
+    record_operation(home, CaRotation(Stage.TRUST, whole=False))
     write_keys(home.pki, [make_key("key2"), make_key("key1")])
 
     assert said(home) == [
         "An etcd restore is unfinished: `provision etcd restore c s.db --without c-3` resumes it.",
-        "A change of masters is unfinished: `provision nodes replace c c-2` resumes it.",
-        "c-2, c-3 did not finish joining: `provision nodes add c` resumes it.",
-        "The rotation was interrupted before completing stage trust. Resume it with `provision certs rotate-ca c`.",
+        "Masters of cluster c are being changed: `provision nodes replace c c-2` resumes it.",
+        "Nodes c-2, c-3 did not finish joining c: `provision nodes add c` resumes it.",
+        "The rotation was interrupted before completing stage trust: `provision certs rotate-ca c` resumes it.",
         "Several Secret encryption keys are in use: `provision secrets rotate-key c` removes all but one.",
     ]
     home.write_record(dataclasses.replace(RECORD, destroying=True))
-    assert said(home) == ["Cluster c is being destroyed: `provision destroy c` resumes it."]
+    assert said(home) == ["Cluster c is partially destroyed: `provision destroy c` resumes it."]
 
 
 def cut_off(home: ClusterHome, verb: str, what: str, typed: str) -> None:
