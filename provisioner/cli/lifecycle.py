@@ -11,9 +11,9 @@ from inventory.model import ClusterSpec
 from provisioner.actions.cluster.cloud import expected_cost, report_billing
 from provisioner.actions.cluster.destroy import destroy_cluster
 from provisioner.actions.cluster.machines import kill_machine, start_machine
-from provisioner.actions.cluster.reconcile import reconciling
 from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options
 from provisioner.actions.hooks import EVENTS, require_playbooks
+from provisioner.actions.reconcile import reconciling
 from provisioner.actions.status.read import read_status
 from provisioner.actions.status.text import status_json, status_lines
 from provisioner.actions.team_state import locked_state
