@@ -3,11 +3,10 @@ Convert a ClusterSpec to an Ansible inventory with one group per role and each h
 
 The roles read these variables:
 
-- hanse_cluster: name, service_cidr, pod_cidr, node_cidr_mask_size, node_cidr_mask_size_ipv6 (dual-stack only),
-  dns_domain, dns_address, api_servers (URLs), virtual_address (or ""), pod_network, etcd (list of {name, address}),
-  service_account_issuer, etcd_settings (the keys of the inventory's `etcd`, with their defaults), logs_to (the
-  receiver's URL, or ""). For a federation also dns_zone (or ""), zone_served (provider, servers, zone_id, private,
-  secondaries) and name_servers (the addresses of its own name servers).
+- hanse_cluster: each setting that names a `variable`, and name, node_cidr_mask_size, node_cidr_mask_size_ipv6
+  (dual-stack only), dns_address, api_servers (URLs), etcd (list of {name, address}) and service_account_issuer. For a
+  federation also dns_zone (or ""), zone_served (provider, servers, zone_id, private, secondaries) and name_servers (the
+  addresses of its own name servers).
 - hanse_cluster.monitoring (empty if disabled): url of Prometheus, retention_days, retention_gigabytes,
   memory_megabytes, alertmanagers (a list), remote_write (list of {url, username, password}, the last two optional).
 - hanse_host: name, address, roles, labels, taints, interface, snapshot_times (systemd OnCalendar= values), monitors
@@ -32,6 +31,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any
 from urllib.parse import unquote
 
+from inventory.field import variables_of
 from inventory.model import PROMETHEUS_PORT, ClusterSpec, HostSpec, NetworkSettings, Role, url_host
 from inventory.settings.node_labels import kubelet_labels
 from inventory.snapshot_times import calendar
@@ -111,20 +111,13 @@ def cluster_variables(spec: ClusterSpec) -> dict[str, Any]:
     return {
         **({"cloud": asdict(spec.cloud)} if spec.cloud else {}),
         "name": spec.name,
-        "service_cidr": spec.network.service_cidr,
-        "pod_cidr": spec.network.pod_cidr,
+        **variables_of(spec),
         **_mask_sizes(spec.network),
-        "dns_domain": spec.network.domain,
         "dns_address": spec.network.dns_address,
         "api_servers": list(spec.api_servers),
-        "virtual_address": spec.control_plane.virtual_address,
-        "pod_network": spec.network.pod_network.value,
         "etcd": [{"name": host.name, "address": host.address} for host in spec.with_role(Role.ETCD)],
         "service_account_issuer": spec.service_account_issuer,
-        "etcd_settings": asdict(spec.etcd),
         "monitoring": _monitoring(spec),
-        "logs_to": spec.logs.to,
-        **({"bgp": asdict(spec.bgp)} if spec.bgp else {}),
         "dns_zone": spec.federation.zone if spec.federation else "",
         "zone_served": asdict(spec.federation.served) if spec.federation else {},
         "name_servers": list(spec.name_servers),

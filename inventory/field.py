@@ -3,7 +3,7 @@
 import dataclasses
 import functools
 from collections.abc import Callable, Mapping
-from dataclasses import MISSING, dataclass, is_dataclass, replace
+from dataclasses import MISSING, asdict, dataclass, is_dataclass, replace
 from enum import EnumType, StrEnum
 from types import UnionType
 from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin
@@ -54,7 +54,11 @@ class Field:
     fixed_value: Callable[[Any], object] | None = None
     """Given the section, returns what a running cluster must keep, if that is not simply the value."""
     flag: str = ""
-    """The flag that passes the value to the section's service."""
+    """The API server's flag for the value."""
+    variable: str = ""
+    """The name under which templates read the value, in `hanse_cluster` or `hanse_settings`; see README.md."""
+    within: str = ""
+    """The inventory section that has the key, if that is not the section of the dataclass."""
 
 
 def setting(description: str, *, kind: str = "", **details: Any) -> Field:
@@ -66,6 +70,7 @@ def setting(description: str, *, kind: str = "", **details: Any) -> Field:
     return Field(kind=kind, description=description, **details)
 
 
+@functools.cache
 def fields_of(section: type) -> Mapping[str, Field]:
     """Return the inventory keys of a dataclass."""
     known = {}
@@ -80,7 +85,7 @@ def fields_of(section: type) -> Mapping[str, Field]:
             default=(str(attribute.default) if _is_enum(item) else attribute.default) if is_plain else field.default,
             required=field.required or not has_default,
             choices=tuple(map(str, item)) if _is_enum(item) else field.choices,
-            section=fields_of(item) if isinstance(item, type) and is_dataclass(item) else None,
+            section=fields_of(item) if isinstance(item, type) and is_dataclass(item) else field.section,
         )
     return known
 
@@ -88,9 +93,9 @@ def fields_of(section: type) -> Mapping[str, Field]:
 def arguments_of(section: type, values: Mapping[str, Any]) -> dict[str, Any]:
     """Convert the checked values of a dataclass's inventory keys to the types of its attributes."""
     return {
-        attribute.name: _converted(values[attribute.name], annotation)
-        for attribute, annotation, _ in _settings(section)
-        if values.get(attribute.name) is not None
+        attribute.name: _converted(value, annotation)
+        for attribute, annotation, field in _settings(section)
+        if (value := (values.get(field.within, {}) if field.within else values).get(attribute.name)) is not None
     }
 
 
@@ -111,6 +116,8 @@ def _settings(section: type) -> list[tuple[dataclasses.Field[Any], Any, Field]]:
 
 
 def _item_type(annotation: Any) -> Any:
+    if get_origin(annotation) is Mapping:
+        return get_args(annotation)[1]
     return get_args(annotation)[0] if get_origin(annotation) is tuple else annotation
 
 
@@ -122,28 +129,57 @@ def _kind(annotation: Any) -> str:
     has_sections = is_dataclass(_item_type(annotation))
     if get_origin(annotation) is tuple:
         return "sections" if has_sections else "words"
-    if has_sections:
-        return "section"
-    return (
-        "values" if get_origin(annotation) is Mapping else {bool: "boolean", int: "integer"}.get(annotation, "string")
-    )
+    if get_origin(annotation) is Mapping:
+        return "map" if has_sections else "values"
+    return "section" if has_sections else {bool: "boolean", int: "integer"}.get(annotation, "string")
 
 
 def _converted(value: Any, annotation: Any) -> Any:
     if get_origin(annotation) is tuple:
         return tuple(_converted(item, _item_type(annotation)) for item in value)
+    if get_origin(annotation) is Mapping:
+        return {name: _converted(item, _item_type(annotation)) for name, item in value.items()}
     if _is_enum(annotation):
         return annotation(value)
     return build(annotation, value) if isinstance(annotation, type) and is_dataclass(annotation) else value
 
 
+def _fields_of_value(section: object) -> Mapping[str, Field]:
+    section_type: type = type(section)
+    return fields_of(section_type)
+
+
 def flags_of(section: Any) -> dict[str, str]:
     """Return the flags for the values of a dataclass, without empty ones. Lists and mappings are joined by commas."""
     flags = {}
-    for name, field in fields_of(type(section)).items():
+    for name, field in _fields_of_value(section).items():
         value = getattr(section, name)
+        if not field.flag or value is None:
+            continue
         items = [f"{key}={item}" for key, item in value.items()] if isinstance(value, Mapping) else value
         text = ",".join(map(str, items)) if isinstance(items, list | tuple) else str(items)
-        if field.flag and text:
+        if text:
             flags[field.flag] = text.lower() if isinstance(value, bool) else text
     return flags
+
+
+def variables_of(section: Any) -> dict[str, Any]:
+    """Return the template variables of a dataclass and of the sections in it. A value that is None has none."""
+    variables: dict[str, Any] = {}
+    for name, field in _fields_of_value(section).items():
+        value = getattr(section, name)
+        if field.variable and value is not None:
+            variables[field.variable] = _plain(value)
+        if is_dataclass(value):
+            variables |= variables_of(value)
+    return variables
+
+
+def _plain(value: Any) -> Any:
+    if is_dataclass(value) and not isinstance(value, type):
+        return asdict(value)
+    if isinstance(value, Mapping):
+        return {name: _plain(item) for name, item in value.items()}
+    if isinstance(value, tuple):
+        return [_plain(item) for item in value]
+    return str(value) if isinstance(value, StrEnum) else value

@@ -143,7 +143,7 @@ CLUSTER: Final[Mapping[str, Field]] = {
         description="Upstream builds to use instead of Debian's.",
     ),
     "hooks": Field(kind="section", section=HOOKS, description="Your own Ansible playbooks, run at these points."),
-    **settings.IMAGES,
+    **settings.TOP_LEVEL,
     **settings.NODE,
     "groups": settings.GROUPS,
 }

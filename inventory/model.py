@@ -14,8 +14,9 @@ from typing import Annotated, NamedTuple
 from inventory.defaults import OLDEST, Defaults
 from inventory.field import Change, setting
 from inventory.hardening_model import HardeningSettings
+from inventory.node_settings_model import NodeSettings
 from inventory.patterns import DNS_NAME_PATTERN
-from inventory.settings_model import ClusterSettings, NodeSettings
+from inventory.settings_model import ClusterSettings
 from inventory.snapshot_times import LONGEST
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -211,6 +212,7 @@ class NetworkSettings:
             kind="networks",
             change=Change.FIXED,
             fixed_value=lambda network: network.service_networks,
+            variable="service_cidr",
         ),
     ] = "10.96.0.0/16"
     pod_cidr: Annotated[
@@ -220,6 +222,7 @@ class NetworkSettings:
             kind="networks",
             change=Change.FIXED,
             fixed_value=lambda network: network.pod_networks,
+            variable="pod_cidr",
         ),
     ] = "10.244.0.0/16"
     node_mask_size: Annotated[
@@ -236,15 +239,16 @@ class NetworkSettings:
             fixed_value=lambda network: len(network.pod_networks) > 1 and network.node_mask_size_ipv6,
         ),
     ] = 64
-    domain: Annotated[str, setting("The cluster's DNS domain.", pattern=DNS_NAME_PATTERN, change=Change.FIXED)] = (
-        "cluster.local"
-    )
+    domain: Annotated[
+        str, setting("The cluster's DNS domain.", pattern=DNS_NAME_PATTERN, change=Change.FIXED, variable="dns_domain")
+    ] = "cluster.local"
     pod_network: Annotated[
         PodNetwork,
         setting(
             "How Pod traffic is routed between nodes. With `none`, you install a CNI plugin yourself. A running "
             "cluster cannot change to or from `none`.",
             fixed_value=lambda network: network.pod_network is PodNetwork.NONE,
+            variable="pod_network",
         ),
     ] = PodNetwork.VXLAN
     load_balancer_addresses: Annotated[
@@ -302,6 +306,7 @@ class ControlPlaneSettings:
         setting(
             "Virtual IP for the API: an unused IPv4 address in the host network, held by a healthy master.",
             kind="address",
+            variable="virtual_address",
         ),
     ] = ""
     load_balancer: Annotated[
@@ -361,6 +366,7 @@ class LogSettings:
             pattern=r"(?=[a-z])[a-z+]+://[A-Za-z0-9._:,\[\]/?=&~+-]+",
             pattern_help="an address like kafka://HOST:9092/TOPIC, without a password",
             hidden="url",
+            variable="logs_to",
         ),
     ] = ""
     credentials: Annotated[
@@ -473,7 +479,9 @@ class ClusterSpec:
     hosts: tuple[HostSpec, ...]
     provider: Provider = Provider.STATIC
     kubernetes_version: Annotated[str, setting("The Kubernetes API version to serve.", choices=("1.36",))] = "1.36"
-    etcd: Annotated[EtcdSettings, setting("etcd settings.", change=Change.ROLLED_OUT)] = EtcdSettings()
+    etcd: Annotated[EtcdSettings, setting("etcd settings.", change=Change.ROLLED_OUT, variable="etcd_settings")] = (
+        EtcdSettings()
+    )
     network: Annotated[NetworkSettings, setting("Pod and Service networking.")] = NetworkSettings()
     control_plane: Annotated[ControlPlaneSettings, setting("How the API is reached and configured.")] = field(
         default_factory=ControlPlaneSettings
@@ -498,7 +506,8 @@ class ClusterSpec:
     ] = None
     """None if monitoring is disabled."""
     bgp: Annotated[
-        BgpSettings | None, setting("Announce Service addresses to routers with BGP instead of on the host network.")
+        BgpSettings | None,
+        setting("Announce Service addresses to routers with BGP instead of on the host network.", variable="bgp"),
     ] = None
     """None if nodes announce Service addresses on the host network instead."""
     components: tuple[ComponentBuild, ...] = ()

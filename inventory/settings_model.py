@@ -1,11 +1,20 @@
-"""The operator's settings for registries, the control plane and nodes. File names are as written in the inventory."""
+"""The operator's settings for registries and the control plane. File names are as written in the inventory."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Annotated, Any
+from typing import Annotated
 
-from inventory.field import setting
-from inventory.patterns import ENDPOINT, FILE_NAME, HOST_PATH, LABEL_PATTERN
+from inventory.field import Change, Field, setting
+from inventory.patterns import ENDPOINT, FILE_NAME, LABEL_PATTERN
+from inventory.settings.service_flags import (
+    CONTROL_PLANE_FLAGS,
+    DEFAULT_ADMISSION_PLUGINS,
+    FEATURE_GATES,
+    OPTIONAL_ADMISSION_PLUGINS,
+    extra_args_setting,
+)
+
+PLANE = "control_plane"
 
 _LEVELS = ("privileged", "baseline", "restricted")
 _URL, _URL_WORDS = rf"https://{ENDPOINT}(/[-A-Za-z0-9._~/]*)?", "an https URL without a query"
@@ -120,6 +129,18 @@ class Audit:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class Admission:
+    enable: Annotated[
+        tuple[str, ...],
+        setting(
+            "Plugins to enable in addition to the defaults.",
+            choices=(*OPTIONAL_ADMISSION_PLUGINS, "NodeRestriction", *DEFAULT_ADMISSION_PLUGINS),
+        ),
+    ] = ()
+    disable: Annotated[tuple[str, ...], setting("Plugins to disable.", choices=DEFAULT_ADMISSION_PLUGINS)] = ()
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class PodSecurity:
     enforce: Annotated[str, setting("Reject Pods that violate it.", choices=_LEVELS)] = "privileged"
     audit: Annotated[str, setting("Annotate violations in the log.", choices=_LEVELS)] = "privileged"
@@ -179,57 +200,61 @@ class ClusterSettings:
 
     directory: str = ""
     """The directory against which file names are resolved."""
-    registries: Mapping[str, Registry] = field(default_factory=dict)
-    pull_proxy: PullProxy | None = None
-    image_archives: tuple[str, ...] = ()
-    oidc: Oidc | None = None
-    service_accounts: ServiceAccounts = field(default_factory=ServiceAccounts)
-    feature_gates: Mapping[str, bool] = field(default_factory=dict)
-    audit: Audit | None = None
+    registries: Annotated[
+        Mapping[str, Registry],
+        setting(
+            "Settings for pulling images, by registry.",
+            pattern=ENDPOINT,
+            pattern_help="HOST or HOST:PORT as in image names, such as docker.io",
+        ),
+    ] = field(default_factory=dict)
+    pull_proxy: Annotated[PullProxy | None, setting("Proxy for image pulls.", shorthand="url")] = None
+    image_archives: Annotated[
+        tuple[str, ...], setting("Image archives (`docker save` or OCI) that every node keeps.")
+    ] = ()
+    oidc: Annotated[Oidc | None, setting("Accept ID tokens of an OpenID Connect provider.", within=PLANE)] = None
+    service_accounts: Annotated[ServiceAccounts, setting("ServiceAccount tokens.", within=PLANE)] = field(
+        default_factory=ServiceAccounts
+    )
+    feature_gates: Annotated[
+        Mapping[str, bool],
+        setting(
+            "Feature gates of the API server. New clusters default to `true` for each.",
+            kind="section",
+            section={name: Field(kind="boolean", description=text) for name, text in FEATURE_GATES.items()},
+            within=PLANE,
+        ),
+    ] = field(default_factory=dict)
+    audit: Annotated[
+        Audit | None,
+        setting(
+            "Write an audit log: `true`, `false`, a policy file or a section. New clusters default to `true`.",
+            switch=True,
+            shorthand="policy",
+            within=PLANE,
+        ),
+    ] = None
     """None if the inventory does not say, in which case the cluster's defaults decide."""
-    enabled_admission_plugins: tuple[str, ...] = ()
-    disabled_admission_plugins: tuple[str, ...] = ()
-    pod_security: PodSecurity | None = None
+    admission: Annotated[Admission, setting("Admission plugins.", within=PLANE)] = field(default_factory=Admission)
+    pod_security: Annotated[
+        PodSecurity | None,
+        setting(
+            "Pod Security Standards for namespaces without labels: the level to enforce, or a section.",
+            shorthand="enforce",
+            within=PLANE,
+        ),
+    ] = None
     limits_event_rate: bool = False
     """Whether Hanse configures the admission plugin EventRateLimit. Set by the hardening profile."""
-    extra_args: Flags = field(default_factory=dict)
-    ca: OwnAuthority | None = None
+    extra_args: Annotated[Flags, extra_args_setting(CONTROL_PLANE_FLAGS, PLANE)] = field(default_factory=dict)
+    ca: Annotated[
+        OwnAuthority | None, setting("Your own CA to create the cluster with.", change=Change.FIXED, within=PLANE)
+    ] = None
 
+    @property
+    def enabled_admission_plugins(self) -> tuple[str, ...]:
+        return self.admission.enable
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Runtime:
-    type: Annotated[
-        str,
-        setting(
-            "containerd's runtime type, for a runtime with its own shim.",
-            pattern=r"[a-z0-9-]+(\.[a-z0-9-]+)+",
-            pattern_help="a name such as io.containerd.runsc.v1",
-        ),
-    ] = "io.containerd.runc.v2"
-    binary: Annotated[str, setting("A runc-compatible program on the host, such as /usr/bin/crun.", **HOST_PATH)] = ""
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ExtraFile:
-    path: Annotated[str, setting("The file's path on the host.", **HOST_PATH)]
-    source: Annotated[str, setting("File on the operator's machine. Use this for secrets.", **FILE_NAME)] = ""
-    content: Annotated[str | None, setting("The content, instead of `source`.", kind="text", hidden="value")] = None
-    mode: Annotated[str, setting("The file mode.", pattern=r"0[0-7]{3}", pattern_help='an octal mode like "0600"')] = (
-        "0644"
-    )
-    owner: Annotated[str, setting("The file's owner.", pattern=r"[a-z_][-a-z0-9_]*", pattern_help="a user name")] = (
-        "root"
-    )
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NodeSettings:
-    """The settings that can differ between hosts."""
-
-    kubelet: Mapping[str, Any] = field(default_factory=dict)
-    """Fields of a KubeletConfiguration."""
-    extra_args: Flags = field(default_factory=dict)
-    data_directories: Mapping[str, str] = field(default_factory=dict)
-    runtimes: Mapping[str, Runtime] = field(default_factory=dict)
-    sysctls: Mapping[str, str] = field(default_factory=dict)
-    files: tuple[ExtraFile, ...] = ()
+    @property
+    def disabled_admission_plugins(self) -> tuple[str, ...]:
+        return self.admission.disable

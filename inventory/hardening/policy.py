@@ -58,7 +58,7 @@ def hardened_cluster(spec: ClusterSpec, policy: Policy) -> ClusterSpec:
     own = settings.extra_args
     settings = replace(
         settings,
-        enabled_admission_plugins=tuple(dict.fromkeys((*settings.enabled_admission_plugins, *plugins))),
+        admission=replace(settings.admission, enable=tuple(dict.fromkeys((*settings.admission.enable, *plugins)))),
         extra_args={**own, **{service: {**added, **own.get(service, {})} for service, added in flags.items()}},
     )
     return replace(spec, settings=settings)

@@ -4,21 +4,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from inventory.errors import FieldError, Path, did_you_mean
-from inventory.field import build
+from inventory.field import arguments_of, build
+from inventory.node_settings_model import NodeSettings
 from inventory.settings import fields
-from inventory.settings_model import (
-    Audit,
-    ClusterSettings,
-    ExtraFile,
-    NodeSettings,
-    Oidc,
-    OwnAuthority,
-    PodSecurity,
-    PullProxy,
-    Registry,
-    Runtime,
-    ServiceAccounts,
-)
+from inventory.settings_model import PLANE, Audit, ClusterSettings
 
 Given = Mapping[str, Any]
 
@@ -42,32 +31,19 @@ def reference_errors(cluster: Given, *, is_federation: bool) -> list[FieldError]
         if ("source" in file) == ("content" in file)
     ]
     if is_federation:
-        used = [(*path, key) for path, layer in layers for key in layer if key in fields.NODE or key in fields.IMAGES]
+        used = [
+            (*path, key) for path, layer in layers for key in layer if key in fields.NODE or key in fields.TOP_LEVEL
+        ]
         used += [("control_plane", key) for key in cluster.get("control_plane", {}) if key in fields.CONTROL_PLANE]
         errors += [FieldError(path, "this setting is not supported on a federation's hosts") for path in used]
     return errors
 
 
 def cluster_settings(cluster: Given) -> ClusterSettings:
-    plane = cluster.get("control_plane", {})
-    audit = None
-    if "audit" in plane:
-        audit = Audit(enabled=False) if plane["audit"] is None else Audit(**plane["audit"])
-    return ClusterSettings(
-        directory=cluster.get("base_directory", ""),
-        registries={host: build(Registry, values) for host, values in cluster.get("registries", {}).items()},
-        pull_proxy=build(PullProxy, cluster["pull_proxy"]) if "pull_proxy" in cluster else None,
-        image_archives=tuple(cluster.get("image_archives", ())),
-        oidc=build(Oidc, plane["oidc"]) if "oidc" in plane else None,
-        service_accounts=build(ServiceAccounts, plane.get("service_accounts", {})),
-        feature_gates=plane.get("feature_gates", {}),
-        audit=audit,
-        enabled_admission_plugins=tuple(plane.get("admission", {}).get("enable", ())),
-        disabled_admission_plugins=tuple(plane.get("admission", {}).get("disable", ())),
-        pod_security=build(PodSecurity, plane["pod_security"]) if "pod_security" in plane else None,
-        extra_args=plane.get("extra_args", {}),
-        ca=OwnAuthority(**plane["ca"]) if "ca" in plane else None,
-    )
+    arguments = arguments_of(ClusterSettings, cluster)
+    if cluster.get(PLANE, {}).get("audit", True) is None:  # `audit: false` overrides the cluster's default
+        arguments["audit"] = Audit(enabled=False)
+    return ClusterSettings(directory=cluster.get("base_directory", ""), **arguments)
 
 
 def layers_of(host: Given, cluster: Given) -> list[Given]:
@@ -76,20 +52,17 @@ def layers_of(host: Given, cluster: Given) -> list[Given]:
 
 
 def node_settings(layers: Sequence[Given]) -> NodeSettings:
-    files = {file["path"]: ExtraFile(**file) for layer in layers for file in layer.get("files", ())}
-    return NodeSettings(
-        kubelet=merged(layers, "kubelet"),
-        extra_args=merged(layers, "extra_args"),
-        data_directories=merged(layers, "data_directories"),
-        runtimes={name: Runtime(**values) for name, values in merged(layers, "runtimes").items()},
-        sysctls=merged(layers, "sysctls"),
-        files=tuple(files.values()),
-    )
+    values = _merged_mappings([{key: layer[key] for key in fields.NODE if key in layer} for layer in layers])
+    files = {file["path"]: file for layer in layers for file in layer.get("files", ())}
+    return build(NodeSettings, values | {"files": files.values()})
 
 
 def merged(layers: Sequence[Given], key: str) -> dict[str, Any]:
     """Merge the layers' mappings under `key` at every depth. Other values replace those of earlier layers."""
-    mappings = [layer[key] for layer in layers if key in layer]
+    return _merged_mappings([layer[key] for layer in layers if key in layer])
+
+
+def _merged_mappings(mappings: Sequence[Given]) -> dict[str, Any]:
     return {
         name: merged(mappings, name) if isinstance(value, dict) else value
         for mapping in mappings

@@ -60,6 +60,8 @@ def apiserver_flags(spec: ClusterSpec) -> dict[str, str]:
     """Return the flags that follow, and so override, those in the unit's template."""
     settings = spec.settings
     flags = _oidc_flags(settings.oidc) if settings.oidc else {}
+    for section in (spec.control_plane, settings, settings.service_accounts, settings.admission, spec.hardening):
+        flags |= flags_of(section)
     flags |= service_account_flags(spec)
     if disabled_gates := [name for name, enabled in feature_gates_of(spec).items() if not enabled]:
         flags["feature-gates"] = ",".join(f"{name}=false" for name in disabled_gates)  # the apiserver enables the rest

@@ -10,6 +10,8 @@ The operator's text is quoted here, so templates insert these values as they are
 - containerd: `plugin_directories` and `runtimes` (TOML), and `logins` (a file on the operator's machine, or "").
 - kubelet: field of the KubeletConfiguration -> its value as JSON on one line.
 - sysctls: name -> value. mounts: directory of a service -> the directory to mount there.
+
+It also has each setting that is rolled out and names a `variable`. A template must quote such a value itself.
 """
 
 import json
@@ -19,6 +21,7 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from inventory import defaults
+from inventory.field import variables_of
 from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.settings import containerd, control_plane
 from inventory.settings.host_file import HEADER, HostFile, stored_name
@@ -54,6 +57,9 @@ def settings_variable(
     }
     has_logins = is_node and any(registry.credentials for registry in spec.settings.registries.values())
     return {
+        **variables_of(spec.settings),
+        **variables_of(spec.hardening),
+        **variables_of(host.settings),
         "host": role(own_files),
         "container_runtime": role(
             runtime_files, [{"path": path} for path in containerd.registry_directories(spec) if is_node]

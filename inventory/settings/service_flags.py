@@ -8,6 +8,8 @@ that have an inventory field. A test checks these lists against the services.
 from collections.abc import Mapping
 from typing import Final
 
+from inventory.field import Field, setting
+
 _LEADER_ELECTION = ("leader-elect-lease-duration", "leader-elect-renew-deadline", "leader-elect-retry-period")
 _AUDIT_BACKEND = (
     "mode",
@@ -135,3 +137,11 @@ DEFAULT_ADMISSION_PLUGINS: Final = (
     "TaintNodesByCondition",
 )
 """On unless the inventory disables them. NodeRestriction is always on, because node certificates depend on it."""
+
+
+def extra_args_setting(flags: Mapping[str, tuple[str, ...]], within: str = "") -> Field:
+    section = {
+        service: Field(kind="values", choices=names, description="Flag names without dashes, and their values.")
+        for service, names in flags.items()
+    }
+    return setting("Additional command-line flags, by service.", kind="section", section=section, within=within)

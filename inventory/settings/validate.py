@@ -7,10 +7,10 @@ from pathlib import PurePosixPath
 
 from inventory.errors import FieldError, Path
 from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role
+from inventory.node_settings_model import Runtime
 from inventory.settings.control_plane import audit_of
 from inventory.settings.export import ALLOWLIST, ALLOWLISTED, VERIFICATION_POLICY
 from inventory.settings.service_accounts import accepted_issuers
-from inventory.settings_model import Runtime
 
 _QUANTITY = r"[0-9]+(\.[0-9]+)?(m|[kMGTPE]|[KMGTPE]i)?"
 _THRESHOLD = (rf"{_QUANTITY}|(100|[0-9]{{1,2}}(\.[0-9]+)?)%", "a quantity such as 500Mi, or a percentage")

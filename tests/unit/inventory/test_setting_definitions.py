@@ -8,7 +8,10 @@ import pytest
 from inventory.ansible_export import cluster_variables
 from inventory.field import Change, build, fields_of, flags_of, setting
 from inventory.load import checked_section, load_cluster
-from inventory.model import BgpRouter, EtcdSettings, PodNetwork
+from inventory.model import BgpRouter, EtcdSettings, NetworkSettings, PodNetwork
+from inventory.node_settings_model import NodeSettings
+from inventory.settings.export import settings_variable
+from inventory.settings_model import PLANE, ClusterSettings
 from provisioner.actions.immutable_fields import reject_immutable_changes
 from provisioner.actions.settings.roll_out import with_settings_of
 from provisioner.errors import InventoryError
@@ -58,3 +61,35 @@ def test_change_follows_the_definition(tmp_path):
     assert with_settings_of(deeper, current).etcd.depth == 4
     with pytest.raises(InventoryError, match=r"cannot change etcd\.mode"):
         reject_immutable_changes(home, current, other_mode)
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ExtendedNetwork(NetworkSettings):
+    mtu: Annotated[int, setting("MTU.", variable="mtu")] = 1450
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ExtendedCluster(ClusterSettings):
+    event_ttl: Annotated[str | None, setting("TTL.", flag="event-ttl", within=PLANE)] = None
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ExtendedNode(NodeSettings):
+    modules: Annotated[tuple[str, ...], setting("Modules.", variable="modules")] = ()
+
+
+def test_one_attribute_passes_a_value_to_a_template_or_the_api_server():
+    host = dataclasses.replace(SPEC.hosts[0], settings=build(ExtendedNode, {"modules": ["nfs"]}))
+    spec = dataclasses.replace(
+        SPEC,
+        network=build(ExtendedNetwork, {"mtu": 9000}),
+        settings=build(ExtendedCluster, {"control_plane": {"event_ttl": "2h"}}),
+    )
+
+    variable = settings_variable(spec, host, str)
+
+    assert cluster_variables(spec)["mtu"] == 9000
+    assert variable["modules"] == ["nfs"]
+    assert any("--event-ttl=2h" in flag for flag in variable["flags"]["apiserver"])
+    unset = settings_variable(dataclasses.replace(SPEC, settings=ExtendedCluster()), host, str)
+    assert unset["flags"] == settings_variable(SPEC, host, str)["flags"]

@@ -24,8 +24,9 @@ from inventory.errors import InvalidInventoryError
 from inventory.json_schema import inventory_schema
 from inventory.load import load_cluster
 from inventory.model import ClusterSpec, FederationSettings
-from inventory.settings import containerd, control_plane, fields, service_flags
+from inventory.settings import containerd, control_plane, service_flags
 from inventory.settings.export import settings_variable
+from inventory.settings.kubelet_fields import KUBELET
 from inventory.settings.node_labels import kubelet_labels
 from inventory.settings.quoting import systemd_word, toml_string
 
@@ -180,9 +181,9 @@ def test_apiserver_has_the_listed_admission_plugins() -> None:
     )
 
 
-@pytest.mark.parametrize("name", fields.KUBELET)
+@pytest.mark.parametrize("name", KUBELET)
 def test_kubelet_reads_every_listed_field(name: str) -> None:
-    field = fields.KUBELET[name]
+    field = KUBELET[name]
     base = {"shutdownGracePeriod": "60s", "evictionSoftGracePeriod": {"memory.available": "9s"}}
     base["imagePullCredentialsVerificationPolicy"] = "NeverVerifyAllowlistedImages"
     examples = {

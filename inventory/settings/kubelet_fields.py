@@ -1,0 +1,90 @@
+"""The fields of the KubeletConfiguration that an inventory may set. Each is written to the kubelet's file as it is."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from inventory.field import Field
+from inventory.patterns import ENDPOINT, HOST_PATH
+
+_IMAGE_PART = r"[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*"
+_SIGNALS = (
+    "memory.available",
+    "nodefs.available",
+    "nodefs.inodesFree",
+    "imagefs.available",
+    "imagefs.inodesFree",
+    "containerfs.available",
+    "containerfs.inodesFree",
+    "pid.available",
+)
+_RESOURCES = ("cpu", "memory", "ephemeral-storage")
+
+
+def _host_path(description: str) -> Field:
+    return Field(kind="string", description=description, **HOST_PATH)
+
+
+def _duration(description: str) -> Field:
+    return Field(
+        kind="string",
+        pattern=r"([0-9]+(\.[0-9]+)?(h|ms|m|s))+",
+        pattern_help="a duration like 90s",
+        description=description,
+    )
+
+
+def _integer(minimum: int, maximum: int, description: str, default: int | None = None) -> Field:
+    return Field(kind="integer", minimum=minimum, maximum=maximum, default=default, description=description)
+
+
+KUBELET: Final[Mapping[str, Field]] = {
+    "maxPods": _integer(1, 10_000, "Maximum number of Pods.", 110),
+    "podPidsLimit": _integer(-1, 4_194_304, "Maximum processes and threads per Pod; -1 for no limit. See `hardening`."),
+    "seccompDefault": Field(kind="boolean", description="Whether Pods get the runtime's seccomp profile by default."),
+    "systemReserved": Field(kind="values", choices=_RESOURCES, description="Resources reserved for the system."),
+    "kubeReserved": Field(kind="values", choices=_RESOURCES, description="Resources reserved for Kubernetes services."),
+    "reservedSystemCPUs": Field(
+        kind="string",
+        pattern=r"[0-9]+(-[0-9]+)?(,[0-9]+(-[0-9]+)?)*",
+        pattern_help="a CPU list such as 0-1,4",
+        description="CPUs reserved for the system.",
+    ),
+    "evictionHard": Field(kind="values", choices=_SIGNALS, description="Thresholds for immediate eviction."),
+    "evictionSoft": Field(kind="values", choices=_SIGNALS, description="Thresholds for eviction after a grace period."),
+    "evictionSoftGracePeriod": Field(kind="values", choices=_SIGNALS, description="Grace periods of soft thresholds."),
+    "evictionMinimumReclaim": Field(
+        kind="values", choices=_SIGNALS, description="Amounts to reclaim beyond a threshold."
+    ),
+    "evictionMaxPodGracePeriod": _integer(0, 86_400, "Seconds that a Pod gets to stop in a soft eviction."),
+    "evictionPressureTransitionPeriod": _duration("How long a pressure condition outlasts its cause."),
+    "imageGCHighThresholdPercent": _integer(1, 100, "Disk usage at which unused images are removed.", 85),
+    "imageGCLowThresholdPercent": _integer(0, 99, "Disk usage at which the removal stops.", 80),
+    "imagePullCredentialsVerificationPolicy": Field(
+        kind="string",
+        choices=("NeverVerify", "NeverVerifyPreloadedImages", "NeverVerifyAllowlistedImages", "AlwaysVerify"),
+        description="Which images on the node need no credentials. New clusters default to "
+        "`NeverVerifyPreloadedImages`.",
+    ),
+    "preloadedImagesVerificationAllowlist": Field(
+        kind="words",
+        pattern=rf"{ENDPOINT}(/{_IMAGE_PART})*/\*|({ENDPOINT}/)?{_IMAGE_PART}(/{_IMAGE_PART})*",
+        pattern_help="an image name without a tag, or a prefix that ends with /*",
+        description="The images for `NeverVerifyAllowlistedImages`.",
+    ),
+    "containerLogMaxFiles": _integer(2, 1000, "Number of log files for each container.", 5),
+    "allowedUnsafeSysctls": Field(kind="words", description="Unsafe sysctls that Pods may set, such as `net.core.*`."),
+    "shutdownGracePeriod": _duration("How long the node delays a shutdown to stop its Pods."),
+    "shutdownGracePeriodCriticalPods": _duration("The part of that period for critical Pods."),
+    "cpuManagerPolicy": Field(
+        kind="string", choices=("none", "static"), description="`static` assigns exclusive CPUs."
+    ),
+    "topologyManagerPolicy": Field(
+        kind="string",
+        choices=("none", "best-effort", "restricted", "single-numa-node"),
+        description="How resources are aligned to NUMA nodes.",
+    ),
+    "topologyManagerScope": Field(kind="string", choices=("container", "pod"), description="What is aligned together."),
+    "nodeLeaseDurationSeconds": _integer(10, 3600, "Duration of the node's Lease.", 40),
+    "staticPodPath": _host_path("Directory of static Pods."),
+    "resolvConf": _host_path("The resolver configuration that Pods inherit."),
+}
