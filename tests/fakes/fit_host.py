@@ -2,6 +2,8 @@
 
 from typing import Any
 
+from provisioner.facts.host_facts import ALL_UNITS
+
 GIB = 1024**3
 FOLDERS = (
     "/",
@@ -32,3 +34,25 @@ FIT: dict[str, Any] = {
     "mount_obstacles": [], "foreign_files": [],
     "remains": [], "loadable_modules": [], "ufw": None, "firewalld": None, "selinux_unconfined_services": False,
 }  # fmt: skip
+
+
+def examined(number: int) -> dict[str, Any]:
+    """Return `FIT` for one of many hosts, whose identifiers differ."""
+    own = {"hostname": f"stub-{number}", "machine_id": f"{number:032x}", "product_uuid": f"uuid-{number}"}
+    mac = f"52:54:00:00:{number // 256:02x}:{number % 256:02x}"
+    return FIT | own | {"devices": [{"name": "lo", "mtu": 1500, "mac": mac, "state": "UP"}]}
+
+
+def fresh_facts(address: str, now: float) -> dict[str, Any]:
+    """Return the output of `collect_facts` on a host on which nothing is installed."""
+    folders = ("/opt/hanse/releases", "/var/lib", "/var/lib/containerd", "/var/lib/etcd")
+    unit = {"active": "inactive", "started": "0", "running_inputs": "", "wanted_inputs": ""}
+    return {
+        "os": {"ID": "debian", "VERSION_ID": "12", "PRETTY_NAME": "Debian GNU/Linux 12 (bookworm)"},
+        "architecture": "x86_64", "cgroup_version": 2, "systemd": True,
+        "memory": 4 * GIB, "swap": False, "free": dict.fromkeys(folders, 20 * GIB), "time": now,
+        "listening": {}, "addresses": {address: "lo"}, "mtu": {"lo": 1500}, "missing_programs": [],
+        "release": "", "etcd_release": "", "releases": {}, "files_hash": "", "records_format": 1,
+        "certificates": {},
+        "units": dict.fromkeys(ALL_UNITS, unit),
+    }  # fmt: skip

@@ -23,11 +23,10 @@ from typing import Any
 import asyncssh
 
 from provisioner.facts import facts_script, ownership
-from provisioner.facts.host_facts import ALL_UNITS
 from provisioner.machines.nspawn import ensure_key
 from provisioner.preflight import examine_host, probe_peers
 from provisioner.transports.ssh import remote_command
-from tests.fakes.fit_host import FIT, GIB
+from tests.fakes.fit_host import examined, fresh_facts
 
 _EXAMINE = inspect.getsource(examine_host).encode()
 _CALL = inspect.getsource(probe_peers).encode()
@@ -75,34 +74,14 @@ class StubHost:
 
     async def _script(self, source: bytes, arguments: Sequence[str]) -> Any:
         if source == facts_script.SOURCE:
-            return self._facts()
+            return fresh_facts(self.address, time.time())
         if source == _EXAMINE:
-            own = {
-                "hostname": f"stub-{self._number}",
-                "machine_id": f"{self._number:032x}",
-                "product_uuid": f"uuid-{self._number}",
-            }
-            mac = f"52:54:00:00:{self._number // 256:02x}:{self._number % 256:02x}"
-            device = {"name": "lo", "mtu": 1500, "mac": mac, "state": "UP"}
-            return FIT | own | {"devices": [device]}
+            return examined(self._number)
         query = json.loads(arguments[1])
         if source == _CALL and arguments[0] == "listen":
             await asyncio.sleep(query["seconds"])
             return None
         return [{"closed": [], "seconds": 0.001, "full_mtu": True} for _ in query["targets"]]
-
-    def _facts(self) -> dict[str, Any]:
-        folders = ("/opt/hanse/releases", "/var/lib", "/var/lib/containerd", "/var/lib/etcd")
-        unit = {"active": "inactive", "started": "0", "running_inputs": "", "wanted_inputs": ""}
-        return {
-            "os": {"ID": "debian", "VERSION_ID": "12", "PRETTY_NAME": "Debian GNU/Linux 12 (bookworm)"},
-            "architecture": "x86_64", "cgroup_version": 2, "systemd": True,
-            "memory": 4 * GIB, "swap": False, "free": dict.fromkeys(folders, 20 * GIB), "time": time.time(),
-            "listening": {}, "addresses": {self.address: "lo"}, "mtu": {"lo": 1500}, "missing_programs": [],
-            "release": "", "etcd_release": "", "releases": {}, "files_hash": "", "records_format": 1,
-            "certificates": {},
-            "units": dict.fromkeys(ALL_UNITS, unit),
-        }  # fmt: skip
 
 
 async def _serve_helper(host: StubHost, process: "asyncssh.SSHServerProcess[bytes]", size: int) -> None:

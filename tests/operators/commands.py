@@ -1,0 +1,232 @@
+"""
+The commands that a history draws from.
+
+Each is a function that prepares the command for a healthy cluster and returns its arguments. The history then runs it,
+with or without a fault.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from tests.operators.site import Ability
+from tests.operators.team import Snapshot, Team
+
+Prepare = Callable[[Team], Sequence[str]]
+MASTER, WORKER = ["control_plane", "etcd", "node"], ["node"]
+
+
+@dataclass(frozen=True)
+class Command:
+    prepare: Prepare
+    failpoints: int
+    """About how many it reaches. A kill is drawn from that range."""
+    weight: float = 1
+    needs: frozenset[Ability] = frozenset()
+    when: Callable[[Team], object] = lambda team: True
+    is_invalid: bool = False
+    """Whether it must be rejected."""
+    causes_fault: bool = False
+    """Whether `prepare` damages the cluster or the state, so that no other fault than a kill is added."""
+
+    def is_possible(self, team: Team) -> bool:
+        return self.needs <= team.site.abilities and bool(self.when(team))
+
+
+COMMANDS: dict[str, Command] = {}
+
+
+def command(*needs: Ability, failpoints: int, **options: Any) -> Callable[[Prepare], Prepare]:
+    def register(prepare: Prepare) -> Prepare:
+        COMMANDS[prepare.__name__] = Command(prepare, failpoints, needs=frozenset(needs), **options)
+        return prepare
+
+    return register
+
+
+def create(team: Team, masters: int, workers: int) -> Sequence[str]:
+    if Ability.MACHINES in team.site.abilities:
+        team.remedy = ["cluster", team.cluster, f"--nodes={masters + workers}", f"--masters={masters}"]
+    else:
+        hosts = [{**team.site.new_host(), "roles": roles} for roles in [MASTER] * masters + [WORKER] * workers]
+        team.remedy = ["cluster", team.cluster, team.inventory_option({"hosts": hosts})]
+    return team.remedy
+
+
+def _new_hosts(team: Team, roles: Sequence[Sequence[str]], without: Sequence[str] = ()) -> list[str]:
+    """Return the option that lists new existing hosts. Machines need none."""
+    if Ability.MACHINES in team.site.abilities:
+        return []
+    inventory = team.inventory()
+    kept = [host for host in inventory["hosts"] if host["name"] not in without]
+    new = [{**team.site.new_host(), "roles": own} for own in roles]
+    return [team.inventory_option({**inventory, "hosts": [*kept, *new]})]
+
+
+def _roles(team: Team, host: str) -> Sequence[str]:
+    return MASTER if host in team.hosts("etcd") else WORKER
+
+
+def _has_three_masters(team: Team) -> bool:
+    return len(team.hosts("etcd")) == 3
+
+
+def _has_snapshot(team: Team) -> bool:
+    return team.snapshot is not None and team.snapshot.operator == team.operator
+
+
+def _with_snapshot(team: Team) -> Snapshot:
+    if not _has_snapshot(team):
+        take_snapshot(team)
+    team.may_lose_writes = True
+    return team.snapshot
+
+
+def take_snapshot(team: Team) -> None:
+    path = team.succeed("etcd", "snapshot", team.cluster).events[-1]["snapshot"]
+    team.snapshot = Snapshot(path, team.operator, dict(team.secrets))
+
+
+@command(failpoints=20, weight=0.3)
+def reconcile(team: Team) -> Sequence[str]:
+    return ["cluster", team.cluster]
+
+
+@command(failpoints=60, weight=2)
+def change_settings(team: Team) -> Sequence[str]:
+    inventory, number = team.inventory(), next(team.numbers)
+    section, field, value = team.chance.choice(
+        [
+            ("kubelet", "maxPods", 50 + number),
+            ("etcd", "quota_bytes", (3 << 30) + number),
+            ("hardening", "profile", team.chance.choice(["none", "standard", "cis"])),
+        ]
+    )
+    team.note(f"set {section}.{field} to {value}")
+    inventory[section] = {**(inventory.get(section) or {}), field: value}
+    return ["cluster", team.cluster, team.inventory_option(inventory)]
+
+
+@command(failpoints=1, weight=0.4, is_invalid=True)
+def invalid_change(team: Team) -> Sequence[str]:
+    return team.chance.choice(
+        [
+            ["cluster", team.cluster, "--service-cidr=10.97.0.0/16"],
+            ["nodes", "remove", team.cluster, team.hosts("etcd")[0]],
+            ["nodes", "remove", team.cluster, team.hosts()[-1], "--dead"],
+            ["etcd", "restore", team.cluster, "missing.snapshot"],
+            ["upgrade", team.cluster, f"--to={'c' * 16}"],
+        ]
+    )
+
+
+@command(failpoints=70, when=lambda team: len(team.hosts()) < 4)
+def add_worker(team: Team) -> Sequence[str]:
+    return ["nodes", "add", team.cluster, *_new_hosts(team, [WORKER])]
+
+
+@command(failpoints=35, when=Team.workers)
+def remove_worker(team: Team) -> Sequence[str]:
+    return ["nodes", "remove", team.cluster, team.chance.choice(team.workers())]
+
+
+@command(failpoints=220, weight=0.5, when=lambda team: not _has_three_masters(team))
+def add_masters(team: Team) -> Sequence[str]:
+    return ["nodes", "add", team.cluster, "--control-plane", *(_new_hosts(team, [MASTER] * 2) or ["--count=2"])]
+
+
+@command(failpoints=130, weight=0.5, when=_has_three_masters)
+def remove_masters(team: Team) -> Sequence[str]:
+    return ["nodes", "remove", team.cluster, *team.chance.sample(team.hosts("etcd"), 2)]
+
+
+@command(failpoints=170, weight=0.5)
+def replace_host(team: Team) -> Sequence[str]:
+    host = team.chance.choice(team.hosts())
+    return ["nodes", "replace", team.cluster, host, *_new_hosts(team, [_roles(team, host)])]
+
+
+@command(Ability.MACHINES, failpoints=70, weight=2.5)
+def change_pool(team: Team) -> Sequence[str]:
+    if not any(pool["name"] == "extra" for pool in team.succeed("pools", "list", team.cluster).events[-1]["pools"]):
+        return ["pools", "add", team.cluster, "extra", "--nodes=1"]
+    verb, *options = team.chance.choice(
+        [["scale", f"--nodes={team.chance.randrange(3)}"], ["update", f"--label=step={next(team.numbers)}"], ["remove"]]
+    )
+    return ["pools", verb, team.cluster, "extra", *options]
+
+
+@command(failpoints=90, weight=2)
+def upgrade(team: Team) -> Sequence[str]:
+    release = team.site.other_release(team.operator)
+    has_it = team.status["hosts"][0]["release"] == release
+    return ["upgrade", team.cluster, "--back" if has_it else f"--to={release}"]
+
+
+@command(failpoints=30)
+def rotate_certificates(team: Team) -> Sequence[str]:
+    return ["certs", "rotate", team.cluster]
+
+
+@command(failpoints=200, weight=0.7)
+def rotate_authorities(team: Team) -> Sequence[str]:
+    team.keys = {key: name for key, name in team.keys.items() if not name.endswith(("ca.key", "sa.key"))}
+    return ["certs", "rotate-ca", team.cluster]
+
+
+@command(failpoints=80, weight=1.5)
+def rotate_secret_key(team: Team) -> Sequence[str]:
+    return ["secrets", "rotate-key", team.cluster]
+
+
+@command(failpoints=70, weight=1.5)
+def restore(team: Team) -> Sequence[str]:
+    return ["etcd", "restore", team.cluster, _with_snapshot(team).path]
+
+
+@command(Ability.BUCKET, failpoints=1, weight=3, when=lambda team: team.colleague is None)
+def share_state(team: Team) -> Sequence[str]:
+    team.succeed("state", "share", team.cluster, *team.site.bucket_options)
+    team.colleague = next(team.numbers)
+    team.hand_over()
+    team.succeed("state", "attach", team.cluster, *team.site.bucket_options)
+    return ["cluster", team.cluster]
+
+
+@command(Ability.EXISTING_HOSTS, failpoints=70, causes_fault=True)
+def adopt(team: Team) -> Sequence[str]:
+    inventory = team.inventory()
+    team.note("the state is lost")
+    team.operator, team.colleague, team.snapshot = next(team.numbers), None, None
+    # The masters have only these.
+    team.keys = {key: name for key, name in team.keys.items() if name in ("ca.key", "sa.key", "encryption.yaml")}
+    team.remedy = ["adopt", team.cluster, team.inventory_option(inventory)]
+    return team.remedy
+
+
+@command(failpoints=40, causes_fault=True)
+def lose_etcd_data(team: Team) -> Sequence[str]:
+    members = team.hosts("etcd")
+    lost = team.chance.sample(members, team.chance.randint(1, len(members)))
+    if len(lost) == len(members):
+        _with_snapshot(team)
+    for host in lost:
+        team.note(f"etcd loses its data on {host}")
+        team.site.erase_etcd(host)
+    return ()
+
+
+@command(Ability.DESTROYING_HOSTS, failpoints=150, weight=1.5, causes_fault=True)
+def lose_host(team: Team) -> Sequence[str]:
+    """`provision status` cannot know that an existing host is lost, so the operator follows the runbook."""
+    host = team.chance.choice(team.hosts())
+    if team.hosts("etcd") == [host]:
+        _with_snapshot(team)
+        remedy = ["etcd", "restore-on-new-hosts", team.cluster]
+    else:
+        remedy = ["nodes", "replace", team.cluster, host, "--dead"]
+    if Ability.EXISTING_HOSTS in team.site.abilities:
+        team.remedy = [*remedy, *_new_hosts(team, [_roles(team, host)], without=[host])]
+    team.note(f"{host} is lost")
+    team.site.destroy_host(host)
+    return team.remedy

@@ -1,0 +1,122 @@
+"""What must hold after each step of a history. The checks use only the output of commands, and the operator's files."""
+
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from tests.operators.site import Ability, Result
+from tests.operators.team import Team
+
+REJECTED = (2, 3)
+"""The exit codes for invalid input and for unfit hosts."""
+MAX_ADVICE = 6
+_KEY_FILES = ("ca.key", "etcd/ca.key", "front-proxy-ca.key", "sa.key", "snapshot.key")
+_NOT_STATE = ("ledger", "lock", "known_hosts", "shared-state.json", "shown.json")
+"""Logs, locks and records of what was observed."""
+
+
+class LostError(AssertionError):
+    """A key or data is lost."""
+
+
+class RejectedChangeError(AssertionError):
+    """A command was rejected, but changed something."""
+
+
+class BadAdviceError(AssertionError):
+    """The advice of `provision status` does not make the cluster healthy."""
+
+
+def fingerprint(team: Team) -> Mapping[str, object]:
+    state = team.site.state(team.operator)
+    files = [path for path in state.rglob("*") if path.name not in _NOT_STATE] if team.status else []
+    return {**team.site.fingerprint(), **{str(path): path.read_bytes() for path in files if path.is_file()}}
+
+
+def run_checked(team: Team, arguments: Sequence[str], kill_at: int = 0) -> Result:
+    """Run a command, and check that it changed nothing if it was rejected."""
+    before = fingerprint(team)
+    result = team.run(arguments, kill_at)
+    if result.exit_code in REJECTED:
+        after = fingerprint(team)
+        if changed := sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name)):
+            raise RejectedChangeError(f"the rejected command changed {', '.join(changed[:8])}")
+    return result
+
+
+def follow_advice(team: Team, kill_at: int = 0) -> None:
+    """Do what `provision status` advises until it advises nothing. `kill_at` applies to the first command."""
+    for _ in range(MAX_ADVICE):
+        result = team.run(["status", team.cluster])
+        status = result.events[-1]
+        if "advice" not in status:
+            if not team.remedy:
+                raise BadAdviceError("status fails")
+            arguments = team.remedy
+        elif status["advice"]:
+            arguments = _prepare(team, status["advice"][0])
+        elif faults := _faults(team, status):
+            raise BadAdviceError(f"status advises nothing, but {faults[0]}")
+        else:
+            team.status, team.remedy = status, ()
+            return
+        if arguments and run_checked(team, arguments, kill_at).exit_code > 0:
+            raise BadAdviceError("the advised command fails")
+        kill_at = 0
+    raise BadAdviceError(f"the cluster is not healthy after {MAX_ADVICE} advised commands")
+
+
+def _prepare(team: Team, advice: Mapping[str, str]) -> Sequence[str]:
+    """Take the manual step, and return the arguments of the command to run, if any."""
+    manual_step, (_, *arguments) = advice["manual_step"], shlex.split(advice["command"])
+    team.note(f"{advice['reason']} {manual_step}".strip())
+    if not manual_step:
+        return arguments
+    if "correct the clock" in manual_step:
+        team.site.correct_clocks()
+    elif unlock := re.search(r"If it was killed, run `provision (state unlock [^`]+)`", manual_step):
+        return shlex.split(unlock[1])
+    elif "After a permanent loss" in manual_step and team.remedy:
+        return team.remedy
+    elif "Check the power" in manual_step and Ability.EXISTING_HOSTS in team.site.abilities:
+        team.site.power_on()
+    else:
+        raise BadAdviceError("the manual step does not match any fault")
+    return arguments if arguments[0] != "status" else ()
+
+
+def _faults(team: Team, status: Mapping[str, Any]) -> list[str]:
+    hosts = status["hosts"]
+    members = sorted(host["name"] for host in hosts if "etcd" in host["roles"])
+    faults = {
+        "the cluster is not healthy": not status["healthy"],
+        "an operation is unfinished": status["unfinished"],
+        "the hosts run different releases": len({host["release"] for host in hosts}) > 1,
+        "etcd's members are not the masters": sorted(status["etcd_members"]) != members,
+    }
+    hidden = team.site.hidden_faults([host["name"] for host in hosts]) if status["healthy"] else []
+    return [*(fault for fault, applies in faults.items() if applies), *hidden]
+
+
+def check_nothing_lost(team: Team) -> None:
+    """Compare a healthy cluster's Secrets and keys with those before the step, and expect these from now on."""
+    keys = _read_keys(team)
+    if lost := sorted(name for key, name in team.keys.items() if key not in keys):
+        raise LostError(f"the state no longer has a key that was in {', '.join(lost)}")
+    try:
+        secrets = dict(team.site.read_secrets(team.operator))
+    except AssertionError as error:
+        raise LostError(f"the Secrets cannot be read: {error}") from error
+    expected = team.snapshot.secrets if team.may_lose_writes else team.secrets
+    if lost := sorted(name for name, value in expected.items() if secrets.get(name) != value):
+        raise LostError(f"the Secrets {', '.join(lost)} are lost")
+    team.keys, team.secrets, team.may_lose_writes = keys, secrets, False
+
+
+def _read_keys(team: Team) -> dict[str, str]:
+    pki = team.site.state(team.operator) / "pki"
+    keys = {(pki / name).read_bytes().hex(): name for name in _KEY_FILES if (pki / name).exists()}
+    for path in sorted(pki.glob("encryption*.yaml")):
+        keys |= dict.fromkeys(re.findall(r"secret: ([\w+/=]+)", path.read_text()), path.name)
+    return keys

@@ -1,0 +1,104 @@
+"""
+The API server of a simulated master: a store of objects behind TLS, with the encryption of Secrets at rest.
+
+Nothing is validated, and Pods run at once on a node that is Ready.
+"""
+
+import hashlib
+import re
+from collections.abc import Mapping
+from typing import Any
+from urllib.parse import urlsplit
+
+from cluster.machinery.patches import merge_patch
+from tests.operators.simulated.trust import ClientTls
+from tests.operators.simulated.world import NODES, Etcd, Host, World
+
+Response = tuple[int, Any]
+SEALED_WITH = "sealedWith"
+"""The field of a stored Secret that has the name and the value of its encryption key."""
+_PATH = re.compile(r"(/api/v1|/apis/[^/]+/[^/]+)(/namespaces/[^/]+(?=/))?/([^/]+)(?:/([^/]+))?(?:/(.+))?")
+
+
+def request(
+    world: World, now: float, tls: ClientTls, method: str, url: str, query: Mapping[str, str], body: Any = None
+) -> Response | None:
+    """Return the status and the content of the response, or None if no connection is possible."""
+    world.settle()
+    parts = urlsplit(url)
+    master = world.hosts.get(parts.hostname or "")
+    if not world.reaches_api(tls.identity, tls.authorities, now, master):
+        return None
+    if parts.path == "/metrics":
+        digest = hashlib.sha256(master.pki("encryption.yaml")).hexdigest()
+        return 200, f'apiserver_encryption_config_controller_last_config_info{{hash="sha256:{digest}"}} 1\n'
+    if (etcd := world.storage_of(master)) is None:
+        return _failure(500, "InternalError", "[-]etcd failed")
+    if parts.path == "/readyz":
+        return 200, "ok"
+    if not (match := _PATH.fullmatch(parts.path)):
+        raise world.unknown(f"{method} {url}")
+    if method != "GET":
+        world.changed()
+    group, namespace, plural, name, subresource = match.groups("")
+    if method == "GET" and not name:
+        return _list(master, etcd, re.compile(f"{group}{namespace or '(/namespaces/[^/]+)?'}/{plural}/"), query)
+    path = f"{group}{namespace}/{plural}/{name or body['metadata']['name']}"
+    if (method, subresource) == ("GET", "proxy/healthz"):
+        return (200, "ok") if _is_ready(etcd, name) else _failure(503, "ServiceUnavailable", "no kubelet")
+    if subresource:
+        raise world.unknown(f"{method} {url}")
+    return _object(master, etcd, method, path, body)
+
+
+def _list(master: Host, etcd: Etcd, prefix: re.Pattern[str], query: Mapping[str, str]) -> Response:
+    items = [obj for path, obj in etcd.objects.items() if prefix.match(path)]
+    if not all(_can_open(master, obj) for obj in items):
+        return _failure(500, "InternalError", "no key decrypts a Secret")
+    if selector := query.get("fieldSelector"):
+        field, _, value = selector.partition("=")
+        section, _, key = field.rpartition(".")
+        items = [obj for obj in items if obj.get(section, obj).get(key) == value]
+    if selector := query.get("labelSelector"):
+        items = [obj for obj in items if selector in obj["metadata"].get("labels", {})]
+    return 200, {"metadata": {"resourceVersion": str(etcd.revision)}, "items": items}
+
+
+def _object(master: Host, etcd: Etcd, method: str, path: str, body: Any) -> Response:
+    stored = etcd.objects.get(path)
+    if method == "POST":
+        if stored:
+            return _failure(409, "AlreadyExists", f"{path} already exists")
+        body = {**body, "metadata": {**body["metadata"], "uid": f"uid-{etcd.revision}"}}
+        if "/pods/" in path:
+            body["status"] = {"phase": "Running" if _is_ready(etcd, body["spec"]["nodeName"]) else "Pending"}
+    elif stored is None:
+        return _failure(404, "NotFound", f"{path} not found")
+    elif not _can_open(master, stored):
+        return _failure(500, "InternalError", "no key decrypts the Secret")
+    elif method == "GET":
+        return 200, stored
+    elif method == "DELETE":
+        return 200, etcd.objects.pop(path)
+    elif method == "PATCH":
+        body = merge_patch.apply(stored, body)
+    if "/secrets/" in path:
+        body = {**body, SEALED_WITH: _keys(master)[0]}
+    return 200, etcd.put(path, body)
+
+
+def _is_ready(etcd: Etcd, node: str) -> bool:
+    path = f"{NODES}/{node}"
+    return path in etcd.objects and etcd.objects[path]["status"]["conditions"][0]["status"] == "True"
+
+
+def _keys(master: Host) -> list[list[str]]:
+    return [list(key) for key in re.findall(r"name: (\w+), secret: (\S+)\}", master.pki("encryption.yaml").decode())]
+
+
+def _can_open(master: Host, obj: Mapping[str, Any]) -> bool:
+    return SEALED_WITH not in obj or obj[SEALED_WITH] in _keys(master)
+
+
+def _failure(code: int, reason: str, message: str) -> Response:
+    return code, {"kind": "Status", "status": "Failure", "code": code, "reason": reason, "message": message}

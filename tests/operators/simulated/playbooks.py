@@ -1,0 +1,108 @@
+"""
+What the playbooks do to a simulated host.
+
+Certificates and the files of settings are installed as they are. A rendered file holds only the variables that its
+template depends on, so that it changes, and makes its unit stale, when the real one does.
+"""
+
+import asyncio
+import hashlib
+import json
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from provisioner.ansible_runs import HostResult
+from provisioner.execution import failpoints
+from tests.operators.simulated.world import CURRENT, PKI, RECORD, RELEASES, UNITS, Host, World
+
+
+class SimulatedAnsible:
+    """Takes the place of `provisioner.ansible_runs.Ansible`."""
+
+    def __init__(self, world: World, playbook: str, *, check: bool, **_: Any) -> None:
+        if playbook not in ("site.yml", "reset.yml"):
+            raise world.unknown(f"the playbook {playbook}")
+        self._world, self._playbook, self._check = world, playbook, check
+
+    def plain_name(self, path: Path) -> str:
+        return str(path)
+
+    async def run(self, inventory: Mapping[str, Any], on_line: Any = None) -> dict[str, HostResult]:
+        results = {}
+        for name, own in inventory["all"]["hosts"].items():
+            await asyncio.sleep(0)
+            self._world.require_alive()
+            host = self._world.hosts.get(own["ansible_host"])
+            if host is None or not host.is_on:
+                results[name] = HostResult(failed="no route to host", unreachable=True, visited=True)
+                continue
+            files = dict(_files(inventory["all"]["vars"] | own)) if self._playbook == "site.yml" else {}
+            results[name] = HostResult(self._install(host, files), visited=True)
+            failpoints.reach(f"after {self._playbook} on {name}")
+        return results
+
+    async def end(self) -> None:
+        """There is no process to stop."""
+
+    def _install(self, host: Host, files: dict[str, bytes]) -> list[str]:
+        unwanted = [path for path in json.loads(host.text(RECORD) or "[]") if path not in files]
+        changed = [path for path, content in files.items() if host.files.get(path) != content]
+        if not self._check:
+            host.remove(*unwanted, RECORD)
+            host.files |= files | ({RECORD: json.dumps(list(files)).encode()} if files else {})
+            self._world.changed()
+        return [*changed, *unwanted]
+
+
+def _files(variables: Mapping[str, Any]) -> Iterator[tuple[str, bytes]]:
+    cluster, host, settings = variables["hanse_cluster"], variables["hanse_host"], variables["hanse_settings"]
+    release, roles, flags = variables["hanse_release"], host["roles"], settings["flags"]
+
+    def unit(name: str, *inputs: object, words: str = "", release: str = release) -> tuple[str, bytes]:
+        confinement = settings["hardening"]["units"].get(f"{name}.service")
+        content = f"ExecStart={RELEASES}/{release}/bin/{name} {words}\n# {json.dumps([*inputs, confinement])}\n"
+        return f"{UNITS}/{name}.service", f"HANSE_INPUTS={_digest(content.encode())}\n{content}".encode()
+
+    yield CURRENT, release.encode()
+    pki = {name: Path(source).read_bytes() for name, source in variables["hanse_pki"].items()}
+    yield from ((f"{PKI}/{name}", content) for name, content in pki.items())
+    for role in ("host", "container_runtime", "control_plane"):
+        for file in settings[role]["files"]:
+            yield file["path"], file["content"].encode() + (Path(file["source"]).read_bytes() if file["source"] else b"")
+    if "etcd" in roles:
+        peers = ",".join(f"{member['name']}=https://{member['address']}:2380" for member in cluster["etcd"])
+        yield "/etc/kubernetes/etcd.env", peers.encode()
+        authorities = _digest(pki["etcd/ca.crt"])
+        yield unit("etcd", authorities, cluster["etcd_settings"], flags["etcd"], release=host["etcd_release"])
+    if "control_plane" in roles:
+        servers = ",".join(sorted(f"https://{member['address']}:2379" for member in cluster["etcd"]))
+        yield "/etc/kubernetes/etcd-servers.env", servers.encode()
+        issuer = f"--service-account-issuer={cluster['service_account_issuer']}"
+        yield unit("kube-apiserver", words=" ".join([issuer, *flags["apiserver"]]))
+        yield unit("kube-controller-manager", flags["controller_manager"])
+        yield unit("kube-scheduler", flags["scheduler"])
+    if "node" in roles:
+        servers = " ".join(cluster["api_servers"])
+        yield "/etc/kubernetes/kubelet.conf", f"{servers}\ncurrent-context: {cluster['name']}\n".encode()
+        yield "/var/lib/kubelet/node.json", json.dumps(_node(host)).encode()
+        yield unit("containerd", settings["containerd"])
+        yield unit("kubelet", settings["kubelet"], flags["kubelet"])
+        yield unit("kube-proxy", flags["kube_proxy"])
+        yield from map(unit, ("hanse-images", "cluster-dns"))
+    if "ingress" in roles:
+        yield from map(unit, ("cluster-ingress", "ingress-haproxy"))
+
+
+def _node(host: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the Node that the kubelet registers."""
+    taints = []
+    for text in host["taints"]:
+        body, _, effect = text.rpartition(":")
+        key, _, value = body.partition("=")
+        taints.append({"key": key, "effect": effect, **({"value": value} if value else {})})
+    return {"metadata": {"name": host["name"], "labels": dict(host["labels"])}, "spec": {"taints": taints}}
+
+
+def _digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()[:16]

@@ -1,0 +1,273 @@
+"""The provisioner's ways to the outside, each replaced by a way into the simulated world."""
+
+import asyncio
+import contextlib
+import functools
+import hashlib
+import io
+import json
+import math
+import os
+import socket
+import sys
+import threading
+import time
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from types import SimpleNamespace
+from typing import Any
+from unittest import mock
+
+import aiohttp
+from botocore.exceptions import ClientError
+
+from inventory.model import HostSpec
+from provisioner.bundle.model import Bundle
+from provisioner.errors import HostUnreachableError
+from provisioner.machines.base import MachineState
+from provisioner.transports.base import CommandResult
+from tests.fakes.virtual_time import VirtualTimeLoop
+from tests.operators.simulated import api, shell
+from tests.operators.simulated.playbooks import SimulatedAnsible
+from tests.operators.simulated.trust import ClientTls
+from tests.operators.simulated.world import Host, World
+
+SUBNETS = [f"127.9.{number}.0/24" for number in range(10)]
+
+
+class _Loop(VirtualTimeLoop):
+    """Continues the world's time, and runs the work of threads in a fixed order."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__(math.ceil(time.time() / 60) * 60)
+        self._world = world
+
+    def close(self) -> None:
+        if not self.is_closed():
+            self._world.now = max(self._world.now, time.time() - self._world.operator_skew)
+            super().close()
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        if not self._world.is_killed:
+            super().call_exception_handler(context)
+
+    def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
+        """The work starts when the tasks are waiting, so that a queue which it reads has been filled."""
+        future, outcome = self.create_future(), []
+
+        def work() -> None:
+            try:
+                outcome.append(functools.partial(future.set_result, func(*args)))
+            except BaseException as error:
+                outcome.append(functools.partial(future.set_exception, error))
+
+        def start() -> None:
+            if not future.cancelled():
+                thread = threading.Thread(target=work, daemon=True)
+                thread.start()
+                thread.join()
+                outcome[0]()
+
+        self.call_later(0.001, start)
+        return future
+
+
+class _Connection:
+    """Takes the place of SshTransport. Only one run exists at a time, so locks are always free."""
+
+    lost = False
+
+    def __init__(self, world: World, host: Host, name: str) -> None:
+        self._world, self._host, self.host = world, host, name
+
+    async def _output(self, argv: Sequence[str], stdin: bytes) -> CommandResult | bytes:
+        await asyncio.sleep(0)
+        self._world.require_alive()
+        output = await shell.run(self._world, self._host, argv, stdin)
+        return output.encode() if isinstance(output, str) else output or b""
+
+    async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = False) -> CommandResult:
+        output = await self._output(argv, stdin)
+        return CommandResult(0, output.decode(), "") if isinstance(output, bytes) else output
+
+    async def stream_in(self, argv: Sequence[str], content: Iterator[bytes]) -> CommandResult:
+        return await self.run(argv, stdin=b"".join(content))
+
+    async def stream_out(self, argv: Sequence[str], take: Callable[[bytes], None]) -> CommandResult:
+        output = await self._output(argv, b"")
+        if not isinstance(output, bytes):
+            return output
+        take(output)
+        return CommandResult(0, "", "")
+
+    async def lock(self, path: str) -> None: ...
+
+    async def unlock(self, path: str) -> None: ...
+
+    async def close(self) -> None: ...
+
+    @contextlib.asynccontextmanager
+    async def hold_lock(self, path: str) -> AsyncIterator[None]:
+        yield
+
+
+async def _connect(world: World, spec: HostSpec, access: object) -> _Connection:
+    world.require_alive()
+    host = world.hosts.get(spec.reached_at)
+    if host is None or not host.is_on:
+        await asyncio.sleep(3)
+        raise HostUnreachableError("cannot connect", why="no route to host", next_step="Check it.", host=spec.name)
+    return _Connection(world, host, spec.name)
+
+
+class _Machines:
+    """Takes the place of NspawnMachines."""
+
+    shared_releases = None
+
+    def __init__(self, world: World, *_: object, **__: object) -> None:
+        self._world = world
+        self.provider_ids: dict[str, str] = {}
+
+    def observe(self, hosts: Sequence[HostSpec]) -> dict[str, MachineState]:
+        states = {
+            address: MachineState.RUNNING if host.is_on else MachineState.STOPPED
+            for address, host in self._world.hosts.items()
+        }
+        return {host.name: states.get(host.address, MachineState.ABSENT) for host in hosts}
+
+    async def create(self, hosts: Sequence[HostSpec], report: object) -> None:
+        for host in hosts:
+            if host.address not in self._changing():
+                self._world.add_host(host.name, host.address)
+            self.start(host.name)
+
+    def start(self, name: str) -> None:
+        self._changing()
+        self._world.named(name).power_on()
+
+    async def remove(self, hosts: Sequence[HostSpec], report: object) -> None:
+        for host in hosts:
+            self._changing().pop(host.address, None)
+
+    async def destroy(self, report: object) -> None:
+        self._changing().clear()
+
+    def _changing(self) -> dict[str, Host]:
+        self._world.require_alive()
+        self._world.changed()
+        return self._world.hosts
+
+
+class _Response(contextlib.AbstractAsyncContextManager):
+    def __init__(self, status: int, content: Any) -> None:
+        self.status, self.headers = status, {}
+        self._text = content if isinstance(content, str) else json.dumps(content)
+
+    async def __aexit__(self, *_: object) -> None: ...
+
+    async def text(self) -> str:
+        return self._text
+
+    async def read(self) -> bytes:
+        return self._text.encode()
+
+
+async def _request(world: World, method: str, url: str, *, ssl: ClientTls, **options: Any) -> _Response:
+    await asyncio.sleep(0)
+    world.require_alive()
+    body = json.loads(options.get("data") or "null")
+    response = api.request(world, time.time(), ssl, method, url, options.get("params") or {}, body)
+    if response is None:
+        await asyncio.sleep(1)
+        raise aiohttp.ClientConnectorError(SimpleNamespace(host=url, port=0, ssl=True), ConnectionRefusedError())
+    return _Response(*response)
+
+
+class Bucket:
+    """Takes the place of boto3's client. tests/fakes/conditional_bucket.py is too slow for an upload after each action."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._objects: dict[str, bytes] = {}
+
+    def get_object(self, **request: Any) -> dict[str, Any]:
+        self._world.require_alive()
+        if request["Key"] not in self._objects:
+            raise ClientError({"Error": {"Code": "NoSuchKey"}}, "GetObject")
+        return {"Body": io.BytesIO(self._objects[request["Key"]]), "ETag": self._etag(request["Key"])}
+
+    def put_object(self, **request: Any) -> dict[str, Any]:
+        self._world.require_alive()
+        if request.get("IfMatch") != self._etag(request["Key"]):
+            raise ClientError({"Error": {"Code": "PreconditionFailed"}}, "PutObject")
+        self._objects[request["Key"]] = request["Body"]
+        return {"ETag": self._etag(request["Key"])}
+
+    def _etag(self, key: str) -> str | None:
+        return f'"{hashlib.sha256(self._objects[key]).hexdigest()}"' if key in self._objects else None
+
+
+def _replacements(world: World, bucket: Bucket, installed: Bundle) -> Mapping[str, object]:
+    """Return the replacement of each function or class, by its module and name."""
+
+    def choose_subnet(avoid: Sequence[str]) -> str:
+        return next(subnet for subnet in SUBNETS if subnet not in avoid)
+
+    def scrypt(salt: bytes, **_: object) -> object:
+        return SimpleNamespace(derive=lambda passphrase: hashlib.sha256(salt + passphrase).digest())
+
+    signing_key = "cluster.pki.service_account_key:make_service_account_key"
+    return {
+        "provisioner.transports.ssh:connect": functools.partial(_connect, world),
+        "provisioner.ansible_runs:Ansible": functools.partial(SimulatedAnsible, world),
+        "provisioner.machines.nspawn:NspawnMachines": functools.partial(_Machines, world),
+        "provisioner.machines.subnets:choose_subnet": choose_subnet,
+        "provisioner.machines.programs:require_programs": lambda: None,
+        "provisioner.machines.programs:require_ssh": lambda: None,
+        "provisioner.operations.api_probe:verifying_context": ClientTls,
+        "provisioner.snapshots.s3:s3_client": lambda endpoint: bucket,
+        "provisioner.bundle.build:ensure_bundle": lambda *_: installed,
+        "provisioner.bundle.build:built_bundle": lambda *_: installed,
+        "provisioner.bundle.build:expected_digest": lambda *_: installed.digest,
+        "provisioner.background:in_background": asyncio.to_thread,
+        # These two only save CPU time.
+        "provisioner.sharing.archive:Scrypt": scrypt,
+        signing_key: functools.partial(_references(signing_key)[0], temporary=True),
+    }
+
+
+@functools.cache
+def _references(name: str) -> tuple[Any, list[tuple[object, str]]]:
+    """Return the named value, and each module of the product that has imported it, with its name there."""
+    module_name, _, attribute = name.partition(":")
+    original = getattr(sys.modules[module_name], attribute)
+    modules = [module for key, module in sys.modules.items() if key.startswith(("provisioner.", "cluster."))]
+    return original, [(module, key) for module in modules for key, value in vars(module).items() if value is original]
+
+
+@contextlib.contextmanager
+def replaced(name: str, replacement: object) -> Iterator[None]:
+    """Replace `module:name` wherever the product uses it. All modules that use it must have been imported."""
+    with contextlib.ExitStack() as patches:
+        for module, key in _references(name)[1]:
+            patches.enter_context(mock.patch.object(module, key, replacement))
+        yield
+
+
+@contextlib.contextmanager
+def simulating(world: World, bucket: Bucket, installed: Bundle) -> Iterator[None]:
+    def connect_socket(_: socket.socket, address: object) -> None:
+        raise world.unknown(f"a connection to {address}")
+
+    with contextlib.ExitStack() as patches:
+        for name, replacement in _replacements(world, bucket, installed).items():
+            patches.enter_context(replaced(name, replacement))
+        for owner, name, replacement in (
+            (aiohttp.ClientSession, "_request", staticmethod(functools.partial(_request, world))),
+            (asyncio.events, "new_event_loop", functools.partial(_Loop, world)),
+            (socket.socket, "connect", connect_socket),
+            (time, "time", lambda: world.now + world.operator_skew),
+            (os, "fsync", lambda descriptor: None),
+        ):
+            patches.enter_context(mock.patch.object(owner, name, replacement))
+        yield

@@ -1,0 +1,196 @@
+"""A site whose hosts are simulated. `provision` runs in this process."""
+
+import contextlib
+import importlib
+import io
+import itertools
+import os
+import pkgutil
+import shutil
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import provisioner
+from cluster.machinery.kubeconfig.credential_files import build_context
+from provisioner.bundle.files import record_import
+from provisioner.cli import provision
+from provisioner.execution import failpoints
+from cluster.client.kubeconfig import load_kubeconfig
+from tests.operators.simulated import api, releases
+from tests.operators.simulated.seams import Bucket, simulating
+from tests.operators.simulated.world import ETCD_DATA, UNITS, Killed, World
+from tests.operators.site import KILLED, Ability, Result, Site
+
+SECRETS = "/api/v1/namespaces/default/secrets"
+
+# A module that is imported during a simulation would keep its replacements.
+for _module in pkgutil.walk_packages(provisioner.__path__, "provisioner."):
+    if _module.name.startswith(("provisioner.cli.", "provisioner.actions.", "provisioner.phases.")):
+        importlib.import_module(_module.name)
+
+
+class _Kill:
+    """
+    Takes the place of the failpoints. This process must survive, so the run is unwound with an exception instead.
+
+    Its handlers have no effect: the world rejects them, and the operator's files are put back as they were.
+    """
+
+    def __init__(self, world: World, home: Path, count: int) -> None:
+        self._world, self._home, self._left = world, home, count
+        self.failpoint = ""
+        self._files: dict[Path, bytes] = {}
+
+    def reach(self, name: str) -> None:
+        self._left -= 1
+        if self._left == 0:
+            self.failpoint, self._world.is_killed = name, True
+            self._files = {path: path.read_bytes() for path in self._home.rglob("*") if path.is_file()}
+        self._world.require_alive()
+
+    def undo_handlers(self) -> None:
+        for path in [path for path in self._home.rglob("*") if path.is_file() and path not in self._files]:
+            path.unlink()
+        for path, content in self._files.items():
+            if not path.exists() or path.read_bytes() != content:
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.touch(0o600)
+                path.write_bytes(content)
+
+
+class SimulatedSite(Site):
+    cluster = "sim"
+    bucket_options = ("s3://states/clusters",)
+
+    def __init__(self, folder: Path, world: World, *, makes_machines: bool) -> None:
+        self.folder, self._world = folder, world
+        own = {Ability.MACHINES} if makes_machines else {Ability.EXISTING_HOSTS, Ability.BUCKET}
+        self.abilities = frozenset({*own, Ability.CLOCKS, Ability.DESTROYING_HOSTS})
+        self._numbers = itertools.count(1)
+        self._passphrase = folder / "passphrase"
+        self._passphrase.touch(0o600)
+        self._passphrase.write_text("a passphrase for the test\n")
+
+    def provision(self, operator: int, arguments: Sequence[str], kill_at: int = 0) -> Result:
+        world, home = self._world, self.home(operator)
+        environment = {
+            "HOME": str(home),
+            "HANSE_HOME": str(home),
+            "KUBECONFIG": str(home / "merged-kubeconfig"),
+            "HANSE_STATE_PASSPHRASE_FILE": str(self._passphrase),
+        }
+        kill, stdout, stderr = _Kill(world, home, kill_at), io.StringIO(), io.StringIO()
+        try:
+            with (
+                mock.patch.dict(os.environ, environment),
+                mock.patch.object(failpoints, "_FAILPOINTS", kill),
+                contextlib.redirect_stdout(stdout),
+                contextlib.redirect_stderr(stderr),
+            ):
+                provision.main(list(arguments), prog_name="provision")
+        except SystemExit as end:
+            exit_code = end.code
+        except (Killed, BaseExceptionGroup, Exception):
+            if not world.is_killed:
+                raise
+        assert not world.not_simulated, f"tests/operators/simulated/ must learn {world.not_simulated[0]}"
+        world.now += 1
+        if world.is_killed:
+            world.is_killed = False
+            kill.undo_handlers()
+            return Result(KILLED, "", kill.failpoint)
+        return Result(exit_code, stdout.getvalue(), stderr.getvalue())
+
+    def other_release(self, operator: int) -> str:
+        folder = self.home(operator) / "cache" / "imported"
+        folder.mkdir(parents=True, exist_ok=True)
+        record_import(releases.write_release(releases.OTHER, folder))
+        return releases.OTHER
+
+    def _request_each(self, operator: int, method: str, body: Any = None) -> Iterator[Any]:
+        config = load_kubeconfig(self.state(operator) / "kubeconfig")
+        for server in config.servers:
+            response = api.request(self._world, time.time(), build_context(config), method, server + SECRETS, {}, body)
+            assert response is not None, f"the operator's kubeconfig does not work with {server}"
+            assert response[0] == 200, f"{server} responds with {response[1]}"
+            yield response[1]
+
+    def write_secret(self, operator: int, name: str, value: str) -> None:
+        next(self._request_each(operator, "POST", {"metadata": {"name": name}, "data": {"value": value}}))
+
+    def read_secrets(self, operator: int) -> Mapping[str, str]:
+        first, *others = self._request_each(operator, "GET")
+        assert all(other == first for other in others), "the API servers have different Secrets"
+        return {secret["metadata"]["name"]: secret["data"]["value"] for secret in first["items"]}
+
+    def fingerprint(self) -> Mapping[str, object]:
+        self._world.settle()
+        values: dict[str, object] = {}
+        for host in self._world.hosts.values():
+            values |= {f"{host.name}:{path}": content for path, content in host.files.items()}
+            values |= {f"{host.name}: {unit}": process.started for unit, process in host.processes.items()}
+            values[f"{host.name}: power"] = host.is_on
+            if member := self._world.member_on(host):
+                values |= member.etcd.objects | {"members": [other.id for other in member.etcd.members]}
+        return values
+
+    def hidden_faults(self, hosts: Sequence[str]) -> list[str]:
+        world, faults = self._world, []
+        for host in map(world.named, hosts):
+            if "etcd" in host.processes:
+                members = world.member_on(host).etcd.members
+                idle = [member for member in members if member.is_learner or not world.host_of(member)]
+                faults += [f"the etcd member at {member.address} does not vote" for member in idle]
+            faults += [
+                f"{unit} on {host.name} was not restarted after a change"
+                for unit, process in host.processes.items()
+                if unit in host.wanted and process.unit_file != host.files.get(f"{UNITS}/{unit}.service")
+            ]
+        return faults
+
+    def new_host(self) -> dict[str, str]:
+        number = next(self._numbers)
+        host = self._world.add_host(f"host-{number}", f"127.8.0.{number}")
+        return {"name": host.name, "address": host.address}
+
+    def power_off(self, host: str) -> None:
+        self._world.named(host).power_off()
+        self._world.changed()
+
+    def power_on(self) -> None:
+        for host in self._world.hosts.values():
+            host.power_on()
+        self._world.changed()
+
+    def erase_etcd(self, host: str) -> None:
+        self._world.named(host).stop("etcd")
+        self._world.named(host).remove(ETCD_DATA)
+        self._world.changed()
+
+    def destroy_host(self, host: str) -> None:
+        del self._world.hosts[self._world.named(host).address]
+        self._world.changed()
+
+    def skew_clock(self, host: str, seconds: float) -> None:
+        if host:
+            self._world.named(host).clock_skew = seconds
+        else:
+            self._world.operator_skew = seconds
+        self._world.changed()
+
+    def correct_clocks(self) -> None:
+        for name in ("", *(host.name for host in self._world.hosts.values())):
+            self.skew_clock(name, 0)
+
+
+@contextlib.contextmanager
+def simulated_site(folder: Path, *, makes_machines: bool) -> Iterator[SimulatedSite]:
+    """`folder` must not exist. It is kept if the block fails."""
+    folder.mkdir(parents=True)
+    world = World()
+    with simulating(world, Bucket(world), releases.write_release(releases.INSTALLED, folder)):
+        yield SimulatedSite(folder, world, makes_machines=makes_machines)
+    shutil.rmtree(folder)

@@ -1,0 +1,107 @@
+"""The hosts and the operators' machines on which a history runs."""
+
+import json
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from pathlib import Path
+from typing import Any
+
+KILLED = -9
+
+
+class Ability(Enum):
+    """What a history can do at some sites only."""
+
+    EXISTING_HOSTS = auto()
+    MACHINES = auto()
+    """`provision` creates the hosts."""
+    BUCKET = auto()
+    CLOCKS = auto()
+    DESTROYING_HOSTS = auto()
+
+
+@dataclass(frozen=True)
+class Result:
+    exit_code: int
+    stdout: str
+    stderr: str
+
+    @property
+    def events(self) -> list[dict[str, Any]]:
+        return [json.loads(line) for line in self.stdout.splitlines() if line.startswith("{")]
+
+    def __str__(self) -> str:
+        errors = [event for event in self.events if event.get("event") == "error"]
+        said = [" / ".join(str(value) for value in list(error.values())[2:] if value) for error in errors]
+        outcome = "killed" if self.exit_code == KILLED else f"exit {self.exit_code}"
+        return " ".join([outcome, *said, self.stderr.strip()[-500:] if self.exit_code > 0 else ""]).strip()
+
+
+class Site(ABC):
+    """Operators are numbered from 0. Hosts are named as in the cluster."""
+
+    cluster: str
+    folder: Path
+    abilities: frozenset[Ability]
+    bucket_options: Sequence[str] = ()
+    """The arguments of `provision state share` and `attach` after the cluster's name."""
+
+    def home(self, operator: int) -> Path:
+        """Return the operator's $HANSE_HOME."""
+        return self.folder / f"operator-{operator}"
+
+    def state(self, operator: int) -> Path:
+        return self.home(operator) / "clusters" / self.cluster
+
+    @abstractmethod
+    def provision(self, operator: int, arguments: Sequence[str], kill_at: int = 0) -> Result:
+        """Run `provision`, and kill it if it reaches that many failpoints."""
+
+    @abstractmethod
+    def other_release(self, operator: int) -> str:
+        """Import a release that differs from the installed one, and return its digest."""
+
+    @abstractmethod
+    def write_secret(self, operator: int, name: str, value: str) -> None:
+        """Create a Secret with the operator's kubeconfig."""
+
+    @abstractmethod
+    def read_secrets(self, operator: int) -> Mapping[str, str]:
+        """Return the Secrets that `write_secret` created. Raises AssertionError if they cannot be read."""
+
+    @abstractmethod
+    def fingerprint(self) -> Mapping[str, object]:
+        """Return values that change when a command changes a host."""
+
+    @abstractmethod
+    def power_off(self, host: str) -> None: ...
+
+    @abstractmethod
+    def erase_etcd(self, host: str) -> None:
+        """Stop the host's etcd member and delete its data."""
+
+    def hidden_faults(self, hosts: Sequence[str]) -> list[str]:
+        """Return what is wrong with a cluster of these hosts, as far as the site knows without asking `provision`."""
+        return []
+
+    def new_host(self) -> dict[str, str]:
+        """Return the inventory entry of a host that was never used. Requires EXISTING_HOSTS."""
+        raise NotImplementedError
+
+    def power_on(self) -> None:
+        """Switch on the hosts that are off. Requires EXISTING_HOSTS."""
+        raise NotImplementedError
+
+    def destroy_host(self, host: str) -> None:
+        """Requires DESTROYING_HOSTS."""
+        raise NotImplementedError
+
+    def skew_clock(self, host: str, seconds: float) -> None:
+        """Put the clock of a host ahead, or those of the operators if `host` is empty. Requires CLOCKS."""
+        raise NotImplementedError
+
+    def correct_clocks(self) -> None:
+        """Requires CLOCKS."""
+        raise NotImplementedError

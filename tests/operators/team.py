@@ -1,0 +1,78 @@
+"""The operators of one cluster: what they run, and what they are entitled to expect."""
+
+import itertools
+import json
+import random
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from tests.operators.site import Result, Site
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    path: str
+    operator: int
+    secrets: Mapping[str, str]
+
+
+@dataclass
+class Team:
+    site: Site
+    chance: random.Random
+    operator: int = 0
+    """The one who runs the next command."""
+    colleague: int | None = None
+    """The other one, if the state is shared."""
+    status: Mapping[str, Any] = field(default_factory=dict)
+    """The output of `provision status` when the cluster was last healthy."""
+    secrets: dict[str, str] = field(default_factory=dict)
+    keys: dict[str, str] = field(default_factory=dict)
+    """The keys that the state must keep, each with a description."""
+    snapshot: Snapshot | None = None
+    """The last one that an operator asked for."""
+    may_lose_writes: bool = False
+    """Whether the current step is entitled to go back to `snapshot`, or to a later one."""
+    remedy: Sequence[str] = ()
+    """The command that only a person can know to be right: for a lost state, or a host that is lost for good."""
+    log: list[str] = field(default_factory=list)
+    numbers: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
+
+    @property
+    def cluster(self) -> str:
+        return self.site.cluster
+
+    def hosts(self, role: str = "") -> list[str]:
+        return [host["name"] for host in self.status["hosts"] if role in ("", *host["roles"])]
+
+    def workers(self) -> list[str]:
+        return [host for host in self.hosts() if host not in self.hosts("etcd")]
+
+    def run(self, arguments: Sequence[str], kill_at: int = 0) -> Result:
+        options = [] if arguments[0] == "machines" else ["--json"]
+        result = self.site.provision(self.operator, [*arguments, *options], kill_at)
+        command = " ".join(arguments).replace(f"{self.site.folder}/", "")
+        self.log.append(f"operator {self.operator}$ provision {command}: {result}")
+        return result
+
+    def succeed(self, *arguments: str) -> Result:
+        result = self.run(arguments)
+        assert result.exit_code == 0, "a valid command fails on a healthy cluster"
+        return result
+
+    def note(self, event: str) -> None:
+        self.log.append(f"-- {event}")
+
+    def inventory(self) -> dict[str, Any]:
+        return self.succeed("inventory", self.cluster, "--show-secrets").events[-1]
+
+    def inventory_option(self, inventory: Mapping[str, Any]) -> str:
+        """Write a new file each time, because an advised command may refer to an earlier one."""
+        path = self.site.folder / f"inventory-{next(self.numbers)}.yaml"
+        path.write_text(json.dumps(inventory))
+        return f"--inventory={path}"
+
+    def hand_over(self) -> None:
+        assert self.colleague is not None
+        self.operator, self.colleague = self.colleague, self.operator
