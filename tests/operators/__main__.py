@@ -1,6 +1,7 @@
 """Run simulated histories: `python -m tests.operators SEED` prints one, and `FIRST LAST` only those that fail."""
 
 import argparse
+import gc
 import sys
 import tempfile
 import time
@@ -15,6 +16,7 @@ def main() -> int:
     parser.add_argument("first", type=int)
     parser.add_argument("last", type=int, nargs="?")
     arguments = parser.parse_args()
+    gc.freeze()
     seeds, failed = range(arguments.first, (arguments.last or arguments.first) + 1), []
     for seed in seeds:
         with tempfile.TemporaryDirectory(prefix="hanse-history-") as folder:

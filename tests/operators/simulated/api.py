@@ -36,6 +36,9 @@ def request(
         return _failure(500, "InternalError", "[-]etcd failed")
     if parts.path == "/readyz":
         return 200, "ok"
+    if parts.path == "/api/v1/namespaces/default/endpoints/kubernetes":
+        serving = [host for host in world.hosts.values() if host.is_active("kube-apiserver")]
+        return 200, {"subsets": [{"addresses": [{"ip": host.address} for host in serving]}]}
     if not (match := _PATH.fullmatch(parts.path)):
         raise world.unknown(f"{method} {url}")
     if method != "GET":

@@ -10,7 +10,6 @@ import math
 import os
 import socket
 import sys
-import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from types import SimpleNamespace
@@ -18,6 +17,7 @@ from typing import Any
 from unittest import mock
 
 import aiohttp
+import yaml
 from botocore.exceptions import ClientError
 
 from inventory.model import HostSpec
@@ -35,7 +35,7 @@ SUBNETS = [f"127.9.{number}.0/24" for number in range(10)]
 
 
 class _Loop(VirtualTimeLoop):
-    """Continues the world's time, and runs the work of threads in a fixed order."""
+    """Continues the world's time, and does the work of threads itself, in a fixed order."""
 
     def __init__(self, world: World) -> None:
         super().__init__(math.ceil(time.time() / 60) * 60)
@@ -52,20 +52,18 @@ class _Loop(VirtualTimeLoop):
 
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
         """The work starts when the tasks are waiting, so that a queue which it reads has been filled."""
-        future, outcome = self.create_future(), []
-
-        def work() -> None:
-            try:
-                outcome.append(functools.partial(future.set_result, func(*args)))
-            except BaseException as error:
-                outcome.append(functools.partial(future.set_exception, error))
+        future = self.create_future()
 
         def start() -> None:
-            if not future.cancelled():
-                thread = threading.Thread(target=work, daemon=True)
-                thread.start()
-                thread.join()
-                outcome[0]()
+            if future.cancelled():
+                return
+            asyncio._set_running_loop(None)  # as in a thread, the work may run a loop of its own
+            try:
+                deliver = functools.partial(future.set_result, func(*args))
+            except BaseException as error:
+                deliver = functools.partial(future.set_exception, error)
+            asyncio._set_running_loop(self)
+            deliver()
 
         self.call_later(0.001, start)
         return future
@@ -267,7 +265,10 @@ def simulating(world: World, bucket: Bucket, installed: Bundle) -> Iterator[None
             (asyncio.events, "new_event_loop", functools.partial(_Loop, world)),
             (socket.socket, "connect", connect_socket),
             (time, "time", lambda: world.now + world.operator_skew),
+            # These only save time.
             (os, "fsync", lambda descriptor: None),
+            (yaml, "safe_load", functools.partial(yaml.load, Loader=yaml.CSafeLoader)),
+            (yaml, "safe_dump", functools.partial(yaml.dump, Dumper=yaml.CSafeDumper)),
         ):
             patches.enter_context(mock.patch.object(owner, name, replacement))
         yield

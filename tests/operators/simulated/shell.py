@@ -165,6 +165,8 @@ async def _facts(call: Call) -> Output:
     installed = {path: host.files.get(path, b"") for path in json.loads(host.text(RECORD) or "[]")}
     stems = [path[len(PKI) + 1 : -4] for path in installed if path.endswith(".key") and f"{path[:-4]}.crt" in installed]
     facts = fresh_facts(host.address, call.world.time_on(host)) | {
+        "addresses": {host.address: "host0"},
+        "mtu": {"host0": 1500},
         "release": host.text(CURRENT),
         "etcd_release": release_of(host.files.get(f"{UNITS}/etcd.service", b"")),
         "releases": releases.unpacked(host),

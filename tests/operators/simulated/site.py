@@ -119,7 +119,7 @@ class SimulatedSite(Site):
             yield response[1]
 
     def write_secret(self, operator: int, name: str, value: str) -> None:
-        next(self._request_each(operator, "POST", {"metadata": {"name": name}, "data": {"value": value}}))
+        next(self._request_each(operator, "POST", {"metadata": {"namespace": "default", "name": name}, "data": {"value": value}}))
 
     def read_secrets(self, operator: int) -> Mapping[str, str]:
         first, *others = self._request_each(operator, "GET")
