@@ -143,7 +143,7 @@ def remove_masters(team: Team) -> Sequence[str]:
 @command(failpoints=170, weight=0.5)
 def replace_host(team: Team) -> Sequence[str]:
     host = team.chance.choice(team.hosts())
-    return ["nodes", "replace", team.cluster, host, *_new_hosts(team, [_roles(team, host)])]
+    return ["nodes", "replace", team.cluster, host, *_new_hosts(team, [_roles(team, host)], without=[host])]
 
 
 @command(Ability.MACHINES, failpoints=70, weight=2.5)

@@ -10,7 +10,7 @@ from pathlib import Path
 from tests.operators.commands import COMMANDS, Command, create, take_snapshot
 from tests.operators.properties import REJECTED, check_nothing_lost, follow_advice, run_checked
 from tests.operators.simulated.site import simulated_site
-from tests.operators.site import KILLED, Ability, Site
+from tests.operators.site import KILLED, Ability, Site, Failpoint
 from tests.operators.team import Team
 
 STEPS = 4
@@ -37,8 +37,8 @@ class Step:
     command: str
     """A key of `COMMANDS`."""
     fault: Fault = Fault.NONE
-    kill_at: int = 0
-    """The number of the failpoint; drawn if it is 0."""
+    kill_at: Failpoint = 0
+    """Drawn if it is 0."""
 
 
 def run_simulated(seed: int, folder: Path) -> Team:
@@ -80,7 +80,7 @@ def _draw(team: Team) -> Step:
     return Step(name, fault)
 
 
-def _run_step(team: Team, command: Command, fault: Fault, kill_at: int = 0) -> None:
+def _run_step(team: Team, command: Command, fault: Fault, kill_at: Failpoint = 0) -> None:
     arguments = command.prepare(team)
     kill_at = (kill_at or team.chance.randint(1, command.failpoints)) if fault is Fault.KILL else 0
     _cause(team, fault)

@@ -5,7 +5,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from tests.operators.site import Ability, Result
+from tests.operators.site import Ability, Result, Failpoint
 from tests.operators.team import Team
 
 REJECTED = (2, 3)
@@ -31,10 +31,10 @@ class BadAdviceError(AssertionError):
 def fingerprint(team: Team) -> Mapping[str, object]:
     state = team.site.state(team.operator)
     files = [path for path in state.rglob("*") if path.name not in _NOT_STATE] if team.status else []
-    return {**team.site.fingerprint(), **{str(path): path.read_bytes() for path in files if path.is_file()}}
+    return {**team.site.fingerprint(), **{str(path.relative_to(state)): path.read_bytes() for path in files if path.is_file()}}
 
 
-def run_checked(team: Team, arguments: Sequence[str], kill_at: int = 0) -> Result:
+def run_checked(team: Team, arguments: Sequence[str], kill_at: Failpoint = 0) -> Result:
     """Run a command, and check that it changed nothing if it was rejected."""
     before = fingerprint(team)
     result = team.run(arguments, kill_at)
@@ -45,7 +45,7 @@ def run_checked(team: Team, arguments: Sequence[str], kill_at: int = 0) -> Resul
     return result
 
 
-def follow_advice(team: Team, kill_at: int = 0) -> None:
+def follow_advice(team: Team, kill_at: Failpoint = 0) -> None:
     """Do what `provision status` advises until it advises nothing. `kill_at` applies to the first command."""
     for _ in range(MAX_ADVICE):
         result = team.run(["status", team.cluster])

@@ -9,6 +9,8 @@ from pathlib import Path
 from typing import Any
 
 KILLED = -9
+Failpoint = int | str
+"""A name, or a position among those that a run reaches. 0 is never reached."""
 
 
 class Ability(Enum):
@@ -36,7 +38,7 @@ class Result:
         errors = [event for event in self.events if event.get("event") == "error"]
         said = [" / ".join(str(value) for value in list(error.values())[2:] if value) for error in errors]
         outcome = "killed" if self.exit_code == KILLED else f"exit {self.exit_code}"
-        return " ".join([outcome, *said, self.stderr.strip()[-500:] if self.exit_code > 0 else ""]).strip()
+        return " ".join([outcome, *said, self.stderr.strip()[-500:] if self.exit_code else ""]).strip()
 
 
 class Site(ABC):
@@ -56,8 +58,8 @@ class Site(ABC):
         return self.home(operator) / "clusters" / self.cluster
 
     @abstractmethod
-    def provision(self, operator: int, arguments: Sequence[str], kill_at: int = 0) -> Result:
-        """Run `provision`, and kill it if it reaches that many failpoints."""
+    def provision(self, operator: int, arguments: Sequence[str], kill_at: Failpoint = 0) -> Result:
+        """Run `provision`, and kill it if it reaches the failpoint."""
 
     @abstractmethod
     def other_release(self, operator: int) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.operators.site import Result, Site
+from tests.operators.site import Result, Site, Failpoint
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,7 @@ class Team:
     def workers(self) -> list[str]:
         return [host for host in self.hosts() if host not in self.hosts("etcd")]
 
-    def run(self, arguments: Sequence[str], kill_at: int = 0) -> Result:
+    def run(self, arguments: Sequence[str], kill_at: Failpoint = 0) -> Result:
         options = [] if arguments[0] == "machines" else ["--json"]
         result = self.site.provision(self.operator, [*arguments, *options], kill_at)
         command = " ".join(arguments).replace(f"{self.site.folder}/", "")

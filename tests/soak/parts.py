@@ -61,6 +61,8 @@ PARTS = {
     "load": _soak("ingress_under_load", "log_shipper"),
     "scale": _soak("scale"),
     "memory": _soak("memory_under_churn"),
+    "operator-histories": _soak("operator_histories"),
+    "operator-histories-on-hosts": Part(("machines/test_8_operator_histories.py",), environment=LONG),
     "kill-points": _soak("kill_points"),
     "software": Part(("soak/software",)),
     "postgresql": _soak("postgresql"),

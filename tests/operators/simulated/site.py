@@ -22,7 +22,7 @@ from cluster.client.kubeconfig import load_kubeconfig
 from tests.operators.simulated import api, releases
 from tests.operators.simulated.seams import Bucket, simulating
 from tests.operators.simulated.world import ETCD_DATA, UNITS, Killed, World
-from tests.operators.site import KILLED, Ability, Result, Site
+from tests.operators.site import KILLED, Ability, Result, Site, Failpoint
 
 SECRETS = "/api/v1/namespaces/default/secrets"
 
@@ -39,14 +39,15 @@ class _Kill:
     Its handlers have no effect: the world rejects them, and the operator's files are put back as they were.
     """
 
-    def __init__(self, world: World, home: Path, count: int) -> None:
-        self._world, self._home, self._left = world, home, count
+    def __init__(self, world: World, home: Path, at: Failpoint) -> None:
+        self._world, self._home, self._at = world, home, at
+        self._reached = 0
         self.failpoint = ""
         self._files: dict[Path, bytes] = {}
 
     def reach(self, name: str) -> None:
-        self._left -= 1
-        if self._left == 0:
+        self._reached += 1
+        if self._at in (name, self._reached) and not self._world.is_killed:
             self.failpoint, self._world.is_killed = name, True
             self._files = {path: path.read_bytes() for path in self._home.rglob("*") if path.is_file()}
         self._world.require_alive()
@@ -74,7 +75,7 @@ class SimulatedSite(Site):
         self._passphrase.touch(0o600)
         self._passphrase.write_text("a passphrase for the test\n")
 
-    def provision(self, operator: int, arguments: Sequence[str], kill_at: int = 0) -> Result:
+    def provision(self, operator: int, arguments: Sequence[str], kill_at: Failpoint = 0) -> Result:
         world, home = self._world, self.home(operator)
         environment = {
             "HOME": str(home),

@@ -1,0 +1,73 @@
+"""A few generated histories on simulated hosts, and for each property a removed safeguard that it must detect."""
+
+import asyncio
+from unittest import mock
+
+import pytest
+
+from tests.operators.history import Fault, Step, run_history, run_simulated
+from tests.operators.properties import BadAdviceError, LostError, RejectedChangeError
+from tests.operators.simulated import shell
+from tests.operators.simulated.seams import replaced
+from tests.operators.simulated.site import simulated_site
+from tests.operators.simulated.world import NotSimulatedError, World
+
+
+@pytest.mark.parametrize("seed", [2, 3, 4])
+def test_nothing_is_lost_rejections_change_nothing_and_the_advice_heals(seed, tmp_path):
+    run_simulated(seed, tmp_path / "site")
+
+
+SAFEGUARDS = {
+    "a replaced encryption key is kept": (
+        [Step("rotate_secret_key")],
+        lambda: replaced("provisioner.phases.encryption_keys:retire", lambda pki, keys: None),
+        LostError,
+        "no longer has a key",
+    ),
+    "a restore installs the keys of its snapshot": (
+        [Step("rotate_secret_key"), Step("restore")],
+        lambda: replaced("provisioner.phases.encryption_keys:retired_names", lambda pki: []),
+        LostError,
+        "Secrets cannot be read",
+    ),
+    "the clocks are compared before a host is recorded": (
+        [Step("add_worker", Fault.OPERATOR_CLOCK)],
+        lambda: mock.patch("provisioner.actions.nodes.add.require_matching_clocks", mock.AsyncMock()),
+        RejectedChangeError,
+        "cluster.json",
+    ),
+    "status reports an interrupted upgrade": (
+        [Step("upgrade", Fault.KILL, "did host-1/upgrade")],
+        lambda: replaced("provisioner.actions.status.unfinished:unfinished_work", lambda home, **_: []),
+        BadAdviceError,
+        "different releases",
+    ),
+    "status tells lost data from a stopped member": (
+        [Step("lose_etcd_data")],
+        lambda: mock.patch("provisioner.actions.status.advice._lost_members", lambda status: ()),
+        BadAdviceError,
+        "the advised command fails",
+    ),
+}
+
+
+@pytest.mark.parametrize("safeguard", SAFEGUARDS)
+def test_a_history_passes_with_a_safeguard_and_fails_without_it(safeguard, tmp_path):
+    steps, removed, error, message = SAFEGUARDS[safeguard]
+
+    def run(name):
+        with simulated_site(tmp_path / name, makes_machines=False) as site:
+            run_history(site, 1, steps, size=(1, 1))
+
+    run("with")
+    with removed(), pytest.raises(error, match=message):
+        run("without")
+
+
+@pytest.mark.parametrize("argv", [["reboot"], ["sh", "-c", "echo new"], ["systemctl", "mask", "etcd.service"]])
+def test_an_unknown_host_command_is_an_error(argv):
+    world = World()
+
+    with pytest.raises(NotSimulatedError):
+        asyncio.run(shell.run(world, world.add_host("host", "127.0.0.1"), argv, b""))
