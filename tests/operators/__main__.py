@@ -29,7 +29,9 @@ def main() -> int:
             else:
                 if len(seeds) == 1:
                     print(*team.log, sep="\n")
-    print(f"{len(seeds) - len(failed)} of {len(seeds)} passed in {time.process_time():.0f} CPU seconds. Failed: {failed}")
+    print(
+        f"{len(seeds) - len(failed)} of {len(seeds)} passed in {time.process_time():.0f} CPU seconds. Failed: {failed}"
+    )
     return int(bool(failed))
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from tests.operators.commands import COMMANDS, Command, create, take_snapshot
 from tests.operators.properties import REJECTED, check_nothing_lost, follow_advice, run_checked
 from tests.operators.simulated.site import simulated_site
-from tests.operators.site import KILLED, Ability, Site, Failpoint
+from tests.operators.site import KILLED, Ability, Failpoint, Site
 from tests.operators.team import Team
 
 STEPS = 4
@@ -47,7 +47,9 @@ def run_simulated(seed: int, folder: Path) -> Team:
         return run_history(site, seed)
 
 
-def run_history(site: Site, seed: int, steps: int | Sequence[Step] = STEPS, size: tuple[int, int] | None = None) -> Team:
+def run_history(
+    site: Site, seed: int, steps: int | Sequence[Step] = STEPS, size: tuple[int, int] | None = None
+) -> Team:
     """`steps` are given, or that many are drawn. A failure has a note with everything that happened."""
     team = Team(site, random.Random(seed))
     with _told(team, seed):

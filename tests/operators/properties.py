@@ -5,7 +5,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from tests.operators.site import Ability, Result, Failpoint
+from tests.operators.site import Ability, Failpoint, Result
 from tests.operators.team import Team
 
 REJECTED = (2, 3)
@@ -31,7 +31,10 @@ class BadAdviceError(AssertionError):
 def fingerprint(team: Team) -> Mapping[str, object]:
     state = team.site.state(team.operator)
     files = [path for path in state.rglob("*") if path.name not in _NOT_STATE] if team.status else []
-    return {**team.site.fingerprint(), **{str(path.relative_to(state)): path.read_bytes() for path in files if path.is_file()}}
+    return {
+        **team.site.fingerprint(),
+        **{str(path.relative_to(state)): path.read_bytes() for path in files if path.is_file()},
+    }
 
 
 def run_checked(team: Team, arguments: Sequence[str], kill_at: Failpoint = 0) -> Result:

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.operators.site import Result, Site, Failpoint
+from tests.operators.site import Failpoint, Result, Site
 
 
 @dataclass(frozen=True)

@@ -69,7 +69,10 @@ def _files(variables: Mapping[str, Any]) -> Iterator[tuple[str, bytes]]:
     yield from ((f"{PKI}/{name}", content) for name, content in pki.items())
     for role in ("host", "container_runtime", "control_plane"):
         for file in settings[role]["files"]:
-            yield file["path"], file["content"].encode() + (Path(file["source"]).read_bytes() if file["source"] else b"")
+            yield (
+                file["path"],
+                file["content"].encode() + (Path(file["source"]).read_bytes() if file["source"] else b""),
+            )
     if "etcd" in roles:
         peers = ",".join(f"{member['name']}=https://{member['address']}:2380" for member in cluster["etcd"])
         yield "/etc/kubernetes/etcd.env", peers.encode()

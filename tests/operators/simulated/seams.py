@@ -182,7 +182,7 @@ async def _request(world: World, method: str, url: str, *, ssl: ClientTls, **opt
 
 
 class Bucket:
-    """Takes the place of boto3's client. tests/fakes/conditional_bucket.py is too slow for an upload after each action."""
+    """Takes the place of boto3's client, which is too slow for an upload after each action."""
 
     def __init__(self, world: World) -> None:
         self._world = world

@@ -194,7 +194,9 @@ def _inputs(unit_file: bytes) -> str:
 async def _identity(call: Call) -> Output:
     host = call.host
     lines = ["@installed"] if RECORD in host.files else []
-    lines += [f"@name {name}" for name in re.findall(r"current-context: (\S+)", host.text("/etc/kubernetes/kubelet.conf"))]
+    lines += [
+        f"@name {name}" for name in re.findall(r"current-context: (\S+)", host.text("/etc/kubernetes/kubelet.conf"))
+    ]
     keys = re.findall(rb"secret: (\S+)\}", host.pki("encryption.yaml"))
     lines += [f"@key {hashlib.sha256(key).hexdigest()}  -" for key in keys[:1]]
     certificates = [path for path in host.below(PKI) if path.endswith(".crt")]
@@ -265,6 +267,7 @@ async def _unpack(call: Call) -> Output:
         return _failure("the checksum differs")
     call.host.files[f"{RELEASES}/{digest}/archive"] = archive
     call.world.changed()
+    return None
 
 
 @_handles(_SCRIPTS, '[ -d "$1" ] && uname -m')
@@ -306,6 +309,7 @@ async def _copy_data(call: Call) -> Output:
     if not call.world.member_on(call.host):
         return _failure(f"there is no member data in {ETCD_DATA}")
     call.host.files[f"{ETCD_DATA}/salvage/{MEMBER_FILE}"] = call.host.files[f"{ETCD_DATA}/{MEMBER_FILE}"]
+    return None
 
 
 @_handles(_PROGRAMS, "systemd-run")

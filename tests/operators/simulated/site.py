@@ -14,15 +14,15 @@ from typing import Any
 from unittest import mock
 
 import provisioner
+from cluster.client.kubeconfig import load_kubeconfig
 from cluster.machinery.kubeconfig.credential_files import build_context
 from provisioner.bundle.files import record_import
 from provisioner.cli import provision
 from provisioner.execution import failpoints
-from cluster.client.kubeconfig import load_kubeconfig
 from tests.operators.simulated import api, releases
 from tests.operators.simulated.seams import Bucket, simulating
 from tests.operators.simulated.world import ETCD_DATA, UNITS, Killed, World
-from tests.operators.site import KILLED, Ability, Result, Site, Failpoint
+from tests.operators.site import KILLED, Ability, Failpoint, Result, Site
 
 SECRETS = "/api/v1/namespaces/default/secrets"
 
@@ -120,7 +120,11 @@ class SimulatedSite(Site):
             yield response[1]
 
     def write_secret(self, operator: int, name: str, value: str) -> None:
-        next(self._request_each(operator, "POST", {"metadata": {"namespace": "default", "name": name}, "data": {"value": value}}))
+        next(
+            self._request_each(
+                operator, "POST", {"metadata": {"namespace": "default", "name": name}, "data": {"value": value}}
+            )
+        )
 
     def read_secrets(self, operator: int) -> Mapping[str, str]:
         first, *others = self._request_each(operator, "GET")

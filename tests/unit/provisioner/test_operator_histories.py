@@ -13,7 +13,7 @@ from tests.operators.simulated.site import simulated_site
 from tests.operators.simulated.world import NotSimulatedError, World
 
 
-@pytest.mark.parametrize("seed", [2, 3, 4])
+@pytest.mark.parametrize("seed", [1, 3, 4])
 def test_nothing_is_lost_rejections_change_nothing_and_the_advice_heals(seed, tmp_path):
     run_simulated(seed, tmp_path / "site")
 
@@ -31,11 +31,11 @@ SAFEGUARDS = {
         LostError,
         "Secrets cannot be read",
     ),
-    "the clocks are compared before a host is recorded": (
-        [Step("add_worker", Fault.OPERATOR_CLOCK)],
-        lambda: mock.patch("provisioner.actions.nodes.add.require_matching_clocks", mock.AsyncMock()),
+    "the clocks are compared before a change is recorded": (
+        [Step("add_masters", Fault.OPERATOR_CLOCK)],
+        lambda: mock.patch("provisioner.actions.nodes.begin_change.require_matching_clocks", mock.AsyncMock()),
         RejectedChangeError,
-        "cluster.json",
+        "changing.json",
     ),
     "status reports an interrupted upgrade": (
         [Step("upgrade", Fault.KILL, "did host-1/upgrade")],
@@ -45,7 +45,7 @@ SAFEGUARDS = {
     ),
     "status tells lost data from a stopped member": (
         [Step("lose_etcd_data")],
-        lambda: mock.patch("provisioner.actions.status.advice._lost_members", lambda status: ()),
+        lambda: mock.patch("provisioner.actions.status.advice._lost_members", return_value=()),
         BadAdviceError,
         "the advised command fails",
     ),
