@@ -3,8 +3,11 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+import msgspec
+
 from federation.placement.members import NO_DEMAND, Demand
 from federation.placement.roles.role import NO_ROLE, Role
+from federation.placement.stored import Stored
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,12 +49,11 @@ class Eviction:
     """ClusterLost, ClusterTainted, ClusterLeaving, PodsNotReady or NotSelected."""
 
 
-@dataclass(frozen=True, slots=True)
-class Displaced:
+class Displaced(Stored, frozen=True):
     """The assignment of a lost member, kept for failback. Matches Placement.spec.displaced[]."""
 
     cluster: str
-    replicas: int
+    replicas: int = msgspec.field(default_factory=lambda: 0)
     ordinal_start: int | None = None
 
 

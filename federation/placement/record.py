@@ -2,9 +2,10 @@
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
+import msgspec
 import orjson
 
 from cluster.machinery.objects import Object
@@ -12,6 +13,7 @@ from federation.api.refs import Ref
 from federation.placement.kind_rules import NO_PATHS, KindPaths, path_of, text_of
 from federation.placement.plans import Assignment, Displaced
 from federation.placement.rollout.state import Rollout, rollout_of, stored_form
+from federation.placement.stored import Stored
 
 BACKGROUND, FOREGROUND, ORPHAN = "Background", "Foreground", "Orphan"
 """Deletion propagation of a tombstone. With Orphan, the copy stays in the member as an unmanaged object."""
@@ -25,40 +27,37 @@ _MAX_LISTED = 5
 _MAX_ERROR = 4096
 
 
-@dataclass(frozen=True, slots=True)
-class Tombstone:
+class Tombstone(Stored, frozen=True):
     """A copy whose deletion has not been confirmed yet."""
 
     cluster: str
-    uid: str
+    uid: str = ""
     """UID of the copy's template."""
-    why: str
-    since: str
+    why: str = msgspec.field(default_factory=lambda: MISSING)
+    since: str = ""
     """RFC 3339."""
-    propagation: str = BACKGROUND
+    propagation: str = msgspec.field(default_factory=lambda: BACKGROUND)
 
 
-@dataclass(frozen=True, slots=True)
-class Evicting:
+class Evicting(Stored, frozen=True):
     """A copy that is kept until its replacement is ready."""
 
-    cluster: str
-    replicas: int | None
-    since: str
+    cluster: str = msgspec.field(name="name")
+    replicas: int | None = None
+    since: str = ""
     """RFC 3339."""
-    reason: str
+    reason: str = ""
     """The reason from plans.Eviction."""
     completions: int | None = None
     """For a Job: the completions of this copy."""
     ordinal_start: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class LeftVolumes:
+class LeftVolumes(Stored, frozen=True):
     """StatefulSet volumes in a cluster where their Pods no longer run."""
 
     cluster: str
-    start: int
+    start: int = msgspec.field(name="ordinalStart")
     """The first ordinal."""
     replicas: int
     since: str
@@ -67,8 +66,7 @@ class LeftVolumes:
     """Whether the persistentVolumeClaimRetentionPolicy deletes them."""
 
 
-@dataclass(frozen=True, slots=True)
-class KeptReplicas:
+class KeptReplicas(Stored, frozen=True):
     """A replica count that the federation wrote to a template after its autoscaler was deleted."""
 
     replicas: int
@@ -147,31 +145,9 @@ def record_of(placement: Object) -> Record:
         delete_with_policy=spec.get("deletionPolicy") == "Delete",
         overrides_hash=spec.get("overridesHash") or "",
         clusters=tuple(assignment_of(entry) for entry in spec.get("clusters") or ()),
-        evicting=tuple(
-            Evicting(
-                entry["name"],
-                entry.get("replicas"),
-                entry.get("since") or "",
-                entry.get("reason") or "",
-                entry.get("completions"),
-                entry.get("ordinalStart"),
-            )
-            for entry in spec.get("evicting") or ()
-        ),
-        tombstones=tuple(
-            Tombstone(
-                entry["cluster"],
-                entry.get("uid") or "",
-                entry.get("why") or MISSING,
-                entry.get("since") or "",
-                entry.get("propagation") or BACKGROUND,
-            )
-            for entry in spec.get("tombstones") or ()
-        ),
-        displaced=tuple(
-            Displaced(entry["cluster"], entry.get("replicas") or 0, entry.get("ordinalStart"))
-            for entry in spec.get("displaced") or ()
-        ),
+        evicting=msgspec.convert(spec.get("evicting") or (), tuple[Evicting, ...]),
+        tombstones=msgspec.convert(spec.get("tombstones") or (), tuple[Tombstone, ...]),
+        displaced=msgspec.convert(spec.get("displaced") or (), tuple[Displaced, ...]),
         passed_over={entry["cluster"]: entry.get("why") or "" for entry in spec.get("passedOver") or ()},
         unplaced=spec.get("unplaced") or 0,
         fault=spec.get("fault") or "",
@@ -180,13 +156,8 @@ def record_of(placement: Object) -> Record:
         rebalanced=spec.get("rebalanced") or "",
         paths=paths_of(spec),
         rollout=rollout_of(spec.get("rollout")),
-        kept_replicas=KeptReplicas(kept["replicas"], kept["before"], kept["since"]) if kept else None,
-        left_volumes=tuple(
-            LeftVolumes(
-                entry["cluster"], entry["ordinalStart"], entry["replicas"], entry["since"], bool(entry.get("deleted"))
-            )
-            for entry in spec.get("leftVolumes") or ()
-        ),
+        kept_replicas=msgspec.convert(kept, KeptReplicas) if kept else None,
+        left_volumes=msgspec.convert(spec.get("leftVolumes") or (), tuple[LeftVolumes, ...]),
     )
 
 
@@ -255,31 +226,9 @@ def spec_of(ref: Ref, record: Record) -> Object:
             }
             for assignment in record.clusters
         ),
-        "evicting": _without_empty_fields(
-            {
-                "name": eviction.cluster,
-                "replicas": eviction.replicas,
-                "completions": eviction.completions,
-                "ordinalStart": eviction.ordinal_start,
-                "since": eviction.since,
-                "reason": eviction.reason,
-            }
-            for eviction in record.evicting
-        ),
-        "tombstones": _without_empty_fields(
-            {
-                "cluster": tombstone.cluster,
-                "uid": tombstone.uid,
-                "propagation": tombstone.propagation,
-                "why": tombstone.why,
-                "since": tombstone.since,
-            }
-            for tombstone in record.tombstones
-        ),
-        "displaced": _without_empty_fields(
-            {"cluster": displaced.cluster, "replicas": displaced.replicas, "ordinalStart": displaced.ordinal_start}
-            for displaced in record.displaced
-        ),
+        "evicting": [eviction.as_json() for eviction in record.evicting],
+        "tombstones": [tombstone.as_json() for tombstone in record.tombstones],
+        "displaced": [displaced.as_json() for displaced in record.displaced],
         "passedOver": [
             {"cluster": cluster, "why": why[:_MAX_REASON]} for cluster, why in sorted(record.passed_over.items())
         ],
@@ -288,17 +237,8 @@ def spec_of(ref: Ref, record: Record) -> Object:
         "lazyPolicy": record.lazy_policy,
         "defaultsVersion": record.defaults_version,
         "rebalanced": record.rebalanced,
-        "keptReplicas": asdict(record.kept_replicas) if record.kept_replicas is not None else None,
-        "leftVolumes": _without_empty_fields(
-            {
-                "cluster": volumes.cluster,
-                "ordinalStart": volumes.start,
-                "replicas": volumes.replicas,
-                "since": volumes.since,
-                "deleted": volumes.deleted or None,
-            }
-            for volumes in record.left_volumes
-        ),
+        "keptReplicas": record.kept_replicas.as_json() if record.kept_replicas is not None else None,
+        "leftVolumes": [volumes.as_json() for volumes in record.left_volumes],
         "rollout": stored_form(record.rollout) if record.rollout is not None else None,
         "rule": {
             name: value

@@ -18,6 +18,7 @@ from federation.placement.spread import choose
 
 LOST, TAINTED, LEAVING, NOT_SELECTED = "ClusterLost", "ClusterTainted", "ClusterLeaving", "NotSelected"
 UNREADY = "PodsNotReady"
+FAILOVER_REASONS = frozenset({LOST, TAINTED, UNREADY})
 NO_NODES = "none of its nodes is ready"
 _UNREADY = "its Pods were not ready there for longer than is tolerated"
 

@@ -88,6 +88,22 @@ spec:
                   approved: {type: boolean, description: Whether the current stage may start.}
                   since: {type: string, maxLength: 64, description: 'When the deadline began to run, or the rollout failed.'}
                   readySince: {type: string, maxLength: 64, description: When the current stage began to soak.}
+                  policy: {type: string, maxLength: 512, description: The policy that defines the stages.}
+                  attempt: {type: string, maxLength: 64, description: Hash of the revision and the retry annotation.}
+                  failedWith:
+                    type: object
+                    additionalProperties: {type: string, maxLength: 64}
+                    description: Hashes of the overrides and the related objects with which the revision failed.
+                  skippedStages:
+                    type: array
+                    maxItems: 65
+                    items: {type: string, maxLength: 63}
+                    description: The stages that were passed without updating a cluster.
+                  proven:
+                    type: array
+                    maxItems: 2
+                    items: {type: string, maxLength: 64}
+                    description: 'Hashes of the last two complete rollouts, for a fast rollback.'
                   inheritedGeneration:
                     type: integer
                     description: A generation of a StatefulSet whose partition is passed to the clusters unchanged.

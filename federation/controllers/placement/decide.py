@@ -41,7 +41,6 @@ from federation.placement.workloads import JOB, STATEFUL_SET, group_kind, pod_te
 
 AUTOSCALER_SETTLE_SECONDS = 600
 """Seconds after which an autoscaler has reacted to a scale-up, so that its own replica count is sufficient."""
-_EVICTED = frozenset({select.LOST, select.TAINTED, select.UNREADY})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -329,7 +328,7 @@ def _departures(
     for cluster, departure in sorted(known.items()):
         if cluster not in inputs.members:
             continue
-        evicted = departure.reason in _EVICTED
+        evicted = departure.reason in select.FAILOVER_REASONS
         grace = policy.failover.grace_period_seconds
         if scaled:
             grace = AUTOSCALER_SETTLE_SECONDS if grace is None else min(grace, AUTOSCALER_SETTLE_SECONDS)

@@ -31,7 +31,8 @@ from federation.migration.recovery.content import differs
 from federation.migration.recovery.survey import Survey
 from federation.placement.dependencies import rank
 from federation.placement.record import NOT_SELECTED
-from federation.placement.rollout.state import COMPLETE, rollout_of
+from federation.placement.rollout.phases import Phase
+from federation.placement.rollout.state import rollout_of
 from federation.placement.workloads import AUTOSCALER
 
 T = TypeVar("T")
@@ -66,7 +67,7 @@ async def adopt(federation: ApiClient, surveyed: Survey, *, prefer: Sequence[str
 
     async def link(comparison: Comparison) -> None:
         rollout = rollout_of((comparison.placement or {"spec": {}})["spec"].get("rollout"))
-        is_changed = comparison.ref in stored or (rollout is not None and rollout.phase != COMPLETE)
+        is_changed = comparison.ref in stored or (rollout is not None and rollout.phase != Phase.COMPLETE)
         await _link(
             federation,
             surveyed,

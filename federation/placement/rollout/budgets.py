@@ -6,60 +6,30 @@ budget too, as they do in one cluster.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-from cluster.machinery.objects import Object
 from federation.placement.rollout.copies import Copy
-from federation.placement.rollout.revisions import DAEMON_SET, DEPLOYMENT, ROLLING_KINDS
-from federation.placement.rollout.state import Budget, ClusterRollout
-from federation.placement.workloads import STATEFUL_SET, group_kind
+from federation.placement.rollout.state import NO_BUDGET, Budget, ClusterRollout
 
 ROLLING, RECREATE, ON_DELETE = "RollingUpdate", "Recreate", "OnDelete"
-_DEFAULTS: Mapping[tuple[str, str], Object] = {
-    DEPLOYMENT: {"maxUnavailable": "25%", "maxSurge": "25%"},
-    STATEFUL_SET: {"maxUnavailable": 1, "maxSurge": 0},
-    DAEMON_SET: {"maxUnavailable": 1, "maxSurge": 0},
-}
 
 
 @dataclass(frozen=True, slots=True)
 class Workload:
     """The update settings of a template, resolved for the whole federation."""
 
-    kind: tuple[str, str]
     strategy: str = ""
     """Empty for a kind that does not replace Pods."""
     replicas: int = 0
-    budget: Budget = field(default_factory=Budget)
+    budget: Budget = NO_BUDGET
     divided: bool = False
     """Whether the Pods of a lost cluster will be replaced in other clusters."""
     unassigned: int = 0
     """Replicas that no cluster has been told to run yet."""
     spares_last_pod: bool = False
     """Whether each cluster keeps a Pod available, because the budget is a percentage and allows a surge."""
-
-
-def workload_of(template: Object, replicas: int, *, divided: bool = False, unassigned: int = 0) -> Workload:
-    """Resolve a template's update strategy for this many replicas, rounding as its controller does."""
-    kind = group_kind(template)
-    if kind not in ROLLING_KINDS:
-        return Workload(kind)
-    strategy = strategy_of(template)
-    rolling_update = {**_DEFAULTS[kind], **(strategy.get("rollingUpdate") or {})}
-    surge = scaled(rolling_update["maxSurge"], replicas, round_up=True)
-    unavailable = scaled(rolling_update["maxUnavailable"], replicas, round_up=kind == DAEMON_SET)
-    spares = bool(surge) and isinstance(rolling_update["maxUnavailable"], str) and unavailable < replicas
-    budget = Budget(unavailable if unavailable or surge else 1, surge)
-    return Workload(kind, strategy.get("type") or ROLLING, replicas, budget, divided, unassigned, spares)
-
-
-def strategy_of(template: Object) -> Object:
-    spec = template.get("spec") or {}
-    return spec.get("strategy" if group_kind(template) == DEPLOYMENT else "updateStrategy") or {}
-
-
-def partition_of(template: Object) -> int:
-    return (strategy_of(template).get("rollingUpdate") or {}).get("partition") or 0
+    ordered: bool = False
+    """Whether Pods are replaced from the highest ordinal down."""
 
 
 def scaled(value: int | str, total: int, *, round_up: bool) -> int:
@@ -104,7 +74,7 @@ def grants_for(
             )
         if old is not None or ((unavailable or surge) and not holder.suspect):
             grants[holder.cluster] = Budget(unavailable, surge)
-        elif workload.kind == STATEFUL_SET and not holder.pods.missing:
+        elif workload.ordered and not holder.pods.missing:
             break
         down += _unavailable(holder, grants.get(holder.cluster))
         surging += surge if holder.cluster in grants else 0
@@ -132,30 +102,3 @@ def _may_repair(copy: Copy, others: Sequence[tuple[Copy, Budget]], *, starts: bo
     if any(grant.unavailable or (new and other.pods.missing) for other, grant in others):
         return False
     return starts or copy.pods.available < copy.pods.existing - copy.pods.updated
-
-
-def settings_for(template: Object, copy: Copy, entry: ClusterRollout) -> Object:
-    """Return the changes to a copy's spec that make its controller keep to the cluster's grant and partition."""
-    kind, grant = group_kind(template), entry.grant
-    if kind == STATEFUL_SET:
-        return _stateful_set_settings(template, copy, entry)
-    if grant is None:
-        return {}
-    if not grant:
-        return {"paused": True} if kind == DEPLOYMENT else {"updateStrategy": {"type": ON_DELETE}}
-    strategy = {"type": ROLLING, "rollingUpdate": {"maxUnavailable": grant.unavailable, "maxSurge": grant.surge}}
-    return {"strategy" if kind == DEPLOYMENT else "updateStrategy": strategy}
-
-
-def _stateful_set_settings(template: Object, copy: Copy, entry: ClusterRollout) -> Object:
-    strategy, rolling = strategy_of(template), {}
-    if strategy.get("type") == ON_DELETE:
-        return {}
-    partition = copy.partition(entry.runs)
-    if entry.grant is not None and not entry.grant:
-        partition = max(partition, copy.pods.wanted)
-    if partition != partition_of(template):
-        rolling["partition"] = partition
-    if entry.grant and "maxUnavailable" in (strategy.get("rollingUpdate") or {}):
-        rolling["maxUnavailable"] = entry.grant.unavailable
-    return {"updateStrategy": {"type": ROLLING, "rollingUpdate": rolling}} if rolling else {}

@@ -1,12 +1,13 @@
 """What a rollout knows about the copy in each cluster. Pure."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
-from cluster.machinery.objects import Object
-from federation.placement.rollout.revisions import DAEMON_SET
 from federation.placement.rollout.stages import LAST_STAGE, Stage
 from federation.placement.rollout.state import ClusterRollout, Version
-from federation.placement.status.conditions import number
+
+MAX_NAMED = 5
+"""The maximum number of clusters in a message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,15 +23,6 @@ class Pods:
     @property
     def missing(self) -> int:
         return max(0, self.wanted - self.available)
-
-
-def pods_of(kind: tuple[str, str], status: Object | None, wanted: int | None) -> Pods:
-    """Read the status of a Deployment, StatefulSet or DaemonSet. Without `wanted`, the member decides the count."""
-    if kind == DAEMON_SET:
-        fields = ("desiredNumberScheduled", "currentNumberScheduled", "updatedNumberScheduled", "numberAvailable")
-        return Pods(*(number(status, field) for field in fields))
-    fields = ("replicas", "updatedReplicas", "availableReplicas", "terminatingReplicas")
-    return Pods(number(status, "replicas") if wanted is None else wanted, *(number(status, field) for field in fields))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,9 +62,18 @@ class Copy:
         """Whether nothing can be written to the cluster, so that the rollout continues without it."""
         return self.lost or self.suspended
 
+    def is_changed(self, entry: ClusterRollout) -> bool:
+        """Return whether the rollout brings the cluster something other than its last good revision."""
+        return not self.target.same_content(entry.good)
+
     def confirms(self, entry: ClusterRollout) -> bool:
         return self.step in (None, entry.step)
 
     def partition(self, version: Version) -> int:
         """Return a StatefulSet's partition relative to this cluster's first ordinal."""
         return max(0, version.partition - self.offset)
+
+
+def names_of(clusters: Sequence[str]) -> str:
+    more = f" and {len(clusters) - MAX_NAMED} more" if len(clusters) > MAX_NAMED else ""
+    return ", ".join(clusters[:MAX_NAMED]) + more

@@ -7,9 +7,10 @@ and those with cordoned nodes go first. A floor is lowered only after the other 
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import orjson
+from msgspec.structs import replace
 
 from cluster.machinery.objects import Object
 from federation.placement.rollout.budgets import scaled

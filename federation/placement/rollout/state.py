@@ -1,21 +1,19 @@
-"""The state of a rollout, and its stored form in `Placement.spec.rollout`. Pure."""
+"""The state of a rollout, as it is stored in `Placement.spec.rollout`. Pure."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+
+import msgspec
+from msgspec import field
+from msgspec.structs import replace
 
 from cluster.machinery.objects import Object
+from federation.placement.rollout.phases import Phase, State, Trigger, next_phase
+from federation.placement.stored import Stored
 
-COMPLETE, PROGRESSING, SOAKING, AWAITING_APPROVAL = "Complete", "Progressing", "Soaking", "AwaitingApproval"
-PAUSED, HALTED, ROLLED_BACK = "Paused", "Halted", "RolledBack"
-"""Phases of a rollout."""
-FAILED_PHASES = frozenset({HALTED, ROLLED_BACK})
-UPDATED, WAITING, DRAINING, STOPPING, UPDATING = "Updated", "Waiting", "Draining", "Stopping", "Updating"
-REVERTING = "Reverting"
-"""States of one cluster in a rollout."""
+MAX_MESSAGE = 2048
 
 
-@dataclass(frozen=True, slots=True)
-class Version:
+class Version(Stored, frozen=True):
     """What one cluster runs."""
 
     revision: str = ""
@@ -28,44 +26,65 @@ class Version:
         return (self.revision, self.patch) == (other.revision, other.patch)
 
 
-@dataclass(frozen=True, slots=True)
-class Budget:
+class Budget(Stored, frozen=True):
     """A number of Pods that may be unavailable, and a number that may run in addition."""
 
-    unavailable: int = 0
-    surge: int = 0
+    unavailable: int = field(name="maxUnavailable")
+    surge: int = field(name="maxSurge")
 
     def __bool__(self) -> bool:
         return bool(self.unavailable or self.surge)
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterRollout:
-    """One cluster's part in a rollout."""
+NO_BUDGET = Budget(0, 0)
 
-    cluster: str
-    runs: Version = Version()
-    good: Version = Version()
-    """What the cluster ran after the last complete rollout."""
-    step: int = 1
+
+class Revision(Stored, frozen=True):
+    name: str
+    content: str = ""
+    """JSON. It is empty for ConfigMaps and Secrets, which have snapshots."""
+
+
+class ClusterRollout(Stored, frozen=True):
+    """One cluster's part in a rollout. Its versions are read as `runs` and `good`, and set by `with_versions`."""
+
+    cluster: str = field(name="name")
+    revision: str = ""
+    patch: str = ""
+    partition: int = 0
+    last_good: Version | None = None
+    step: int = field(default_factory=lambda: 1)
     """Counts the changes that the cluster must confirm. Its report repeats the number."""
-    state: str = UPDATED
+    state: State = field(default_factory=lambda: State.UPDATED)
     stage: str = ""
     grant: Budget | None = None
     """The cluster's part of the workload's budget, from the start of its update until its Pods are ready."""
     since: str = ""
     """When the cluster began to drain. RFC 3339."""
-    traffic: int | None = None
+    traffic: int | None = field(default=None, name="trafficPercent")
     """The cluster's percentage of DNS answers, if the rollout limits it."""
     settings: str = ""
     """A JSON merge patch for the spec of the cluster's copy."""
 
+    @property
+    def runs(self) -> Version:
+        return Version(self.revision, self.patch, self.partition)
 
-@dataclass(frozen=True, slots=True)
-class Rollout:
+    @property
+    def good(self) -> Version:
+        """What the cluster ran after the last complete rollout."""
+        return self.last_good or self.runs
+
+    def with_versions(self, *, runs: Version | None = None, good: Version | None = None) -> "ClusterRollout":
+        runs, good = runs or self.runs, good or self.good
+        last_good = None if good == runs else good
+        return replace(self, revision=runs.revision, patch=runs.patch, partition=runs.partition, last_good=last_good)
+
+
+class Rollout(Stored, frozen=True):
     clusters: tuple[ClusterRollout, ...] = ()
-    revisions: Mapping[str, str] = field(default_factory=dict)
-    """The JSON content of each revision in use. It is empty for ConfigMaps and Secrets, which have snapshots."""
+    revisions: tuple[Revision, ...] = ()
+    """The revisions in use."""
     target: str = ""
     """The revision of the template."""
     stable: str = ""
@@ -74,7 +93,7 @@ class Rollout:
     """A hash of everything whose change starts a new rollout."""
     number: int = 0
     """Counts rollouts, so that an approval applies to only one."""
-    phase: str = COMPLETE
+    phase: Phase = field(default_factory=lambda: Phase.COMPLETE)
     message: str = ""
     stages: tuple[str, ...] = ()
     stage: str = ""
@@ -85,96 +104,40 @@ class Rollout:
     """When the deadline of the current stage began to run, or when the rollout failed. RFC 3339."""
     ready_since: str = ""
     """When the current stage began to soak. RFC 3339."""
-    inherited: int | None = None
+    inherited: int | None = field(default=None, name="inheritedGeneration")
     """A template generation whose partition is passed on unchanged, because an earlier release placed it so."""
+    policy: str = ""
+    """The policy that defines the stages."""
+    attempt: str = ""
+    """With stages: a hash of the revision and the retry annotation. A failure lasts as long as it is the same."""
+    failed_with: dict[str, str] = field(default_factory=dict)
+    """Hashes of the overrides and the related objects with which the revision failed."""
+    skipped_stages: tuple[str, ...] = ()
+    """The stages that were passed without updating a cluster."""
+    proven: tuple[str, ...] = ()
+    """With stages: hashes of the revision and the overrides of the last two complete rollouts, oldest first."""
+
+    @property
+    def contents(self) -> dict[str, str]:
+        """The JSON content of each revision by name."""
+        return {revision.name: revision.content for revision in self.revisions}
+
+    def with_contents(self, contents: Mapping[str, str]) -> "Rollout":
+        return replace(self, revisions=tuple(Revision(name, text) for name, text in sorted(contents.items())))
 
     def of(self, cluster: str) -> ClusterRollout | None:
         return next((entry for entry in self.clusters if entry.cluster == cluster), None)
 
+    def after(self, trigger: Trigger, message: str = "") -> "Rollout":
+        """Return the rollout in its next phase. Nothing else changes the phase."""
+        return replace(self, phase=next_phase(self.phase, trigger), message=message[:MAX_MESSAGE])
+
 
 def rollout_of(fields: Object | None) -> Rollout | None:
     """Parse a Placement's `spec.rollout`."""
-    if not fields:
-        return None
-    return Rollout(
-        clusters=tuple(_cluster_of(entry) for entry in fields.get("clusters") or ()),
-        revisions={revision["name"]: revision.get("content") or "" for revision in fields.get("revisions") or ()},
-        target=fields.get("target") or "",
-        stable=fields.get("stable") or "",
-        cause=fields.get("cause") or "",
-        number=fields.get("number") or 0,
-        phase=fields.get("phase") or COMPLETE,
-        message=fields.get("message") or "",
-        stages=tuple(fields.get("stages") or ()),
-        stage=fields.get("stage") or "",
-        approved=bool(fields.get("approved")),
-        since=fields.get("since") or "",
-        ready_since=fields.get("readySince") or "",
-        inherited=fields.get("inheritedGeneration"),
-    )
+    return msgspec.convert(fields, Rollout) if fields else None
 
 
 def stored_form(rollout: Rollout) -> Object:
-    """Build a Placement's `spec.rollout`, omitting empty fields."""
-    return _without_empty(
-        clusters=[_stored_cluster(entry) for entry in rollout.clusters],
-        revisions=[_without_empty(name=name, content=text) for name, text in sorted(rollout.revisions.items())],
-        target=rollout.target,
-        stable=rollout.stable,
-        cause=rollout.cause,
-        number=rollout.number,
-        phase=rollout.phase,
-        message=rollout.message,
-        stages=list(rollout.stages),
-        stage=rollout.stage,
-        approved=rollout.approved,
-        since=rollout.since,
-        readySince=rollout.ready_since,
-        inheritedGeneration=rollout.inherited,
-    )
-
-
-def _cluster_of(fields: Object) -> ClusterRollout:
-    runs, grant = _version_of(fields), fields.get("grant")
-    return ClusterRollout(
-        cluster=fields["name"],
-        runs=runs,
-        good=_version_of(fields["lastGood"]) if "lastGood" in fields else runs,
-        step=fields.get("step") or 1,
-        state=fields.get("state") or UPDATED,
-        stage=fields.get("stage") or "",
-        grant=Budget(grant["maxUnavailable"], grant["maxSurge"]) if grant else None,
-        since=fields.get("since") or "",
-        traffic=fields.get("trafficPercent"),
-        settings=fields.get("settings") or "",
-    )
-
-
-def _stored_cluster(entry: ClusterRollout) -> Object:
-    stored = _stored_version(entry.runs) | _without_empty(
-        name=entry.cluster,
-        step=entry.step,
-        state=entry.state,
-        stage=entry.stage,
-        since=entry.since,
-        settings=entry.settings,
-    )
-    if entry.good != entry.runs:
-        stored["lastGood"] = _stored_version(entry.good)
-    if entry.grant is not None:
-        stored["grant"] = {"maxUnavailable": entry.grant.unavailable, "maxSurge": entry.grant.surge}
-    if entry.traffic is not None:
-        stored["trafficPercent"] = entry.traffic
-    return stored
-
-
-def _version_of(fields: Object) -> Version:
-    return Version(fields.get("revision") or "", fields.get("patch") or "", fields.get("partition") or 0)
-
-
-def _stored_version(version: Version) -> Object:
-    return _without_empty(revision=version.revision, patch=version.patch, partition=version.partition)
-
-
-def _without_empty(**fields: object) -> Object:
-    return {name: value for name, value in fields.items() if value}
+    """Build a Placement's `spec.rollout`."""
+    return rollout.as_json()

@@ -6,35 +6,28 @@ Moves each cluster towards the version that it should run, when its turn has com
 
 import datetime as dt
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.placement.rollout.budgets import ON_DELETE, RECREATE, ROLLING, Workload, grants_for
 from federation.placement.rollout.copies import Copy
-from federation.placement.rollout.state import (
-    DRAINING,
-    REVERTING,
-    STOPPING,
-    UPDATED,
-    UPDATING,
-    WAITING,
-    ClusterRollout,
-    Version,
-)
+from federation.placement.rollout.phases import State
+from federation.placement.rollout.state import ClusterRollout, Version
 
 Entries = dict[str, ClusterRollout]
 
 
 def settled(workload: Workload, copy: Copy, entry: ClusterRollout) -> ClusterRollout:
     """End a cluster's update and return its grant once it has replaced its Pods and they are available."""
-    if entry.state not in (UPDATING, REVERTING) or copy.lost or not copy.confirms(entry):
+    if entry.state not in (State.UPDATING, State.REVERTING) or copy.lost or not copy.confirms(entry):
         return entry
     pods = copy.pods
     if workload.strategy in (ROLLING, RECREATE):
         replaced = pods.updated >= pods.existing - copy.partition(entry.runs)
         if not replaced or pods.missing or pods.available < pods.existing:
             return entry
-    return replace(entry, state=UPDATED, grant=None, since="")
+    return replace(entry, state=State.UPDATED, grant=None, since="")
 
 
 def take_turns(
@@ -61,13 +54,13 @@ def take_turns(
         starting += [copy for copy in moving if _is_empty(workload, copy)]
     for current in starting:
         entry, goal = updated[current.cluster], goals[current.cluster]
-        state = UPDATING if goal == current.target else REVERTING
-        updated[current.cluster] = replace(entry, runs=goal, step=entry.step + 1, state=state)
+        state = State.UPDATING if goal == current.target else State.REVERTING
+        updated[current.cluster] = replace(entry.with_versions(runs=goal), step=entry.step + 1, state=state)
     return {copy.cluster: _with_idle_state(copy, updated[copy.cluster]) for copy in copies}
 
 
 def drain_seconds_left(copy: Copy, entry: ClusterRollout, now: dt.datetime) -> float:
-    if entry.state != DRAINING:
+    if entry.state != State.DRAINING:
         return 0.0
     # Stored times are rounded down to seconds.
     return max(0.0, (copy.stage.drain_seconds or 0) + 1 - (now - parse_time(entry.since)).total_seconds())
@@ -77,9 +70,9 @@ def _without_stale_turn(entry: ClusterRollout, goal: Version) -> ClusterRollout:
     """Cancel the preparations of a cluster that is no longer meant to change."""
     if goal != entry.runs:
         return entry
-    if entry.state == STOPPING:
-        return replace(entry, state=UPDATING, step=entry.step + 1)
-    return replace(entry, state=WAITING, grant=None, since="") if entry.state == DRAINING else entry
+    if entry.state == State.STOPPING:
+        return replace(entry, state=State.UPDATING, step=entry.step + 1)
+    return replace(entry, state=State.WAITING, grant=None, since="") if entry.state == State.DRAINING else entry
 
 
 def _is_empty(workload: Workload, copy: Copy) -> bool:
@@ -91,29 +84,29 @@ def _may_fill_empty(workload: Workload, copies: Sequence[Copy], entries: Entries
     """Clusters without Pods may get some by failover, so they wait until another cluster has proven the revision."""
     others = [(copy, entries[copy.cluster]) for copy in copies if not _is_empty(workload, copy) and not copy.skipped]
     names = {copy.cluster for copy in moving}
-    busy = [entry for copy, entry in others if copy.cluster in names or entry.state == UPDATING]
-    proven = any(entry.state == UPDATED and entry.runs == copy.target for copy, entry in others)
+    busy = [entry for copy, entry in others if copy.cluster in names or entry.state == State.UPDATING]
+    proven = any(entry.state == State.UPDATED and entry.runs == copy.target for copy, entry in others)
     return not busy or proven or workload.strategy == ON_DELETE or not any(copy.pods.existing for copy in copies)
 
 
 def _drained(copy: Copy, entry: ClusterRollout, now: dt.datetime) -> ClusterRollout:
-    if copy.stage.drain_seconds is None or entry.since or entry.state not in (WAITING, UPDATED):
+    if copy.stage.drain_seconds is None or entry.since or entry.state not in (State.WAITING, State.UPDATED):
         return entry
-    return replace(entry, state=DRAINING, since=format_time(now))
+    return replace(entry, state=State.DRAINING, since=format_time(now))
 
 
 def _stop_first(starting: Sequence[Copy], entries: Entries) -> list[Copy]:
     """Stop the Pods in all these clusters, and return the clusters once no Pod is left in any of them."""
     busy = [copy for copy in starting if copy.pods.existing or copy.pods.terminating]
-    if not busy and all(entries[copy.cluster].state != STOPPING for copy in starting):
+    if not busy and all(entries[copy.cluster].state != State.STOPPING for copy in starting):
         return list(starting)
     for current in starting:
-        if (entry := entries[current.cluster]).state != STOPPING:
-            entries[current.cluster] = replace(entry, state=STOPPING, step=entry.step + 1)
+        if (entry := entries[current.cluster]).state != State.STOPPING:
+            entries[current.cluster] = replace(entry, state=State.STOPPING, step=entry.step + 1)
     return list(starting) if not busy and all(copy.confirms(entries[copy.cluster]) for copy in starting) else []
 
 
 def _with_idle_state(copy: Copy, entry: ClusterRollout) -> ClusterRollout:
-    if entry.state not in (UPDATED, WAITING):
+    if entry.state not in (State.UPDATED, State.WAITING):
         return entry
-    return replace(entry, state=UPDATED if entry.runs == copy.target else WAITING)
+    return replace(entry, state=State.UPDATED if entry.runs == copy.target else State.WAITING)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from cluster.machinery.objects import Object
 from cluster.wording import pluralize
-from federation.placement.rollout.state import FAILED_PHASES
+from federation.placement.rollout.phases import FAILED_PHASES
 from federation.placement.workloads import AUTOSCALER, group_kind
 
 NORMAL, WARNING = "Normal", "Warning"
@@ -119,6 +119,9 @@ def _failover_events(placement: Object) -> Iterator[EventEntry]:
 
 def _rollout_events(placement: Object) -> Iterator[EventEntry]:
     rollout = placement["spec"].get("rollout") or {}
+    for stage in rollout.get("skippedStages") or ():
+        message = f"stage {stage} was skipped: none of its clusters had a copy that could be updated"
+        yield EventEntry(WARNING, "StageSkipped", message, _last_write_time(placement))
     if rollout.get("message"):
         kind = WARNING if rollout["phase"] in FAILED_PHASES else NORMAL
         yield EventEntry(kind, f"Rollout{rollout['phase']}", rollout["message"], _last_write_time(placement))

@@ -5,10 +5,11 @@ A cluster that is held back reports all its Pods as updated, because its copy ha
 """
 
 from cluster.machinery.objects import Object
-from federation.placement.rollout.budgets import ROLLING, workload_of
+from federation.placement.rollout.budgets import ROLLING
 from federation.placement.rollout.disruptions import DISRUPTION_BUDGET, desired_healthy
 from federation.placement.rollout.revisions import DEPLOYMENT, ROLLING_KINDS, history_name
-from federation.placement.rollout.state import COMPLETE, FAILED_PHASES, PAUSED, UPDATED, UPDATING
+from federation.placement.rollout.phases import FAILED_PHASES, Phase, State
+from federation.placement.rollout.strategies import strategy_of
 from federation.placement.status.conditions import number
 from federation.placement.workloads import STATEFUL_SET, group_kind
 
@@ -25,7 +26,7 @@ def outdated_clusters(placement: Object) -> set[str]:
         seen = number(report.get("status"), "observedGeneration") >= number(report, "generation")
         confirmed = seen and report.get("step") in (None, entry.get("step"))
         if entry.get("revision") != rollout.get("target") or not (
-            state == UPDATED or (state == UPDATING and confirmed)
+            state == State.UPDATED or (state == State.UPDATING and confirmed)
         ):
             outdated.add(entry["name"])
     return outdated
@@ -42,7 +43,7 @@ def with_progress(template: Object, placement: Object, status: Object) -> Object
         return _shared_budget(template, status)
     if not rollout or kind not in ROLLING_KINDS:
         return status
-    unfinished = any(entry.get("state") != UPDATED for entry in rollout.get("clusters") or ())
+    unfinished = any(entry.get("state") != State.UPDATED for entry in rollout.get("clusters") or ())
     if kind == STATEFUL_SET and unfinished and status.get("currentRevision") == status.get("updateRevision"):
         name = template["metadata"]["name"]
         current, update = (history_name(name, rollout[field]) for field in ("stable", "target"))
@@ -73,17 +74,17 @@ def _shared_budget(template: Object, status: Object) -> Object:
 def _as_whole(condition: Object, template: Object, placement: Object, status: Object) -> Object:
     rollout, assigned = placement["spec"]["rollout"], placement["spec"].get("clusters") or ()
     if condition["type"] == "Available" and condition["status"] == "True":
-        workload = workload_of(template, sum(entry.get("replicas") or 0 for entry in assigned))
+        workload = strategy_of(template).workload(sum(entry.get("replicas") or 0 for entry in assigned))
         needed = workload.replicas - (workload.budget.unavailable if workload.strategy == ROLLING else 0)
         if number(status, "availableReplicas") < needed:
             message = f"{number(status, 'availableReplicas')} replicas are available, and {needed} are required"
             return condition | {"status": "False", "reason": "MinimumReplicasUnavailable", "message": message}
     phase, message = rollout.get("phase"), rollout.get("message") or ""
-    if condition["type"] != "Progressing" or phase == COMPLETE:
+    if condition["type"] != "Progressing" or phase == Phase.COMPLETE:
         return condition
     if phase in FAILED_PHASES:
         return condition | {"status": "False", "reason": "ProgressDeadlineExceeded", "message": message}
-    if phase == PAUSED:
+    if phase == Phase.PAUSED:
         return condition | {"status": "Unknown", "reason": "DeploymentPaused", "message": message}
     if condition["status"] == "False":
         return condition

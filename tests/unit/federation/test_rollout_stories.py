@@ -9,7 +9,7 @@ import pytest
 from cluster.api.resources import CONFIG_MAPS
 from federation.api.refs import placement_key, ref_of
 from federation.api.resources import PLACEMENTS
-from federation.placement.rollout.progress import PAUSE, RETRY
+from federation.placement.rollout.requests import PAUSE, RETRY
 from tests.long_runs import LONG
 from tests.unit.federation.rollout_simulation import NAMES, Simulation, simulate
 

@@ -20,7 +20,9 @@ from federation.placement.policies import PropagationPolicy
 from federation.placement.record import Record, record_of
 from federation.placement.rollout.copies import Copy
 from federation.placement.rollout.revisions import SNAPSHOT_KINDS, content_of, digest_of, revision_name
-from federation.placement.rollout.state import FAILED_PHASES, UPDATED, WAITING, Rollout
+from federation.placement.rollout.inputs import Relations
+from federation.placement.rollout.phases import FAILED_PHASES, State
+from federation.placement.rollout.state import Rollout
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,8 +63,22 @@ class Configuration:
             for placement, dependent in stored
             if dependent and (dependent["spec"].get("rollout") or {}).get("stages")
         )
-        first = next(self._related(staged), None)
-        return self.policies.of(first.ref, first.template, first.record) if first is not None else None
+        policies = (self.policies.of(user.ref, user.template, user.record) for user in self._related(staged))
+        return next((policy for policy in policies if policy.rollout or policy.fault), None)
+
+    def relations_to_users(self, cause: str, users: Sequence[Related], policy: str, *, restarts: bool) -> Relations:
+        """Return what a ConfigMap or Secret takes from the workloads under its `policy` that know of its change."""
+        staged = [user for user in users if user.record.policy == policy]
+        current = [user.rollout for user in staged if not restarts and self._is_current(user)]
+        return Relations(
+            cause=cause,
+            versions=versions_of(staged),
+            approved_stages=frozenset(rollout.stage for rollout in current if _is_approved_and_waiting(rollout)),
+            skipped_stages=frozenset(stage for rollout in current for stage in rollout.skipped_stages),
+        )
+
+    def _is_current(self, user: Related) -> bool:
+        return user.rollout.cause == cause_of(_own_cause(user), self.used_by(user.template))
 
     def gated_by_users(self, copy: Copy, users: Sequence[Related], policy: str, *, restarts: bool) -> Copy:
         """
@@ -81,11 +97,11 @@ class Configuration:
                 copy = replace(copy, healthy=False, problem=f"the Pods of {user.title} are not ready")
             if user.record.policy != policy:
                 continue
-            if restarts or user.rollout.cause != cause_of(_own_cause(user), self.used_by(user.template)):
+            if restarts or not self._is_current(user):
                 copy = replace(copy, awaits=user.title)  # its rollout has not noticed the change yet
             elif user.rollout.phase in FAILED_PHASES:
                 copy = replace(copy, failure=f"the rollout of {user.title} failed")
-            elif entry.state != UPDATED:
+            elif entry.state != State.UPDATED:
                 copy = replace(copy, awaits=user.title)
         return copy
 
@@ -113,6 +129,17 @@ def _own_cause(item: Related) -> str:
     return item.rollout.cause.partition(".")[0]
 
 
+def versions_of(related: Sequence[Related]) -> dict[str, str]:
+    return {item.title: _own_cause(item) for item in related}
+
+
+def staged_with(used: Sequence[Related], policy: PropagationPolicy) -> list[Related]:
+    """Return the configuration that a workload waits for. It does not wait for the stages of another workload."""
+    if not policy.rollout:
+        return []
+    return [item for item in used if item.rollout.policy in ("", policy.key, item.record.policy)]
+
+
 def outdated_clusters(used: Sequence[Related]) -> dict[str, str]:
     """Return the clusters that lack the current revision of one of these objects, each with the object's title."""
     reasons: dict[str, str] = {}
@@ -121,17 +148,11 @@ def outdated_clusters(used: Sequence[Related]) -> dict[str, str]:
         failed = ", whose rollout failed," if dependency.rollout.phase in FAILED_PHASES else ""
         for entry in dependency.rollout.clusters:
             step = confirmed_step(dependency.reports.get(entry.cluster, NO_REPORT), None)
-            if entry.runs.revision != revision or (entry.state != UPDATED and step not in (None, entry.step)):
+            if entry.runs.revision != revision or (entry.state != State.UPDATED and step not in (None, entry.step)):
                 reasons.setdefault(entry.cluster, dependency.title + failed)
     return reasons
 
 
-def approved_stages(users: Sequence[Related], policy: str) -> frozenset[str]:
-    """Return the stages in which an approved workload under this policy waits to be updated."""
-    return frozenset(
-        user.rollout.stage
-        for user in users
-        if user.record.policy == policy
-        and user.rollout.approved
-        and any(entry.stage == user.rollout.stage and entry.state == WAITING for entry in user.rollout.clusters)
-    )
+def _is_approved_and_waiting(rollout: Rollout) -> bool:
+    waiting = (entry.stage for entry in rollout.clusters if entry.state == State.WAITING)
+    return rollout.approved and rollout.stage in waiting

@@ -3,23 +3,27 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from msgspec import structs
+
 from cluster.machinery.objects import Object
+from cluster.machinery.tolerations import first_untolerated
 from federation.controllers.assignments import APPLIED, CONFLICT, FAILED
+from federation.controllers.placement.fleet import LEAVING
 from federation.controllers.placement.reports import NO_REPORT, Report, is_ready
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.placement.members import Member
 from federation.placement.plans import Assignment
 from federation.placement.policies import OverridePolicy
-from federation.placement.record import Record
+from federation.placement.record import EVICTED, Record
+from federation.placement.select import FAILOVER_REASONS
 from federation.placement.rendering.overrides import override
 from federation.placement.rendering.render import render
-from federation.placement.rollout.budgets import partition_of
-from federation.placement.rollout.copies import Copy, Pods, pods_of
-from federation.placement.rollout.revisions import ROLLING_KINDS, content_of, patch_between, with_content
+from federation.placement.rollout.copies import Copy, Pods
+from federation.placement.rollout.revisions import content_of, patch_between, with_content
 from federation.placement.rollout.stages import Stages
 from federation.placement.rollout.state import ClusterRollout, Version
 from federation.placement.status.conditions import number
-from federation.placement.workloads import STATEFUL_SET, group_kind
+from federation.placement.rollout.strategies import Strategy
 
 DEADLINE_EXCEEDED, DONE = "ProgressDeadlineExceeded", "NewReplicaSetAvailable"
 """Reasons of a Deployment's Progressing condition."""
@@ -30,6 +34,7 @@ class Observer:
     info: TemplateInfo
     template: Object
     """The template as stored, without the interpretation of a KindRule."""
+    strategy: Strategy
     record: Record
     members: Mapping[str, Member]
     overrides: Sequence[OverridePolicy]
@@ -38,8 +43,8 @@ class Observer:
 
     def version(self, assignment: Assignment, revision: str, content: Object) -> tuple[Version, int | None] | None:
         """Return a cluster's version of a revision and its replicas after overrides, or None if these fail."""
-        partition = partition_of(self.template) if group_kind(self.template) == STATEFUL_SET else 0
-        if not self.overrides or group_kind(self.template) not in ROLLING_KINDS:
+        partition = self.strategy.partition
+        if not self.overrides or not self.strategy.replaces_pods:
             return Version(revision, partition=partition), assignment.running
         rendered = render(with_content(self.template, content), assignment)
         result = override(rendered, self.members[assignment.cluster], self.overrides)
@@ -50,11 +55,11 @@ class Observer:
         return Version(revision, patch, partition), replicas if isinstance(replicas, int) else None
 
     def copy(self, assignment: Assignment, entry: ClusterRollout, revision: str, content: Object) -> Copy:
-        kind, member = group_kind(self.template), self.members[assignment.cluster]
+        member = self.members[assignment.cluster]
         report = self.report(assignment.cluster)
         known_version = self.version(assignment, revision, content)
         target, replicas = known_version or (entry.runs if entry.runs.revision == revision else Version(revision), None)
-        pods = _pods(kind, assignment, report, replicas) if kind in ROLLING_KINDS else Pods()
+        pods = _pods(self.strategy, assignment, report, replicas) if self.strategy.replaces_pods else Pods()
         copy = Copy(
             cluster=assignment.cluster,
             target=target,
@@ -63,7 +68,7 @@ class Observer:
             offset=max(0, (assignment.ordinal_start or 0) - first_ordinal(self.template)),
             step=confirmed_step(report, self.record.generation),
             healthy=not pods.missing
-            if kind in ROLLING_KINDS
+            if self.strategy.replaces_pods
             else is_ready(self.info.ref, assignment, report, self.info.rule),
             lost=not member.reachable,
             suspect=not member.ready,
@@ -76,8 +81,23 @@ class Observer:
         )
         if target.partition and copy.partition(target) >= max(1, pods.wanted):
             # All its ordinals are below the partition.
-            return replace(copy, target=replace(entry.runs, partition=target.partition))
+            return replace(copy, target=structs.replace(entry.runs, partition=target.partition))
         return copy
+
+    def evacuated(self) -> dict[str, str]:
+        """Return the stage of each cluster that the policy selects, but that lost its copy by failover or a taint."""
+        record, policy = self.record, self.info.policy
+        moved = {displaced.cluster for displaced in record.displaced}
+        moved |= {eviction.cluster for eviction in record.evicting if eviction.reason in FAILOVER_REASONS}
+        moved |= {tombstone.cluster for tombstone in record.tombstones if tombstone.why == EVICTED}
+        running = {assignment.cluster for assignment in record.clusters if assignment.replicas != 0}
+        return {
+            name: self.stages.stage_of(member).name
+            for name, member in (self.members.items() if self.stages else ())
+            if name not in running and member.phase != LEAVING
+            if name in moved or first_untolerated(policy.tolerations, member.taints, ["NoExecute"])
+            if any(group.matches(member) for group in policy.affinities)
+        }
 
     def report(self, cluster: str) -> Report:
         report = self.info.reports.get(cluster, NO_REPORT)
@@ -98,12 +118,12 @@ def confirmed_step(report: Report, generation: int | None) -> int | None:
     return report.step
 
 
-def _pods(kind: tuple[str, str], assignment: Assignment, report: Report, replicas: int | None) -> Pods:
+def _pods(strategy: Strategy, assignment: Assignment, report: Report, replicas: int | None) -> Pods:
     status = report.status or {}
     mid_update = _reason(report) not in ("", DONE) or status.get("currentRevision") != status.get("updateRevision")
     if replicas is None and mid_update and (decided := assignment.scaled or assignment.initial):
         replicas = decided  # during an update, the number of Pods differs from the autoscaler's decision
-    return pods_of(kind, report.status, replicas)
+    return strategy.pods(report.status, replicas)
 
 
 def _reason(report: Report) -> str:

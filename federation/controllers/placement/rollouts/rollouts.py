@@ -18,9 +18,10 @@ from federation.controllers.placement.fleet import Fleet
 from federation.controllers.placement.policy_index import PolicyIndex
 from federation.controllers.placement.rollouts.configuration import (
     Configuration,
-    approved_stages,
     cause_of,
     outdated_clusters,
+    staged_with,
+    versions_of,
 )
 from federation.controllers.placement.rollouts.disruption_budgets import DisruptionBudgets, is_duplicated
 from federation.controllers.placement.rollouts.observation import Observer
@@ -33,7 +34,10 @@ from federation.placement.record import Record
 from federation.placement.rollout.disruptions import DISRUPTION_BUDGET
 from federation.placement.rollout.job_limits import failure_limits
 from federation.placement.rollout.revisions import ROLLING_KINDS, SNAPSHOT_KINDS, with_content
-from federation.placement.rollout.state import AWAITING_APPROVAL, PROGRESSING, SOAKING, UPDATED, Rollout
+from federation.placement.rollout.inputs import Relations
+from federation.placement.rollout.phases import Phase, State
+from federation.placement.rollout.state import Rollout
+from federation.placement.rollout.strategies import strategy_of
 from federation.placement.workloads import AUTOSCALER, DIVIDED_KINDS, JOB, QUOTA, is_finished
 
 TIMER_SECONDS, APPROVAL_SECONDS, RECHECK_SECONDS = 1.0, 3.0, 10.0
@@ -74,7 +78,7 @@ class Rollouts:
     async def prune(self, ref: Ref, before: Record | None, after: Record | None) -> None:
         """Delete the snapshots that a ConfigMap's or Secret's Placement no longer needs."""
         old, new = (
-            record.rollout.revisions.keys() if record and record.rollout else set[str]() for record in (before, after)
+            record.rollout.contents.keys() if record and record.rollout else set[str]() for record in (before, after)
         )
         if (ref.group, ref.kind) in SNAPSHOT_KINDS and old != new:
             await self.snapshots.prune(ref, old, new)
@@ -103,40 +107,57 @@ class Rollouts:
             policy = self.configuration.staging_policy(info.ref) or policy
         if policy.fault and old is not None and old.stages:
             return old, RECHECK_SECONDS  # its stages are unknown, so no cluster may advance
-        if kind in NEVER_STAGED or not (policy.rollout or kind in ROLLING_KINDS):
+        unfinished = old is not None and bool(old.stage)  # removing the stages does not release its revision
+        if kind in NEVER_STAGED or not (policy.rollout or kind in ROLLING_KINDS or unfinished):
             return None, None
-        return self._advance(info, template, record, policy)
+        rollout, again = self._advance(info, template, record, policy)
+        return (rollout, again) if rollout.stages or kind in ROLLING_KINDS else (None, None)
 
     def _advance(
         self, info: TemplateInfo, template: Object, record: Record, policy: PropagationPolicy
     ) -> tuple[Rollout, float | None]:
         overrides = self.index.overrides_for(template) if record.overrides_hash else ()
         unconfirmed, _ = self.fleet.unconfirmed(assignment.cluster for assignment in record.clusters)
-        update = Update(Observer(info, template, record, self.fleet.members, overrides, policy.rollout, unconfirmed))
-        approved = frozenset[str]()
-        if (info.ref.group, info.ref.kind) in SNAPSHOT_KINDS:
-            users = self.configuration.users_of(info.ref)
-            cause, approved = cause_of(update.own_cause, users), approved_stages(users, policy.key)
-            restarts = update.old is not None and update.old.cause != cause
-            update.copies = [
-                self.configuration.gated_by_users(copy, users, policy.key, restarts=restarts) for copy in update.copies
-            ]
+        strategy, members = strategy_of(template), self.fleet.members
+        update = Update(Observer(info, template, strategy, record, members, overrides, policy.rollout, unconfirmed))
+        if strategy.is_configuration:
+            relations = self._follow_users(info.ref, update, policy)
         else:
-            used = self.configuration.used_by(template)
-            cause, outdated = cause_of(update.own_cause, used), outdated_clusters(used)
-            update.copies = [
-                replace(copy, blocked_by=copy.blocked_by or outdated.get(copy.cluster, "")) for copy in update.copies
-            ]
-        rollout = update.advanced(self.now(), cause, approved)
-        if rollout.phase == AWAITING_APPROVAL:
+            relations = self._follow_configuration(template, update, policy)
+        rollout = update.advanced(self.now(), relations, policy.key, policy_lost=self._is_policy_lost(update.old))
+        if rollout.phase == Phase.AWAITING_APPROVAL:
             return rollout, APPROVAL_SECONDS
-        if rollout.phase in (PROGRESSING, SOAKING) and (
+        if rollout.phase in (Phase.PROGRESSING, Phase.SOAKING) and (
             rollout.stage or any(copy.blocked_by for copy in update.copies)
         ):
             return rollout, TIMER_SECONDS
         assigned = {assignment.cluster for assignment in record.clusters}
-        outdated_copies = any(entry.state != UPDATED for entry in rollout.clusters if entry.cluster in assigned)
+        outdated_copies = any(entry.state != State.UPDATED for entry in rollout.clusters if entry.cluster in assigned)
         return rollout, RECHECK_SECONDS if outdated_copies or update.holds_ordinals else None
+
+    def _follow_users(self, ref: Ref, update: Update, policy: PropagationPolicy) -> Relations:
+        users = self.configuration.users_of(ref)
+        cause = cause_of(update.own_cause, users)
+        restarts = update.old is not None and update.old.cause != cause
+        update.copies = [
+            self.configuration.gated_by_users(copy, users, policy.key, restarts=restarts) for copy in update.copies
+        ]
+        return self.configuration.relations_to_users(cause, users, policy.key, restarts=restarts)
+
+    def _follow_configuration(self, template: Object, update: Update, policy: PropagationPolicy) -> Relations:
+        used = self.configuration.used_by(template)
+        outdated = outdated_clusters(staged_with(used, policy))
+        update.copies = [
+            replace(copy, blocked_by=copy.blocked_by or outdated.get(copy.cluster, "")) for copy in update.copies
+        ]
+        return Relations(cause=cause_of(update.own_cause, used), versions=versions_of(used))
+
+    def _is_policy_lost(self, old: Rollout | None) -> bool:
+        """Return whether stages that no longer apply went away other than by an edit that removed them."""
+        if old is None or not old.policy:
+            return False
+        policy = self.index.get(old.policy)
+        return policy is None or bool(policy.rollout)
 
 
 def _job_limits(info: TemplateInfo, record: Record, old: Rollout | None) -> Rollout | None:
@@ -162,7 +183,7 @@ def follows_reports(placement: Object) -> bool:
         idle = any(not entry.get("replicas") for entry in spec.get("clusters") or ())
         return idle or any(status.get("failed") or is_finished({"status": status}) for status in statuses)
     entries = (spec.get("rollout") or {}).get("clusters") or ()
-    return any(entry.get("state") != UPDATED or "settings" in entry for entry in entries)
+    return any(entry.get("state") != State.UPDATED or "settings" in entry for entry in entries)
 
 
 def held_templates(template: Object, record: Record | None) -> Iterable[Object]:
@@ -170,5 +191,5 @@ def held_templates(template: Object, record: Record | None) -> Iterable[Object]:
     rollout = record.rollout if record is not None else None
     if rollout is None or (ref_of(template).group, template["kind"]) in SNAPSHOT_KINDS:
         return ()
-    held = (text for name, text in rollout.revisions.items() if name != rollout.target)
+    held = (text for name, text in rollout.contents.items() if name != rollout.target)
     return [with_content(template, orjson.loads(text)) for text in held]

@@ -5,30 +5,23 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 import orjson
+from msgspec import structs
 
 from cluster.machinery.objects import Object
 from federation.controllers.placement.ordinal_moves import has_ordinal_ranges
 from federation.controllers.placement.rollouts.disruption_budgets import is_duplicated
 from federation.controllers.placement.rollouts.observation import Observer, first_ordinal
 from federation.placement.plans import Assignment
-from federation.placement.rollout.budgets import RECREATE, Workload, settings_for, strategy_of, workload_of
-from federation.placement.rollout.copies import Copy, pods_of
+from federation.placement.rollout.budgets import Workload
+from federation.placement.rollout.copies import Copy
+from federation.placement.rollout.inputs import Relations, RolloutInputs
 from federation.placement.rollout.ordinal_order import ordered_ranges
-from federation.placement.rollout.progress import APPROVE, PAUSE, RETRY, RolloutInputs, advance
-from federation.placement.rollout.revisions import (
-    DEPLOYMENT,
-    ROLLING_KINDS,
-    SNAPSHOT_KINDS,
-    content_of,
-    digest_of,
-    revision_name,
-    text_of,
-)
-from federation.placement.rollout.state import STOPPING, ClusterRollout, Rollout
-from federation.placement.workloads import STATEFUL_SET, group_kind, replicas_of
-
-MIN_CONFIGURATION_SOAK = 5
-"""Seconds that a stage of a ConfigMap or Secret soaks at least, so that a workload applied with it can catch up."""
+from federation.placement.rollout.phases import Phase, State
+from federation.placement.rollout.progress import advance
+from federation.placement.rollout.requests import requests_of
+from federation.placement.rollout.revisions import content_of, digest_of, revision_name, text_of
+from federation.placement.rollout.state import ClusterRollout, Rollout, Version
+from federation.placement.workloads import replicas_of
 
 
 class Update:
@@ -36,52 +29,57 @@ class Update:
 
     def __init__(self, observer: Observer) -> None:
         self._observer, self._template, record = observer, observer.template, observer.record
-        self._kind = group_kind(self._template)
-        self._before = observer.info.before
-        self._annotations = self._template["metadata"].get("annotations") or {}
+        self._strategy, self._before = observer.strategy, observer.info.before
+        self._requests = requests_of(self._template)
         content = content_of(self._template, record.paths)
         target = revision_name(record.uid, content)
         self.old = self._before.rollout if self._before is not None else None
-        rollout = self.old or Rollout(stable=target)
-        text = "" if self._kind in SNAPSHOT_KINDS else rollout.revisions.get(target) or text_of(content)
-        rollout = replace(rollout, target=target, revisions={**rollout.revisions, target: text})
+        rollout = self.old or Rollout(stable=target, number=self._requests.approved_number)
+        text = "" if self._strategy.is_configuration else rollout.contents.get(target) or text_of(content)
+        rollout = structs.replace(rollout, target=target).with_contents({**rollout.contents, target: text})
         self._ranges = self._ordinals(rollout)
         assigned = [self._as_ordered(assignment) for assignment in record.clusters]
         entries = self._entries(rollout, assigned)
-        self._rollout = replace(rollout, clusters=tuple(entries.values()))
+        self._rollout = structs.replace(rollout, clusters=tuple(entries.values()))
         self.copies = [
             observer.copy(assignment, entries[assignment.cluster], target, content)
             for assignment in assigned
             if assignment.cluster in entries
         ]
-        partition = (strategy_of(self._template).get("rollingUpdate") or {}) if self._kind == STATEFUL_SET else {}
-        overrides = record.overrides_hash if self._kind in ROLLING_KINDS else ""
-        self.own_cause = digest_of(target, overrides, partition.get("partition") or 0, self._annotations.get(RETRY))
+        self._overrides = record.overrides_hash if self._strategy.replaces_pods else ""
+        self.own_cause = digest_of(target, self._overrides, self._strategy.partition, self._requests.retry)
 
     @property
     def holds_ordinals(self) -> bool:
         """Whether a cluster waits to scale until other ordinals are ready or gone."""
         return bool(self._ranges)
 
-    def advanced(self, now: dt.datetime, cause: str, approved_stages: frozenset[str]) -> Rollout:
-        paused = self._kind == DEPLOYMENT and bool(self._template["spec"].get("paused"))
+    def advanced(self, now: dt.datetime, relations: Relations, policy: str, *, policy_lost: bool) -> Rollout:
+        """Return the next state. See RolloutInputs for the arguments."""
+        rollout = self._rollout
         inputs = RolloutInputs(
             now=now,
             workload=self._workload(),
             copies=self.copies,
-            cause=cause,
+            relations=relations,
+            requests=replace(self._requests, paused=self._requests.paused or self._strategy.paused),
             stages=self._observer.stages,
-            paused=paused or self._annotations.get(PAUSE) == "true",
-            approval=self._annotations.get(APPROVE) or "",
-            approved_stages=approved_stages,
-            min_soak_seconds=MIN_CONFIGURATION_SOAK if self._kind in SNAPSHOT_KINDS else 0,
+            policy=policy,
+            policy_lost=policy_lost,
+            evacuated=self._observer.evacuated(),
+            attempt=digest_of(rollout.target, self._requests.retry),
+            release=digest_of(rollout.target, self._overrides),
+            min_soak_seconds=self._strategy.min_soak_seconds,
         )
-        rollout = advance(self._rollout if self.old else replace(self._rollout, cause=cause), inputs)
-        rollout = replace(rollout, inherited=self._inherited())
+        if inputs.stages and not rollout.proven and rollout.stable != rollout.target:
+            rollout = structs.replace(rollout, proven=(digest_of(rollout.stable, self._overrides),))
+        rollout = advance(rollout if self.old else structs.replace(rollout, cause=relations.cause), inputs)
+        rollout = structs.replace(rollout, inherited=self._inherited())
         copies = {copy.cluster: copy for copy in self.copies}
         entries = tuple(self._with_settings(rollout, entry, copies.get(entry.cluster)) for entry in rollout.clusters)
         used = {rollout.target, rollout.stable, *(v.revision for entry in entries for v in (entry.runs, entry.good))}
-        return replace(rollout, clusters=entries, revisions={k: v for k, v in rollout.revisions.items() if k in used})
+        revisions = tuple(revision for revision in rollout.revisions if revision.name in used)
+        return structs.replace(rollout, clusters=entries, revisions=revisions)
 
     def _entries(self, rollout: Rollout, assigned: Sequence[Assignment]) -> dict[str, ClusterRollout]:
         """Return the entries of the clusters with a copy. A new cluster starts at the last good revision."""
@@ -90,50 +88,66 @@ class Update:
             eviction.cluster for eviction in record.evicting
         }
         entries = {kept.cluster: kept for kept in rollout.clusters if kept.cluster in holders}
-        recreated = strategy_of(self._template).get("type") == RECREATE if self._kind == DEPLOYMENT else False
-        begun = recreated and any(existing.runs.revision == rollout.target for existing in entries.values())
+        begun = self._strategy.recreates and not rollout.stage
+        begun = begun and any(existing.revision == rollout.target for existing in entries.values())
         for added in assigned:
             if added.cluster not in entries:
-                good, runs = (
-                    self._observer.version(added, name, orjson.loads(rollout.revisions[name] or "{}"))
-                    for name in (rollout.stable, rollout.target if begun else rollout.stable)
-                )
+                good = self._last_good(rollout, added)
+                runs = self._version(rollout, added, rollout.target) if begun else good
                 if good is not None and runs is not None:
-                    entries[added.cluster] = ClusterRollout(added.cluster, runs[0], good[0])
-        if self._kind == STATEFUL_SET:  # raising the partition replaces no Pod and so needs no turn
-            partition = (strategy_of(self._template).get("rollingUpdate") or {}).get("partition") or 0
-            for name, entry in entries.items():
-                entries[name] = replace(entry, runs=replace(entry.runs, partition=max(partition, entry.runs.partition)))
+                    entries[added.cluster] = ClusterRollout(added.cluster).with_versions(runs=runs, good=good)
+        for name, entry in entries.items():
+            if entry.partition < self._strategy.partition:  # raising it replaces no Pod and so needs no turn
+                entries[name] = entry.with_versions(runs=structs.replace(entry.runs, partition=self._strategy.partition))
         return entries
+
+    def _version(self, rollout: Rollout, assignment: Assignment, revision: str) -> Version | None:
+        rendered = self._observer.version(assignment, revision, orjson.loads(rollout.contents[revision] or "{}"))
+        return rendered[0] if rendered is not None else None
+
+    def _last_good(self, rollout: Rollout, added: Assignment) -> Version | None:
+        """
+        Return the version that a new cluster starts at.
+
+        The overrides may have changed since the last complete rollout. It then gets the earlier ones of a cluster that
+        is due to get the same as it.
+        """
+        version = self._version(rollout, added, rollout.stable)
+        peers = (entry for entry in rollout.clusters if entry.cluster in self._observer.members)
+        for peer in peers if version is not None and rollout.phase != Phase.COMPLETE else ():
+            same = self._version(rollout, replace(added, cluster=peer.cluster), rollout.stable) == version
+            if same and peer.good.revision == rollout.stable:
+                return structs.replace(peer.good, partition=self._strategy.partition)
+        return version
 
     def _workload(self) -> Workload:
         record = self._observer.record
         counted = bool(record.clusters) and all(assignment.replicas is not None for assignment in record.clusters)
-        if self._kind not in ROLLING_KINDS or not counted or is_duplicated(self._template, record):
-            return workload_of(self._template, sum(copy.pods.wanted for copy in self.copies if not copy.lost))
+        if not self._strategy.replaces_pods or not counted or is_duplicated(self._template, record):
+            return self._strategy.workload(sum(copy.pods.wanted for copy in self.copies if not copy.lost))
         total = max(replicas_of(self._template), sum(assignment.replicas or 0 for assignment in record.clusters))
         unassigned = max(0, total - sum(self._as_ordered(assignment).running or 0 for assignment in record.clusters))
-        return workload_of(self._template, total, divided=True, unassigned=unassigned)
+        return self._strategy.workload(total, divided=True, unassigned=unassigned)
 
     def _inherited(self) -> int | None:
         """An earlier release gave each cluster the whole partition. Translating it now would restart Pods."""
         generation = self._observer.record.generation
-        if self._kind != STATEFUL_SET or self._before is None or not self._before.clusters:
+        if not self._strategy.has_ordinals or self._before is None or not self._before.clusters:
             return None
         inherited = self._before.generation if self.old is None else self.old.inherited
         return generation if inherited == generation else None
 
     def _with_settings(self, rollout: Rollout, entry: ClusterRollout, copy: Copy | None) -> ClusterRollout:
         if copy is None:  # the copy is being evicted, and nothing is written to it
-            return entry if rollout.stage else replace(entry, traffic=None)
+            return entry if rollout.stage else structs.replace(entry, traffic=None)
         settings: Object = {}
-        if self._kind in ROLLING_KINDS and (rollout.inherited is None or entry.grant is not None):
-            settings = settings_for(self._template, copy, entry)
-        if entry.state == STOPPING:
+        if rollout.inherited is None or entry.grant is not None:
+            settings = self._strategy.settings(copy, entry)
+        if entry.state == State.STOPPING:
             settings["replicas"] = 0
         if (held := self._ranges.get(entry.cluster)) is not None:
             settings |= {"replicas": len(held), "ordinals": {"start": held.start} if held.start else None}
-        return replace(entry, settings=text_of(settings) if settings else "")
+        return structs.replace(entry, settings=text_of(settings) if settings else "")
 
     def _as_ordered(self, assignment: Assignment) -> Assignment:
         held = self._ranges.get(assignment.cluster)
@@ -142,7 +156,7 @@ class Update:
     def _ordinals(self, rollout: Rollout) -> Mapping[str, range]:
         """Return the ordinals of the clusters that may not scale to their assignment yet."""
         observer, record = self._observer, self._observer.record
-        if self._kind != STATEFUL_SET or self._template["spec"].get("podManagementPolicy") == "Parallel":
+        if not self._strategy.scales_in_order:
             return {}
         if not has_ordinal_ranges(record.clusters) or (record.overwrite and self._before is None):
             return {}  # an overwritten copy may have Pods already
@@ -163,7 +177,7 @@ class Update:
             assignment.cluster: _range(assignment.ordinal_start, assignment.replicas) for assignment in record.clusters
         }
         pods = {
-            name: pods_of(self._kind, observer.report(name).status, None)
+            name: self._strategy.pods(observer.report(name).status, None)
             for name in assigned
             if observer.members[name].reachable and name not in record.suspended_in
         }
