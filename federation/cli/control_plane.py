@@ -327,6 +327,9 @@ def format_status(report: dict[str, Any], now: dt.datetime) -> Iterator[str]:
         f"{placed['pending']} pending, "
         f"{placed['conflict']} in conflict, {placed['failed']} failed, {placed['deleting']} deleting"
     )
+    for hold in report.get("rollouts") or ():
+        name = f"{hold['namespace']}/{hold['name']}".lstrip("/")
+        yield f"  {hold['kind']} {name}: {hold['phase']}: {hold['message']}"
     dns = report["dns"]
     yield (
         f"DNS: {pluralize(dns['records'], 'record')} of {pluralize(dns['recordSets'], 'Service')}; "

@@ -28,6 +28,7 @@ from federation.host.processes import Processes
 from federation.host.services import APISERVER, SERVICES, expected, prepare, processes, url
 from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.membership.taints import as_text
+from federation.placement.status.holds import holds_of
 
 START_SECONDS = 45.0
 SETTLE_SECONDS = 1.5
@@ -200,6 +201,7 @@ async def status(home: Home) -> dict[str, Any]:
     report["placements"] = {"total": len(placements) + len(wide)} | {
         name.lower(): counted[name] for name in ("Applied", "Pending", "Conflict", "Failed", "Deleting")
     }
+    report["rollouts"] = [hold for placement in (*placements, *wide) for hold in holds_of(placement)]
     report["dns"] = _dns(records)
     return report
 

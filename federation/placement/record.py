@@ -19,6 +19,8 @@ BACKGROUND, FOREGROUND, ORPHAN = "Background", "Foreground", "Orphan"
 """Deletion propagation of a tombstone. With Orphan, the copy stays in the member as an unmanaged object."""
 DELETED, MISSING, NOT_SELECTED, EVICTED = "Deleted", "Missing", "NotSelected", "Evicted"
 """Tombstone reasons. Missing and NotSelected are not observed user requests and count for the deletion guard."""
+IN_USE = "InUse"
+"""The eviction reason of a deleted object that an earlier revision of a workload needs."""
 NOT_READY = "it is not ready"
 """Prefix of the reason that select.py gives for a member that is not ready."""
 _MAX_REASON = 1024
@@ -51,6 +53,25 @@ class Evicting(Stored, frozen=True):
     completions: int | None = None
     """For a Job: the completions of this copy."""
     ordinal_start: int | None = None
+    used_by: str = ""
+    """For a deleted object: the workload that still needs it."""
+
+
+class PlannedRange(Stored, frozen=True):
+    """The ordinals that a cluster has at the end of a move."""
+
+    cluster: str
+    replicas: int
+    start: int = msgspec.field(name="ordinalStart")
+
+
+class Move(Stored, frozen=True):
+    """An unfinished move of StatefulSet Pods."""
+
+    clusters: tuple[PlannedRange, ...]
+    ordinal: int | None = None
+    """The Pod that moves now."""
+    message: str = ""
 
 
 class LeftVolumes(Stored, frozen=True):
@@ -111,6 +132,7 @@ class Record:
     kept_replicas: KeptReplicas | None = None
     left_volumes: tuple[LeftVolumes, ...] = ()
     rollout: Rollout | None = None
+    move: Move | None = None
 
     @property
     def empty(self) -> bool:
@@ -156,6 +178,7 @@ def record_of(placement: Object) -> Record:
         rebalanced=spec.get("rebalanced") or "",
         paths=paths_of(spec),
         rollout=rollout_of(spec.get("rollout")),
+        move=msgspec.convert(spec.get("move"), Move) if spec.get("move") else None,
         kept_replicas=msgspec.convert(kept, KeptReplicas) if kept else None,
         left_volumes=msgspec.convert(spec.get("leftVolumes") or (), tuple[LeftVolumes, ...]),
     )
@@ -239,6 +262,7 @@ def spec_of(ref: Ref, record: Record) -> Object:
         "rebalanced": record.rebalanced,
         "keptReplicas": record.kept_replicas.as_json() if record.kept_replicas is not None else None,
         "leftVolumes": [volumes.as_json() for volumes in record.left_volumes],
+        "move": record.move.as_json() if record.move is not None else None,
         "rollout": stored_form(record.rollout) if record.rollout is not None else None,
         "rule": {
             name: value

@@ -217,7 +217,26 @@ spec:
                     ordinalStart: {type: integer, minimum: 0}
                     since: {type: string, maxLength: 253, format: date-time}
                     reason: {type: string, maxLength: 253}
+                    usedBy: {type: string, maxLength: 512, description: The workload that still needs a deleted object.}
                 description: Copies that are kept until their replacement is ready.
+              move:
+                type: object
+                description: An unfinished move of StatefulSet Pods.
+                required: [clusters]
+                properties:
+                  ordinal: {type: integer, minimum: 0, description: The Pod that moves now.}
+                  message: {type: string, maxLength: 4096}
+                  clusters:
+                    type: array
+                    maxItems: 5000
+                    description: The ordinals that each cluster has at the end of the move.
+                    items:
+                      type: object
+                      required: [cluster, replicas, ordinalStart]
+                      properties:
+                        cluster: {type: string, maxLength: 253}
+                        replicas: {type: integer, minimum: 0}
+                        ordinalStart: {type: integer, minimum: 0}
               tombstones:
                 type: array
                 maxItems: 5000

@@ -1,11 +1,12 @@
-"""Admission plugin that warns when the federation accepts an object that will not reach the members."""
+"""Admission plugin that warns when the federation accepts a change that will not reach the members, or not yet."""
 
 from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin
-from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest
+from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest
 from cluster.machinery.objects import Object
 from federation.api.kinds import CLUSTER_VERSION, GROUP, SYSTEM_NAMESPACE
 from federation.api.refs import group_of
+from federation.apiserver.admission.rollout_warnings import rollout_warnings
 from federation.placement.not_propagated import LOCAL, is_propagated, is_propagated_kind
 
 _FOR_THE_FEDERATION = frozenset({GROUP, group_of(CLUSTER_VERSION), "coordination.k8s.io", "certificates.k8s.io"})
@@ -15,9 +16,13 @@ _OWN_SECRETS = frozenset({"bootstrap.kubernetes.io/token", "helm.sh/release.v1"}
 
 class PropagationWarnings(Plugin):
     name = "PropagationWarnings"
-    operations = frozenset({CREATE, UPDATE})
+    operations = frozenset({CREATE, DELETE, UPDATE})
 
     async def validate(self, request: AdmissionRequest) -> None:
+        if not request.subresource:
+            request.warnings.extend(rollout_warnings(request, self.reader))
+        if request.operation == DELETE:
+            return
         if request.subresource or request.obj is None or request.resource.group in _FOR_THE_FEDERATION:
             return
         if request.resource.qualified == "pods":

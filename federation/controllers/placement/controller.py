@@ -39,6 +39,7 @@ from federation.controllers.placement.reservations import Reservations
 from federation.controllers.placement.roles.finder import RoleFinder
 from federation.controllers.placement.rollouts.configuration import Configuration
 from federation.controllers.placement.rollouts.disruption_budgets import DisruptionBudgets
+from federation.controllers.placement.rollouts.held_dependencies import HeldDependencies
 from federation.controllers.placement.rollouts.rollouts import Rollouts, follows_reports, held_templates
 from federation.controllers.placement.rollouts.snapshots import Snapshots
 from federation.controllers.placement.store import STALE_REPORT_SECONDS, PlacementStore
@@ -130,7 +131,8 @@ class PlacementController:
             snapshots=Snapshots(client, sources.templates),
             now=now,
         )
-        self.tombstones = Tombstones(client, sources.templates, self.store, self.fleet, now)
+        held = HeldDependencies(client, sources.templates, self.store, self.dependencies)
+        self.tombstones = Tombstones(client, sources.templates, self.store, self.fleet, held, now)
         self.triggers = Triggers(
             sources.templates,
             self.store,

@@ -18,6 +18,7 @@ from federation.controllers.placement.ordinal_moves import (
     left_volumes,
     without_running_ordinals,
 )
+from federation.controllers.placement.paced_moves import paced
 from federation.controllers.placement.replica_ownership import autoscaled_replicas
 from federation.controllers.placement.reports import GONE, Report, are_ready, is_complete
 from federation.controllers.placement.surge import with_replacement_replicas, with_surge
@@ -32,6 +33,7 @@ from federation.placement.record import (
     NOT_SELECTED,
     ORPHAN,
     Evicting,
+    Move,
     Record,
     Tombstone,
     labels_hash,
@@ -98,18 +100,21 @@ def decide(
         )
         waiting = {eviction.cluster: eviction.replicas or 0 for eviction in old.evicting}
         assigned = with_replacement_replicas(ref, old.clusters, waiting, assigned, inputs.reports)
-    wanted, blocking = assigned, frozenset[str]()
+    wanted, blocking, move = assigned, frozenset[str](), None
+    orphaned = _orphaned_clusters(old, template, plan, inputs)
     volumes = old.left_volumes if old.uid == uid else ()
     if group_kind(template) == JOB:
         assigned, blocking = _job_transition(old, assigned, inputs)
         if old.uid == uid and not plan.unplaced and not blocking:
             assigned = _with_current_parallelism(template, old, assigned, policy, inputs)
     elif group_kind(template) == STATEFUL_SET and old.uid == uid and has_ordinal_ranges(assigned):
+        stops_first = not plan.unplaced and policy.failover.purge != NEVER
+        if not orphaned and (old.move is not None or not plan.unplaced):
+            assigned, move = _paced_move(old, assigned, plan, policy, inputs)
         volumes = left_volumes(old, assigned, template, inputs.members, format_time(inputs.now))
-        if not plan.unplaced and policy.failover.purge != NEVER:
+        if stops_first or move is not None:
             assigned, blocking = _stateful_set_transition(old, assigned, inputs)
-    late = group_kind(template) == STATEFUL_SET and assigned != wanted
-    orphaned = _orphaned_clusters(old, template, plan, inputs)
+    late = group_kind(template) == STATEFUL_SET and (assigned != wanted or move is not None)
     evicting, dropped, again = _departures(ref, template, old, plan, assigned, policy, inputs, orphaned, blocking)
     tombstones = [
         Tombstone(cluster, uid, why, format_time(inputs.now), ORPHAN if cluster in orphaned else BACKGROUND)
@@ -144,6 +149,7 @@ def decide(
         paths=inputs.rule.paths,
         kept_replicas=old.kept_replicas if _is_kept(old, template) else None,
         left_volumes=volumes,
+        move=move,
     )
     return Decision(record, min(again or RECHECK_SECONDS, RECHECK_SECONDS) if late else again)
 
@@ -180,6 +186,20 @@ def _with_current_parallelism(
     return with_parallelism(template, assigned, finished, changed=changed)
 
 
+def _paced_move(
+    old: Record, assigned: tuple[Assignment, ...], plan: Plan, policy: PropagationPolicy, inputs: TransitionInput
+) -> tuple[tuple[Assignment, ...], Move | None]:
+    """Return the current step of a StatefulSet's move. A failover does not wait, and a taint only if it may."""
+    hurried = (
+        {select.LOST, select.UNREADY} if policy.failover.purge not in (DIRECTLY, NEVER) else select.FAILOVER_REASONS
+    )
+    failed = {eviction.cluster for eviction in plan.evictions if eviction.reason in hurried} | {*inputs.unreachable}
+    failed |= {previous.cluster for previous in old.clusters if previous.cluster not in inputs.members}
+    if policy.failover.purge == NEVER and any(eviction.cluster in failed for eviction in plan.evictions):
+        return assigned, None  # the evicted copy keeps running
+    return paced(old, assigned, inputs.reports, failed=failed, doubted=inputs.unconfirmed)
+
+
 def _stateful_set_transition(
     old: Record, assigned: tuple[Assignment, ...], inputs: TransitionInput
 ) -> tuple[tuple[Assignment, ...], frozenset[str]]:
@@ -212,6 +232,7 @@ def tombstone_all(record: Record, why: str, now: dt.datetime, propagation: str =
         fault="",
         suspended=False,
         rollout=None,
+        move=None,
     )
 
 

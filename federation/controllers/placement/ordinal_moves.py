@@ -36,15 +36,15 @@ def without_running_ordinals(
     Return the current assignments, excluding ordinals that another cluster may still run according to its Pod count.
 
     Args:
-        going: clusters whose copies are being deleted.
+        leaving: clusters whose copies are being deleted.
         unreachable: clusters that cannot be contacted and are not waited for.
     """
     evicting = [
         Assignment(eviction.cluster, eviction.replicas, ordinal_start=eviction.ordinal_start)
         for eviction in before.evicting
     ]
-    previous, wanted = _ranges([*before.clusters, *evicting]), _ranges(assigned)
-    kept = {name: _common(ordinals, wanted.get(name, range(0))) for name, ordinals in previous.items()}
+    previous, wanted = ordinal_ranges([*before.clusters, *evicting]), ordinal_ranges(assigned)
+    kept = {name: common_ordinals(ordinals, wanted.get(name, range(0))) for name, ordinals in previous.items()}
     ending = {name for name, ordinals in previous.items() if max(len(ordinals), _pods(reports, name)) > len(kept[name])}
     if not (ending | set(leaving)) - set(unreachable):
         return assigned
@@ -62,10 +62,10 @@ def left_volumes(
     spec = template.get("spec") or {}
     if not spec.get("volumeClaimTemplates"):
         return ()
-    wanted, first = _ranges(planned), (spec.get("ordinals") or {}).get("start") or 0
+    wanted, first = ordinal_ranges(planned), (spec.get("ordinals") or {}).get("start") or 0
     all_ordinals = range(first, first + replicas_of(template))
     by_cluster = {left.cluster: left for left in before.left_volumes if left.cluster in members}
-    for name, previous in _ranges(before.clusters).items():
+    for name, previous in ordinal_ranges(before.clusters).items():
         current = wanted.get(name, range(0))
         moved = [ordinal for ordinal in previous if ordinal in all_ordinals and ordinal not in current]
         if not moved or name not in members:
@@ -81,7 +81,7 @@ def left_volumes(
     )
 
 
-def _ranges(assignments: Collection[Assignment]) -> dict[str, range]:
+def ordinal_ranges(assignments: Collection[Assignment]) -> dict[str, range]:
     return {
         assignment.cluster: range(assignment.ordinal_start, assignment.ordinal_start + (assignment.replicas or 0))
         for assignment in assignments
@@ -89,7 +89,7 @@ def _ranges(assignments: Collection[Assignment]) -> dict[str, range]:
     }
 
 
-def _common(first: range, other: range) -> range:
+def common_ordinals(first: range, other: range) -> range:
     start = max(first.start, other.start)
     return range(start, max(start, min(first.stop, other.stop)))
 

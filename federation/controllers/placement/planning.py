@@ -15,6 +15,7 @@ from federation.controllers.placement.decide import Decision, TransitionInput, d
 from federation.controllers.placement.dependencies import Dependencies
 from federation.controllers.placement.effective_policy import EffectivePolicies, rebalance_request
 from federation.controllers.placement.fleet import LEAVING, Fleet, with_kind
+from federation.controllers.placement.paced_moves import planned_clusters
 from federation.controllers.placement.policy_index import PolicyIndex
 from federation.controllers.placement.related_objects import DEFINITION, NAMESPACE, RelatedObjects
 from federation.controllers.placement.replica_ownership import (
@@ -104,7 +105,7 @@ class Planning:
         autoscaled = is_divided(template) and self.related.is_autoscaled(ref)
         if before is not None and before.uid != template["metadata"].get("uid") and group_kind(template) == JOB:
             before = None  # an earlier Job with the same name contributes nothing to this one
-        held = before.clusters if before is not None else ()
+        held = planned_clusters(before) if before is not None else ()
         if autoscaled:
             held = as_autoscaled(held, info.reports, self._autoscaler_decisions(ref))
         elif is_divided(template):

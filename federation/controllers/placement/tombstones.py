@@ -16,20 +16,32 @@ from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
-from cluster.machinery.timestamps import parse_time
+from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.owners import owners_of
 from federation.api.refs import Ref, outliving_key, placement_key, ref_of
 from federation.controllers.placement.decide import TransitionInput, merge_tombstones, pending_tombstones, tombstone_all
 from federation.controllers.placement.fleet import Fleet
+from federation.controllers.placement.rollouts.held_dependencies import HeldDependencies
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.templates import Templates
 from federation.placement.not_propagated import is_propagated
-from federation.placement.record import DELETED, FOREGROUND, MISSING, NOT_SELECTED, ORPHAN, Record, record_of
+from federation.placement.record import (
+    DELETED,
+    FOREGROUND,
+    IN_USE,
+    MISSING,
+    NOT_SELECTED,
+    ORPHAN,
+    Evicting,
+    Record,
+    record_of,
+)
 
 log = logging.getLogger(__name__)
 
 ORPHAN_FINALIZER, FOREGROUND_FINALIZER = "orphan", "foregroundDeletion"
 RECHECK_SECONDS = 1.0  # seconds between checks while the cache lags behind a live GET
+IN_USE_SECONDS = 10.0  # seconds between checks of whether a deleted object is still needed
 NAMESPACE_WAIT_SECONDS = 5.0
 """Seconds that a terminating namespace waits for reachable members before its tombstones are moved."""
 
@@ -51,9 +63,11 @@ class Tombstones:
         templates: Templates,
         store: PlacementStore,
         fleet: Fleet,
+        held: HeldDependencies,
         clock: Callable[[], dt.datetime],
     ) -> None:
         self._client, self._templates, self._store, self._fleet, self._clock = client, templates, store, fleet, clock
+        self._held = held
         self.observed_deletions: set[Ref] = set()
         """Templates whose deletion was observed, kept until their Placement records it."""
 
@@ -83,11 +97,22 @@ class Tombstones:
             if live is TemplateState.EXISTS:
                 return before, RECHECK_SECONDS
             why = NOT_SELECTED if live is TemplateState.NOT_PROPAGATED else self._deletion_reason(ref)
-            after = tombstone_all(before, why, self._clock())
+            after = await self._while_in_use(ref, before) or tombstone_all(before, why, self._clock())
         record = await self._store_or_delete(ref, stored, before, after)
         if record is not None and record.tombstones and self.is_namespace_terminating(ref):
             return await self._move(ref, stored, record)
-        return record, None
+        return record, IN_USE_SECONDS if after.evicting else None
+
+    async def _while_in_use(self, ref: Ref, before: Record) -> Record | None:
+        """Return the Placement with all copies left as they are, if an earlier revision of a workload needs them."""
+        user = None if self.is_namespace_terminating(ref) else await self._held.user_of(ref)
+        if user is None:
+            return None
+        since = {eviction.cluster: eviction.since for eviction in before.evicting}
+        holders = {*since, *(assignment.cluster for assignment in before.clusters)} & self._fleet.members.keys()
+        now, title = format_time(self._clock()), f"{user.kind} {user.name}"
+        kept = (Evicting(name, None, since.get(name, now), IN_USE, used_by=title) for name in sorted(holders))
+        return replace(before, clusters=(), evicting=tuple(kept), passed_over={}, rollout=None)
 
     def _deletion_reason(self, ref: Ref) -> str:
         return DELETED if ref in self.observed_deletions or self.is_namespace_terminating(ref) else MISSING
@@ -184,7 +209,8 @@ class Tombstones:
         if stored is None:
             return None
         before = record_of(stored)
-        after = tombstone_all(before, DELETED, self._clock(), propagation)
+        kept = await self._while_in_use(ref, before) if propagation != ORPHAN else None
+        after = kept or tombstone_all(before, DELETED, self._clock(), propagation)
         inputs = TransitionInput(now=self._clock(), members=self._fleet.members, reports=self._store.reports(stored))
         after = replace(after, tombstones=pending_tombstones(after, inputs))
         if after != before:

@@ -196,7 +196,8 @@ def _may_move(spec: Object, assigned: Object) -> bool:
 
 def _is_moving(spec: Object) -> bool:
     """Return whether a copy or replica is being kept until its replacement is ready."""
-    return bool(spec.get("evicting")) or any(entry.get("surge") for entry in spec.get("clusters") or ())
+    surges = any(entry.get("surge") for entry in spec.get("clusters") or ())
+    return surges or bool(spec.get("evicting") or spec.get("move"))
 
 
 def _has_nodes(member: Member) -> bool:

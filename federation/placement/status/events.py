@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from cluster.machinery.objects import Object
 from cluster.wording import pluralize
 from federation.placement.rollout.phases import FAILED_PHASES
+from federation.placement.status.holds import deletion_message, move_message
 from federation.placement.workloads import AUTOSCALER, group_kind
 
 NORMAL, WARNING = "Normal", "Warning"
@@ -79,7 +80,7 @@ def _placement_events(placement: Object) -> Iterator[EventEntry]:
     if passed:
         details = "; ".join(f"{entry['cluster']}: {entry.get('why')}" for entry in passed)
         yield EventEntry(NORMAL if clusters else WARNING, "PassedOver", f"Not placed everywhere{by}: {details}", at)
-    if not clusters and not spec.get("tombstones"):
+    if not clusters and not spec.get("tombstones") and not deletion_message(spec):
         yield EventEntry(WARNING, "NotPlaced", f"Not placed in any cluster{by}", at)
     if spec.get("suspended"):
         yield EventEntry(NORMAL, "Suspended", f"Propagation is suspended{by}", at)
@@ -95,7 +96,11 @@ def _failover_events(placement: Object) -> Iterator[EventEntry]:
             extra = pluralize(entry["surge"], "replica")
             message = f"{entry['name']}: keeps {extra} more until those in other clusters are ready"
             yield EventEntry(NORMAL, "Moving", message, at)
-    for entry in spec.get("evicting") or ():
+    if message := move_message(spec):
+        yield EventEntry(NORMAL, "Moving", message, at)
+    if held := deletion_message(spec):
+        yield EventEntry(WARNING, "DeletionHeld", held, at)
+    for entry in () if held else spec.get("evicting") or ():
         message = f"{entry['name']}: {entry.get('reason')}; its copy stays until its replacement is ready"
         yield EventEntry(WARNING, "Evicting", message, entry.get("since") or at)
     for entry in spec.get("tombstones") or ():

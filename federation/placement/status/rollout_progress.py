@@ -7,8 +7,8 @@ A cluster that is held back reports all its Pods as updated, because its copy ha
 from cluster.machinery.objects import Object
 from federation.placement.rollout.budgets import ROLLING
 from federation.placement.rollout.disruptions import DISRUPTION_BUDGET, desired_healthy
-from federation.placement.rollout.revisions import DEPLOYMENT, ROLLING_KINDS, history_name
 from federation.placement.rollout.phases import FAILED_PHASES, Phase, State
+from federation.placement.rollout.revisions import DEPLOYMENT, ROLLING_KINDS, history_name
 from federation.placement.rollout.strategies import strategy_of
 from federation.placement.status.conditions import number
 from federation.placement.workloads import STATEFUL_SET, group_kind

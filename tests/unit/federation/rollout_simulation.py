@@ -7,7 +7,9 @@ Time is virtual. A member acts once per second on the copy that a member sync wo
 
 import asyncio
 import datetime as dt
+import logging.handlers
 import random
+import sys
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -15,7 +17,7 @@ from typing import Any
 from cluster.api import resources
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.patches import merge_patch
-from federation.api.refs import Ref, placement_key, ref_of, ref_of_template
+from federation.api.refs import Ref, placement_key, ref_of_template
 from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
 from federation.controllers.assignments import APPLIED, GONE, cluster_assignment
 from federation.controllers.member_sync.rendering import render_for_member
@@ -32,6 +34,10 @@ from tests.federations.simulated.api import SimulatedApi, SimulatedTemplates, so
 
 NAMES = ("east", "north", "west")
 START, STARTUP = dt.datetime(2026, 1, 2, tzinfo=dt.UTC), 3
+SET = "StatefulSet"
+ONE_AT_A_TIME = {"rollingUpdate": {"maxUnavailable": 1, "maxSurge": 0}}
+CANARY = {"name": "canary", "clusters": {"clusterNames": ["west"]}}
+APPROVED = {"name": "production", "approval": "Manual"}
 KINDS = {
     one.kind: one
     for one in (
@@ -69,6 +75,7 @@ class Pod:
     """The value of the member's ConfigMap when the Pod started."""
     age: int = 0
     ordinal: int = 0
+    kind: str = "Deployment"
 
     @property
     def available(self) -> bool:
@@ -91,12 +98,17 @@ class Member:
     def run(self, workload: Object) -> Object:
         """Take one step of the workload's controller, and return its status."""
         spec, image = workload["spec"], workload["spec"]["template"]["spec"]["containers"][0]["image"]
+        others = [pod for pod in self.pods if pod.kind != workload["kind"]]
+        self.pods = [pod for pod in self.pods if pod.kind == workload["kind"]]
         for pod in self.pods:
             pod.age += 1
         (self._deployment if workload["kind"] == "Deployment" else self._stateful_set)(spec, image)
         available = sum(pod.available for pod in self.pods)
         updated = sum(pod.image == image for pod in self.pods)
         counts = {"replicas": len(self.pods), "updatedReplicas": updated}
+        for pod in self.pods:
+            pod.kind = workload["kind"]
+        self.pods += others
         return {**counts, "readyReplicas": available, "availableReplicas": available, "observedGeneration": 1}
 
     def _deployment(self, spec: Object, image: str) -> None:
@@ -153,6 +165,12 @@ class Simulation:
         old = self.stored(kind) or {"apiVersion": resource.api_version, "kind": kind, "metadata": metadata}
         self.api.put(resource, merge_patch.apply(old, fields))
 
+    def delete(self, kind: str) -> None:
+        self.api.of(KINDS[kind]).remove(Key("default", "web"))
+
+    def annotate(self, key: str, value: str | None, kind: str = "Deployment") -> None:
+        self.put(kind, metadata={"annotations": {key: value}})
+
     def set_image(self, image: str, kind: str = "Deployment") -> None:
         self.put(kind, spec={"template": {"spec": {"containers": [{"name": "web", "image": image}]}}})
 
@@ -180,15 +198,19 @@ class Simulation:
     def stored(self, kind: str) -> Object:
         return self.api.of(KINDS[kind]).stored.get(Key("default", "web"), {})
 
+    def placement(self, kind: str = "Deployment") -> Object:
+        return self.api.of(PLACEMENTS).stored.get(placement_key(Ref(KINDS[kind].group, kind, "default", "web")), {})
+
     def rollout(self, kind: str = "Deployment") -> Object:
-        return self.api.of(PLACEMENTS).stored[placement_key(ref_of(self.stored(kind)))]["spec"]["rollout"]
+        return self.placement(kind)["spec"]["rollout"]
 
     def pods(self) -> list[tuple[str, Pod]]:
         return [(name, pod) for name, one in self.members.items() if one.reachable for pod in one.pods]
 
-    def images(self) -> list[str]:
+    def images(self, kind: str = "") -> list[str]:
         """Return the images in each reachable member, joined with `+`."""
-        return ["+".join(sorted({pod.image for pod in one.pods})) for one in self.members.values() if one.reachable]
+        reachable = (one for one in self.members.values() if one.reachable)
+        return ["+".join(sorted({pod.image for pod in one.pods if kind in ("", pod.kind)})) for one in reachable]
 
     def fewest_available(self) -> int:
         return min(sum(pod.available for _, pod in pods) for pods in self.history)
@@ -198,7 +220,7 @@ class Simulation:
         template, found = self.stored(ref.kind), None
         for one in part.tombstones:
             member.objects.pop(ref.kind, None)
-            member.pods, found = [] if ref.kind != "ConfigMap" else member.pods, MemberStatus(GONE, one.uid)
+            member.pods, found = [pod for pod in member.pods if pod.kind != ref.kind], MemberStatus(GONE, one.uid)
         if part.assignment is not None and template and not part.suspended:
             snapshots = self.api.of(resources.CONFIG_MAPS)
             released = released_template(template, part.release, lambda one: snapshots.get(Key("default", one)))
@@ -216,9 +238,34 @@ class Simulation:
                 self.api.put(PLACEMENTS, {**stored, "status": status})
 
 
-def simulate(story: Callable[[Simulation], Awaitable[None]], seed: int = 1) -> None:
+async def deploy(
+    world: Simulation, replicas: int = 3, kind: str = "Deployment", image: str = "v1", **spec: Any
+) -> None:
+    pod = {"containers": [{"name": "web", "image": image}], "volumes": [{"name": "c", "configMap": {"name": "web"}}]}
+    world.put(kind, spec={"replicas": replicas, "template": {"spec": pod}, **spec})
+    await world.settle(15 if kind != SET else 8 * replicas)
+
+
+def set_stages(world: Simulation, *stages: dict[str, Any], **rollout: Any) -> None:
+    selectors = [{"apiVersion": "apps/v1", "kind": "Deployment"}]
+    world.put("PropagationPolicy", spec={"resourceSelectors": selectors, "rollout": {"stages": stages, **rollout}})
+
+
+def approve(world: Simulation, kind: str = "Deployment") -> None:
+    """Set the annotation that the rollout's message asks for."""
+    key, _, value = world.rollout(kind)["message"].split()[-1].partition("=")
+    world.annotate(key, value, kind)
+
+
+def simulate(
+    story: Callable[[Simulation], Awaitable[None]], seed: int = 1, load: Callable[[Simulation], None] = lambda _: None
+) -> None:
+    """Run a story, after `load` has filled the store. It fails if a controller logs an error."""
+
     async def run() -> None:
         world = Simulation(seed)
+        load(world)
+        await asyncio.sleep(1)
         sources = replace(sources_of(world.api), templates=AllTemplates(world.api))
         placing = PlacementController(world.api, sources, now=world.now, clock=asyncio.get_running_loop().time)
         statuses = StatusController(
@@ -238,5 +285,12 @@ def simulate(story: Callable[[Simulation], Awaitable[None]], seed: int = 1) -> N
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
-        runner.run(run())
+    errors = logging.handlers.BufferingHandler(capacity=sys.maxsize)
+    errors.setLevel(logging.ERROR)
+    logging.getLogger().addHandler(errors)
+    try:
+        with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
+            runner.run(run())
+    finally:
+        logging.getLogger().removeHandler(errors)
+    assert [logging.Formatter().format(record) for record in errors.buffer[:1]] == []

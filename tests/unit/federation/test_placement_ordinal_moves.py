@@ -7,6 +7,7 @@ from typing import Any
 
 from federation.api.refs import Ref
 from federation.controllers.placement.decide import TransitionInput, decide
+from federation.controllers.placement.paced_moves import planned_clusters
 from federation.controllers.placement.reports import Report
 from federation.placement.members import Member
 from federation.placement.plan import plan
@@ -39,13 +40,26 @@ def runs(replicas: int) -> Report:
 def test_pods_start_in_one_cluster_after_they_stop_in_the_other() -> None:
     before = Record("apps/v1", "u1", 1, clusters=(part("east", 0, 2), part("west", 2, 2)))
     wanted = Plan((part("east", 0, 4),))
-    reports = {"east": runs(2), "west": runs(2)}
-    going = decide(DB, template(), before, wanted, DEFAULT_POLICY, replace(INPUT, reports=reports))
-    assert going.record.clusters == (part("east", 0, 2),)
-    assert [one.cluster for one in going.record.tombstones] == ["west"]
-    assert going.again
-    around = replace(INPUT, reports={"east": runs(2), "west": Report("Gone", "u1")})
-    assert decide(DB, template(), going.record, wanted, DEFAULT_POLICY, around).record.clusters == wanted.assignments
+    record = before
+
+    def step(**reports: Report) -> tuple[Assignment, ...]:
+        nonlocal record
+        decision = decide(DB, template(), record, wanted, DEFAULT_POLICY, replace(INPUT, reports=reports))
+        record = decision.record
+        assert decision.again or record.move is None
+        return tuple(replace(assignment, why="") for assignment in record.clusters)
+
+    assert (
+        step(east=runs(2), west=runs(2)) == step(east=runs(2), west=runs(2)) == (part("east", 0, 2), part("west", 3, 1))
+    )
+    assert record_of({"spec": spec_of(DB, record)}) == record
+    assert (
+        step(east=runs(2), west=runs(1)) == step(east=runs(2), west=runs(1)) == (part("east", 0, 3), part("west", 3, 1))
+    )
+    assert step(east=runs(3), west=runs(1)) == (part("east", 0, 3),)
+    assert [one.cluster for one in record.tombstones] == ["west"]
+    assert step(east=runs(3), west=Report("Gone", "u1")) == wanted.assignments
+    assert (step(east=runs(4)), record.move) == (wanted.assignments, None)
 
 
 def test_unreachable_cluster_is_not_waited_for() -> None:
@@ -97,7 +111,7 @@ def _history(chance: random.Random, seed: int) -> None:
         settled = sorted(one for each in pods.values() for one in each) == list(range(total))
         if step < 70 and settled:
             policy, total = _policy(chance), chance.randint(1, 7)
-        held = record.clusters if record is not None else ()
+        held = planned_clusters(record) if record is not None else ()
         found = plan(template(total), members, policy, PlanInput(held=held))
         record = decide(DB, template(total), record, found, policy, replace(INPUT, reports=reported)).record
         for name in chance.sample(NAMES, chance.randint(1, 3)) if step < 70 else NAMES:

@@ -1,9 +1,5 @@
 """Rollouts from start to end, with the real placement controller and simulated members."""
 
-import logging
-from collections.abc import Iterator
-from typing import Any
-
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS
@@ -11,36 +7,18 @@ from federation.api.refs import placement_key, ref_of
 from federation.api.resources import PLACEMENTS
 from federation.placement.rollout.requests import PAUSE, RETRY
 from tests.long_runs import LONG
-from tests.unit.federation.rollout_simulation import NAMES, Simulation, simulate
-
-SET = "StatefulSet"
-ONE_AT_A_TIME = {"rollingUpdate": {"maxUnavailable": 1, "maxSurge": 0}}
-CANARY = {"name": "canary", "clusters": {"clusterNames": ["west"]}}
-APPROVED = {"name": "production", "approval": "Manual"}
-
-
-@pytest.fixture(autouse=True)
-def no_controller_fails(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
-    yield
-    assert [one.getMessage() for one in caplog.get_records("call") if one.levelno >= logging.ERROR] == []
-
-
-async def deploy(
-    world: Simulation, replicas: int = 3, kind: str = "Deployment", image: str = "v1", **spec: Any
-) -> None:
-    pod = {"containers": [{"name": "web", "image": image}], "volumes": [{"name": "c", "configMap": {"name": "web"}}]}
-    world.put(kind, spec={"replicas": replicas, "template": {"spec": pod}, **spec})
-    await world.settle(15 if kind != SET else 8 * replicas)
-
-
-def set_stages(world: Simulation, *stages: dict[str, Any], **rollout: Any) -> None:
-    selectors = [{"apiVersion": "apps/v1", "kind": "Deployment"}]
-    world.put("PropagationPolicy", spec={"resourceSelectors": selectors, "rollout": {"stages": stages, **rollout}})
-
-
-def approve(world: Simulation, kind: str = "Deployment") -> None:
-    key, _, value = world.rollout(kind)["message"].split()[-1].partition("=")
-    world.put(kind, metadata={"annotations": {key: value}})
+from tests.unit.federation.rollout_simulation import (
+    APPROVED,
+    CANARY,
+    NAMES,
+    ONE_AT_A_TIME,
+    SET,
+    Simulation,
+    approve,
+    deploy,
+    set_stages,
+    simulate,
+)
 
 
 @pytest.mark.parametrize(

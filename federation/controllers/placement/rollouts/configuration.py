@@ -19,9 +19,9 @@ from federation.placement.dependencies import dependencies_of
 from federation.placement.policies import PropagationPolicy
 from federation.placement.record import Record, record_of
 from federation.placement.rollout.copies import Copy
-from federation.placement.rollout.revisions import SNAPSHOT_KINDS, content_of, digest_of, revision_name
 from federation.placement.rollout.inputs import Relations
 from federation.placement.rollout.phases import FAILED_PHASES, State
+from federation.placement.rollout.revisions import SNAPSHOT_KINDS, content_of, digest_of, revision_name
 from federation.placement.rollout.state import Rollout
 
 

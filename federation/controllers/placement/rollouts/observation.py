@@ -15,15 +15,15 @@ from federation.placement.members import Member
 from federation.placement.plans import Assignment
 from federation.placement.policies import OverridePolicy
 from federation.placement.record import EVICTED, Record
-from federation.placement.select import FAILOVER_REASONS
 from federation.placement.rendering.overrides import override
 from federation.placement.rendering.render import render
 from federation.placement.rollout.copies import Copy, Pods
 from federation.placement.rollout.revisions import content_of, patch_between, with_content
 from federation.placement.rollout.stages import Stages
 from federation.placement.rollout.state import ClusterRollout, Version
-from federation.placement.status.conditions import number
 from federation.placement.rollout.strategies import Strategy
+from federation.placement.select import FAILOVER_REASONS
+from federation.placement.status.conditions import number
 
 DEADLINE_EXCEEDED, DONE = "ProgressDeadlineExceeded", "NewReplicaSetAvailable"
 """Reasons of a Deployment's Progressing condition."""

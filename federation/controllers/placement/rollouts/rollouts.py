@@ -32,10 +32,10 @@ from federation.controllers.templates import Templates
 from federation.placement.policies import PropagationPolicy
 from federation.placement.record import Record
 from federation.placement.rollout.disruptions import DISRUPTION_BUDGET
-from federation.placement.rollout.job_limits import failure_limits
-from federation.placement.rollout.revisions import ROLLING_KINDS, SNAPSHOT_KINDS, with_content
 from federation.placement.rollout.inputs import Relations
+from federation.placement.rollout.job_limits import failure_limits
 from federation.placement.rollout.phases import Phase, State
+from federation.placement.rollout.revisions import ROLLING_KINDS, SNAPSHOT_KINDS, with_content
 from federation.placement.rollout.state import Rollout
 from federation.placement.rollout.strategies import strategy_of
 from federation.placement.workloads import AUTOSCALER, DIVIDED_KINDS, JOB, QUOTA, is_finished

@@ -98,7 +98,9 @@ class Update:
                     entries[added.cluster] = ClusterRollout(added.cluster).with_versions(runs=runs, good=good)
         for name, entry in entries.items():
             if entry.partition < self._strategy.partition:  # raising it replaces no Pod and so needs no turn
-                entries[name] = entry.with_versions(runs=structs.replace(entry.runs, partition=self._strategy.partition))
+                entries[name] = entry.with_versions(
+                    runs=structs.replace(entry.runs, partition=self._strategy.partition)
+                )
         return entries
 
     def _version(self, rollout: Rollout, assignment: Assignment, revision: str) -> Version | None:

@@ -1,0 +1,58 @@
+"""Finds the workloads that still need a deleted object, because clusters run an earlier revision of them."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import orjson
+
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import NotFound
+from federation.api.refs import Ref
+from federation.controllers.placement.dependencies import Dependencies
+from federation.controllers.placement.store import PlacementStore
+from federation.controllers.templates import Templates
+from federation.placement.dependencies import Reference, dependencies_of
+from federation.placement.record import record_of
+from federation.placement.rollout.revisions import with_content
+
+
+@dataclass(frozen=True, slots=True)
+class HeldDependencies:
+    client: ApiClient
+    templates: Templates
+    store: PlacementStore
+    dependencies: Dependencies
+
+    async def user_of(self, ref: Ref) -> Ref | None:
+        """
+        Return a workload that no longer refers to the object, but has a revision in use that does. Raises ApiError.
+
+        Deleting an object that the current revision refers to is deliberate, and takes effect as in one cluster.
+        """
+        reference = Reference("v1", ref.kind, ref.namespace, ref.name)
+        for user in sorted(self.dependencies.dependents(ref)) if ref.namespace and not ref.group else ():
+            template = self.templates.get(user)
+            if template is None or not any(
+                reference in dependencies_of(old) for old in self._revisions(user, template)
+            ):
+                continue
+            # A tool that prunes changes the workload first, but the cache may not have that change yet.
+            if reference not in dependencies_of(template) or not await self._refers_live(user, reference):
+                return user
+        return None
+
+    def _revisions(self, user: Ref, template: Object) -> Iterator[Object]:
+        stored = self.store.get(user)
+        rollout = record_of(stored).rollout if stored is not None else None
+        for revision in rollout.revisions if rollout is not None else ():
+            yield with_content(template, orjson.loads(revision.content or "{}"))
+
+    async def _refers_live(self, user: Ref, reference: Reference) -> bool:
+        if (resource := self.templates.resource_of(user)) is None:
+            return True
+        try:
+            live = await self.client.get(resource, user.name, namespace=user.namespace)
+        except NotFound:
+            return True  # its copies are deleted too
+        return reference in dependencies_of({**live, "kind": resource.kind})

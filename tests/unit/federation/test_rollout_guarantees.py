@@ -1,0 +1,260 @@
+"""Stages, approvals and budgets hold when failover, pruning, moves and policy changes happen during a rollout."""
+
+import pytest
+
+from federation.api.resources import PLACEMENTS
+from federation.placement.rollout.phases import FAILED_PHASES, TRANSITIONS, Phase, Trigger, next_phase
+from federation.placement.rollout.requests import APPROVE, FAST_ROLLBACK, RETRY
+from federation.placement.status.events import event_entries
+from federation.placement.status.holds import holds_of
+from tests.unit.federation.rollout_simulation import (
+    APPROVED,
+    CANARY,
+    NAMES,
+    SET,
+    Simulation,
+    approve,
+    deploy,
+    set_stages,
+    simulate,
+)
+
+POLICY = "PropagationPolicy"
+WIDE = {"rollingUpdate": {"maxUnavailable": 3, "maxSurge": 3}}
+"""A budget that would not stop a bad revision."""
+
+
+def reasons(world: Simulation, kind: str = "Deployment") -> set[str]:
+    return {entry.reason for entry in event_entries(world.placement(kind))}
+
+
+def configs(world: Simulation) -> list[str]:
+    return [member.config for member in world.members.values()]
+
+
+def override(world: Simulation, path: str, value: object) -> None:
+    change = {"op": "add", "path": path, "value": value}
+    selectors, rules = [{"apiVersion": "apps/v1", "kind": "Deployment"}], [{"overriders": {"plaintext": [change]}}]
+    world.put("OverridePolicy", spec={"resourceSelectors": selectors, "overrideRules": rules})
+
+
+def place_in(world: Simulation, *clusters: str, kind: str = SET) -> None:
+    selectors, placement = [{"apiVersion": "apps/v1", "kind": kind}], {"clusterAffinity": {"clusterNames": clusters}}
+    world.put(POLICY, spec={"resourceSelectors": selectors, "placement": placement})
+
+
+def test_only_a_new_start_ends_a_failure() -> None:
+    assert set(TRANSITIONS) == set(Trigger)
+    for phase in FAILED_PHASES:
+        assert next_phase(phase, Trigger.START) == Phase.PROGRESSING
+        for trigger in set(Trigger) - {Trigger.START}:
+            with pytest.raises(ValueError, match=f"is {phase} cannot"):
+                next_phase(phase, trigger)
+
+
+@pytest.mark.parametrize("outcome", ["returns", "is skipped"])
+def test_a_stage_waits_for_a_cluster_that_lost_its_replicas_by_failover(outcome: str) -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY)
+        await deploy(world)
+        world.set_phase("west", "Unreachable")
+        await world.settle(50)
+        world.set_image("v2")
+        await world.settle(15)
+        assert (world.images(), len(world.pods())) == (["v1", "v1"], 3)
+        assert next(holds_of(world.placement()))["message"].startswith("stage canary waits for west")
+        world.set_phase("west", "Ready") if outcome == "returns" else approve(world)
+        await world.settle(50)
+        assert (set(world.images()), world.rollout()["phase"]) == ({"v2"}, "Complete")
+        assert ("StageSkipped" in reasons(world)) == (outcome == "is skipped")
+
+    simulate(story)
+
+
+def test_a_lost_stage_still_needs_its_approval() -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, {**CANARY, "clusters": {"exclude": ["east"]}}, APPROVED)
+        await deploy(world)
+        world.set_phase("east", "Unreachable")
+        await world.settle(50)
+        world.set_image("v2")
+        await world.settle(30)
+        world.set_phase("east", "Ready")
+        await world.settle(30)
+        assert (world.images(), world.rollout()["phase"]) == (["v1", "v2", "v2"], "AwaitingApproval")
+
+    simulate(story)
+
+
+@pytest.mark.parametrize("form", ["token", "number"])
+def test_an_approval_counts_for_no_other_revision_after_the_number_was_lost(form: str) -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        await deploy(world)
+        world.set_image("v2")
+        await world.settle(15)
+        approve(world) if form == "token" else world.annotate(APPROVE, f"production/{world.rollout()['number']}")
+        await world.settle(20)
+        assert world.images() == ["v2"] * 3
+        placement = world.placement()
+        world.api.put(
+            PLACEMENTS, {**placement, "spec": {**placement["spec"], "rollout": {**world.rollout(), "number": 0}}}
+        )
+        await world.settle(1)
+        world.set_image("v3")
+        await world.settle(30)
+        assert (world.images(), world.rollout()["phase"]) == (["v2", "v2", "v3"], "AwaitingApproval")
+
+    simulate(story)
+
+
+@pytest.mark.parametrize("change", ["deleted", "without stages", "other stages", "override"])
+def test_a_failed_revision_stays_failed_when_its_policies_change(change: str) -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, progressDeadlineSeconds=10, onFailure="Rollback")
+        world.put("ConfigMap", data={"value": "1"})
+        await deploy(world, strategy=WIDE)
+        world.set_image("bad")
+        world.put("ConfigMap", data={"value": "2"}, metadata={"labels": {"version": "2"}})
+        await world.settle(35)
+        match change:
+            case "deleted":
+                world.delete(POLICY)
+            case "without stages":
+                world.put(POLICY, spec={"rollout": None})
+            case "other stages":
+                set_stages(world, {"name": "all"})
+            case _:
+                override(world, "/spec/minReadySeconds", 1)
+        await world.settle(20)
+        assert (world.rollout()["phase"], world.images()) == ("RolledBack", ["v1"] * 3)
+        assert "bad" not in {pod.image for pods in world.history for _, pod in pods}
+        assert configs(world)[:2] == ["1", "1"]
+        world.set_image("v2")
+        await world.settle(40)
+        assert (world.rollout()["phase"], world.images()) == ("Complete", ["v2"] * 3)
+
+    simulate(story)
+
+
+def test_deleting_a_policy_does_not_approve_its_rollout() -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        await deploy(world)
+        world.set_image("v2")
+        await world.settle(15)
+        world.delete(POLICY)
+        await world.settle(20)
+        assert (world.images(), world.rollout()["phase"]) == (["v1", "v1", "v2"], "Paused")
+        assert RETRY in world.rollout()["message"]
+        approve(world)
+        await world.settle(20)
+        assert (world.images(), world.rollout()["phase"]) == (["v2"] * 3, "Complete")
+
+    simulate(story)
+
+
+@pytest.mark.parametrize("change", ["override", "Recreate"])
+def test_a_cluster_that_gets_its_first_replicas_waits_for_its_stage(change: str) -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        place_in(world, "east", "west", kind="Deployment")
+        await deploy(world, 4, strategy={"type": "Recreate"} if change == "Recreate" else WIDE)
+        override(world, "/spec/template/spec/containers/0/image", "v2") if change == "override" else world.set_image(
+            "v2"
+        )
+        await world.settle(15)
+        place_in(world, "north", "west", kind="Deployment")
+        await world.settle(20)
+        assert world.images() == ["", "v1", "v2"]
+
+    simulate(story)
+
+
+def test_a_pruned_config_map_stays_while_a_cluster_runs_a_revision_that_needs_it() -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        world.put("ConfigMap", data={"value": "1"})
+        await deploy(world)
+        world.delete("ConfigMap")  # its event may overtake that of the Deployment
+        world.put(
+            "Deployment", spec={"template": {"spec": {"volumes": None, "containers": [{"name": "web", "image": "v2"}]}}}
+        )
+        await world.settle(30)
+        assert (world.images(), configs(world)) == (["v1", "v1", "v2"], ["1"] * 3)
+        assert "DeletionHeld" in reasons(world, "ConfigMap")
+        assert "Deployment web" in next(holds_of(world.placement("ConfigMap")))["message"]
+        approve(world)
+        await world.settle(35)
+        assert (world.images(), configs(world), world.placement("ConfigMap")) == (["v2"] * 3, [""] * 3, {})
+
+    simulate(story)
+
+
+def test_a_workload_without_stages_does_not_wait_for_the_approval_of_another() -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        world.put("ConfigMap", data={"value": "1"})
+        await deploy(world)
+        await deploy(world, 3, SET)
+        world.put("ConfigMap", data={"value": "2"}, metadata={"labels": {"version": "2"}})
+        await world.settle(15)
+        world.set_image("v2", SET)
+        await world.settle(30)
+        assert (world.rollout(SET)["phase"], world.images(SET)) == ("Complete", ["v2"] * 3)
+        assert configs(world) == ["1", "1", "2"]
+        assert [hold["phase"] for hold in holds_of(world.placement("ConfigMap"))] == ["AwaitingApproval"]
+
+    simulate(story)
+
+
+def test_a_fast_rollback_returns_only_to_the_previous_complete_rollout() -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        await deploy(world)
+        world.annotate(FAST_ROLLBACK, "true")
+        for _ in range(2):  # the revision that was undone needs its approval again
+            world.set_image("v2")
+            await world.settle(15)
+            assert world.images() == ["v1", "v1", "v2"]
+            approve(world)
+            await world.settle(20)
+            assert world.images() == ["v2"] * 3
+            world.set_image("v1")
+            await world.settle(25)
+            assert (world.images(), world.rollout()["phase"]) == (["v1"] * 3, "Complete")
+
+    simulate(story)
+
+
+@pytest.mark.parametrize(
+    ("before", "after"), [(NAMES, NAMES[1:]), (NAMES, NAMES[::2]), (NAMES, NAMES[:1]), (NAMES[:1], NAMES[1:])], ids=str
+)
+def test_a_planned_move_stops_one_pod_of_a_stateful_set_at_a_time(before: tuple, after: tuple) -> None:
+    async def story(world: Simulation) -> None:
+        place_in(world, *before)
+        await deploy(world, 5, SET)
+        place_in(world, *after)
+        await world.settle(55)
+        assert world.fewest_available() == 4
+        assert all(len({pod.ordinal for _, pod in pods}) == len(pods) for pods in world.history)
+        assert ({name for name, _ in world.pods()}, len(world.pods())) == (set(after), 5)
+        assert not list(holds_of(world.placement(SET)))
+
+    simulate(story)
+
+
+def test_a_move_waits_while_a_pod_is_unavailable() -> None:
+    async def story(world: Simulation) -> None:
+        await deploy(world, 6, SET)
+        world.members["east"].pods[0].config = "bad"
+        await world.settle(2)
+        place_in(world, "east", "north")
+        await world.settle(20)
+        assert world.fewest_available() == 5
+        assert next(holds_of(world.placement(SET)))["message"].endswith("waits until all Pods in east are available")
+        world.members["east"].pods[0].config = ""
+        await world.settle(25)
+        assert (world.fewest_available(), world.images(SET)) == (5, ["v1", "v1", ""])
+
+    simulate(story)
