@@ -34,7 +34,7 @@ from tests.federations.simulated.api import SimulatedApi, SimulatedTemplates, so
 
 NAMES = ("east", "north", "west")
 START, STARTUP = dt.datetime(2026, 1, 2, tzinfo=dt.UTC), 3
-SET = "StatefulSet"
+SET, NODES = "StatefulSet", 2
 ONE_AT_A_TIME = {"rollingUpdate": {"maxUnavailable": 1, "maxSurge": 0}}
 CANARY = {"name": "canary", "clusters": {"clusterNames": ["west"]}}
 APPROVED = {"name": "production", "approval": "Manual"}
@@ -43,6 +43,7 @@ KINDS = {
     for one in (
         resources.DEPLOYMENTS,
         resources.named("statefulsets.apps"),
+        resources.DAEMON_SETS,
         resources.CONFIG_MAPS,
         PROPAGATION_POLICIES,
         OVERRIDE_POLICIES,
@@ -79,13 +80,13 @@ class Pod:
 
     @property
     def available(self) -> bool:
-        return self.age >= STARTUP and "bad" not in (self.image, self.config)
+        return self.age >= STARTUP and "bad" not in self.image + self.config
 
 
 @dataclass
 class Member:
     objects: dict[str, Object] = field(default_factory=dict)
-    """The copies by kind."""
+    """The copies by kind, followed by the name unless that is `web`."""
     pods: list[Pod] = field(default_factory=list)
     current: str = ""
     """The image that a StatefulSet's Pods below the partition get."""
@@ -102,13 +103,18 @@ class Member:
         self.pods = [pod for pod in self.pods if pod.kind == workload["kind"]]
         for pod in self.pods:
             pod.age += 1
-        (self._deployment if workload["kind"] == "Deployment" else self._stateful_set)(spec, image)
+        controllers = {"Deployment": self._deployment, SET: self._stateful_set, "DaemonSet": self._daemon_set}
+        controllers[workload["kind"]](spec, image)
         available = sum(pod.available for pod in self.pods)
         updated = sum(pod.image == image for pod in self.pods)
         counts = {"replicas": len(self.pods), "updatedReplicas": updated}
         for pod in self.pods:
             pod.kind = workload["kind"]
         self.pods += others
+        if workload["kind"] == "DaemonSet":
+            counts = {"desiredNumberScheduled": NODES, "currentNumberScheduled": counts["replicas"]}
+            counts |= {"updatedNumberScheduled": updated, "numberReady": available, "numberAvailable": available}
+            return {**counts, "observedGeneration": 1}
         return {**counts, "readyReplicas": available, "availableReplicas": available, "observedGeneration": 1}
 
     def _deployment(self, spec: Object, image: str) -> None:
@@ -125,6 +131,10 @@ class Member:
         old = old[max(0, removable) :]
         new += [Pod(image, self.config) for _ in range(min(wanted, wanted + surge - len(old)) - len(new))]
         self.pods = old + new
+
+    def _daemon_set(self, spec: Object, image: str) -> None:
+        strategy = spec.get("updateStrategy", ONE_AT_A_TIME)
+        self._deployment({"replicas": NODES, "strategy": strategy, "paused": strategy.get("type") == "OnDelete"}, image)
 
     def _stateful_set(self, spec: Object, image: str) -> None:
         start = spec.get("ordinals", {}).get("start", 0)
@@ -143,19 +153,21 @@ class Member:
 
 
 class Simulation:
-    """A federation with one workload and at most one ConfigMap, all named `web`."""
+    """A federation whose objects are named `web` by default."""
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
         self.api = SimulatedApi(self.chance)
         self.members = {name: Member() for name in NAMES}
+        self.epoch_seconds = 0.0
+        """Added to the clock, to continue from a stored moment."""
         self.history: list[list[tuple[str, Pod]]] = []
         """The Pods of all reachable members after each step of a member."""
         for name in NAMES:
             self.set_phase(name, "Ready")
 
     def now(self) -> dt.datetime:
-        return START + dt.timedelta(seconds=asyncio.get_running_loop().time())
+        return START + dt.timedelta(seconds=self.epoch_seconds + asyncio.get_running_loop().time())
 
     # Acting.
 
@@ -195,8 +207,8 @@ class Simulation:
 
     # Observing.
 
-    def stored(self, kind: str) -> Object:
-        return self.api.of(KINDS[kind]).stored.get(Key("default", "web"), {})
+    def stored(self, kind: str, name: str = "web") -> Object:
+        return self.api.of(KINDS[kind]).stored.get(Key("default", name), {})
 
     def placement(self, kind: str = "Deployment") -> Object:
         return self.api.of(PLACEMENTS).stored.get(placement_key(Ref(KINDS[kind].group, kind, "default", "web")), {})
@@ -217,9 +229,10 @@ class Simulation:
 
     def _sync(self, name: str, placement: Object) -> None:
         member, ref, part = self.members[name], ref_of_template(placement), cluster_assignment(placement, name)
-        template, found = self.stored(ref.kind), None
+        template, found = self.stored(ref.kind, ref.name), None
+        slot = ref.kind if ref.name == "web" else f"{ref.kind} {ref.name}"
         for one in part.tombstones:
-            member.objects.pop(ref.kind, None)
+            member.objects.pop(slot, None)
             member.pods, found = [pod for pod in member.pods if pod.kind != ref.kind], MemberStatus(GONE, one.uid)
         if part.assignment is not None and template and not part.suspended:
             snapshots = self.api.of(resources.CONFIG_MAPS)
@@ -227,7 +240,7 @@ class Simulation:
             overrides = overrides_for(template, map(override_policy_of, self.api.of(OVERRIDE_POLICIES).list()))
             cluster = member_of(self.api.of(CLUSTERS).stored[Key("", name)])
             if (rendered := render_for_member(released, part, cluster, overrides)) is not None:
-                member.objects[ref.kind] = rendered.obj
+                member.objects[slot] = rendered.obj
                 status = member.run(rendered.obj) if ref.kind != "ConfigMap" else None
                 generation = part.generation if ref.kind != "ConfigMap" else None
                 found = MemberStatus(APPLIED, part.uid, "", 1, generation, status=status, step=part.release.step)
