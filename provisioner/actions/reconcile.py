@@ -16,7 +16,6 @@ from provisioner.actions.cluster.apply import Convergence, RunFactory, convergin
 from provisioner.actions.cluster.cloud import planned_network
 from provisioner.actions.cluster.disks import CLOUD_DISKS, disks_action, prepare_disks
 from provisioner.actions.describe import DescribedCluster, describe_record
-from provisioner.actions.hooks import hook_action
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.bundle.build import expected_digest
 from provisioner.bundle.model import UNBUILT
@@ -83,12 +82,12 @@ async def reconciling(
             if work.has_changes or exact:
                 await work.check()
             builder, keys = work.builder, _keys_action(run)
-            after_hook, pool_steps = hook_action(run.spec, "after_provision"), await pools.remaining_steps(record)
+            pool_steps = await pools.remaining_steps(record)
             pools.plan_discarding(builder, abandoned)
-            await work.plan_phases(hook=True)
-            if len(builder.plan) or after_hook or keys or disks or pool_steps:
+            await work.plan_phases()
+            if len(builder.plan) or run.spec.hooks.get("after_provision") or keys or disks or pool_steps:
                 builder.add(Action("kubeconfig", "store the release and the kubeconfig"), self_checking(finish))
-            work.plan_hook(after_hook)
+            work.plan_hook("after_provision")
             if keys:
                 step = self_checking(lambda: replace_first_boot_keys(work.run, work.run.spec.hosts))
                 builder.add(keys, step, phase=HOST_KEYS)

@@ -104,10 +104,11 @@ def writes(calls: list[str]) -> list[str]:
 
 def test_documented_commands_succeed_at_first_and_a_rerun_repairs_drift(commands: Commands, account: Account) -> None:
     before, ec2 = account.counts(), account.ec2
-    assert "USD per month" in commands.succeed(*DRY_RUN)
+    plan = commands.succeed(*DRY_RUN)
+    assert "USD per month" in plan
     assert not writes(account.simulate(pending_looks=8))
 
-    commands.succeed(*CREATE)
+    commands.succeed(*CREATE, "--plan", plan.partition("--plan ")[2].split()[0])
 
     commands.require_converged()
     existing, complete = commands.existing(), account.counts()

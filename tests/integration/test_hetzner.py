@@ -218,10 +218,13 @@ OPEN = ("cluster", "prod", "--provider=hetzner", "--admin-cidr=0.0.0.0/0", "--no
 
 
 def test_documented_commands_succeed_at_first(commands: Commands, project: Project) -> None:
-    assert "EUR per month" in commands.succeed(*DRY_RUN)
+    plan = commands.succeed(*DRY_RUN)
+    assert "EUR per month" in plan
+    digest = plan.partition("--plan ")[2].split()[0]
+    assert "is out of date" in commands.fail(*CREATE, "--nodes=4", f"--plan={digest}")
     assert not project.calls
 
-    commands.succeed(*CREATE)
+    commands.succeed(*CREATE, f"--plan={digest}")
 
     commands.require_converged()
     changes = len(project.calls)

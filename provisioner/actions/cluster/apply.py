@@ -69,8 +69,8 @@ RunFactory = Callable[[DescribedCluster], Run]
 
 
 async def apply_cluster(run: Run, record: ClusterRecord) -> None:
-    """Reconcile the hosts, as part of another command. The caller holds the cluster lock."""
-    async with converging(run, record) as work:
+    """Reconcile the hosts without hooks, as part of another command. The caller holds the cluster lock."""
+    async with converging(dataclasses.replace(run, spec=dataclasses.replace(run.spec, hooks={})), record) as work:
         await work.plan_phases()
         await work.execute()
         await work.record_result()
@@ -144,15 +144,15 @@ class Convergence:
             ),
         ]
         self._previous = self._running_cluster()
-        self._before_hook = hook_action(run.spec, "before_provision")
+        self._has_before_hook = bool(run.spec.hooks.get("before_provision"))
         self._locked: set[str] = set()
         self.has_changes = bool(self._changes or self.network)
-        self._checks_first = not self._before_hook and all(host.name in run.facts for host in run.spec.hosts)
+        self._checks_first = not self._has_before_hook and all(host.name in run.facts for host in run.spec.hosts)
         """Whether all checks can precede the plan. A hook may be what makes the hosts pass."""
 
     async def check(self) -> None:
         """Run the checks that need only facts, on the hosts that exist. Raises ProvisionError."""
-        if not self._before_hook:
+        if not self._has_before_hook:
             validate_hosts(self.run.spec, self.run.facts, self.run.skipped_checks)
             await require_log_shipper(self.run, self.observed.release)
         await require_matching_clocks(self.run, self._connected())
@@ -161,11 +161,10 @@ class Convergence:
         if self.bundle is UNBUILT:
             self._add(BUILD, self._build, effects=[Change(BUILD, "build the installed release")])
 
-    async def plan_phases(self, *, hook: bool = False) -> None:
-        """Add the actions up to the last phase, and with `hook` the before_provision hook. Raises ProvisionError."""
-        self._before_hook = self._before_hook if hook else None
+    async def plan_phases(self) -> None:
+        """Add the actions up to the last phase. Raises ProvisionError."""
         if not self.has_changes:
-            self.plan_hook(self._before_hook)
+            self.plan_hook("before_provision")
             return
         self.plan_build()
         if self.network:
@@ -175,26 +174,23 @@ class Convergence:
             )
         if self._uninspected:
             self.builder.add(Action("connect", "connect to the hosts"), self_checking(self._connect_running))
-        if self._before_hook:
+        if self._has_before_hook:
             self._plan_creation()
             self.builder.add(Action("lock", "lock the hosts and check their clocks"), self_checking(self._lock))
-            self.plan_hook(self._before_hook)
+            self.plan_hook("before_provision")
             self._add(Phase.CHECK_HOSTS, self._check_hosts)
         if self._previous:
             await plan_settings(self.builder, self._settings_change, self._uninspected)
         self.builder.add(Action("record", "store the inventory and its files"), self_checking(self._store))
-        if self._before_hook:
+        if self._has_before_hook:
             self._add(Phase.ISSUE_CERTIFICATES, self._issue_certificates)
         else:
             self.plan_machines()
         self.plan_installation(list(PHASES))
 
-    def plan_hook(self, action: Action | None) -> None:
-        async def run_everywhere(hook: str) -> None:
-            await run_hook(self.run, hook, self.run.spec.hosts)
-
-        if action:
-            self.builder.add(action, self_checking(partial(run_everywhere, action.id.partition("/")[2])))
+    def plan_hook(self, hook: str) -> None:
+        if action := hook_action(self.run.spec, hook):
+            self.builder.add(action, self_checking(lambda: run_hook(self.run, hook, self.run.spec.hosts)))
 
     def plan_machines(self) -> None:
         """Add the actions that create and check the machines, and that issue their certificates."""
@@ -348,7 +344,9 @@ class Convergence:
     async def _check_hosts(self) -> None:
         run = self.run
         await self._lock()
-        await gather_facts(run, [host for host in run.spec.hosts if self._before_hook or host.name not in run.facts])
+        await gather_facts(
+            run, [host for host in run.spec.hosts if self._has_before_hook or host.name not in run.facts]
+        )
         await check_hosts(run)
         await require_log_shipper(run, self.bundle.digest)
 
