@@ -2,6 +2,7 @@
 
 import argparse
 import logging
+import os
 import sys
 from ipaddress import ip_address, ip_network
 from pathlib import Path
@@ -80,6 +81,12 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
         metavar="NETWORK",
         help="network allowed to request signed transfers (default: the secondaries, else any); may be repeated",
     )
+    parser.add_argument(
+        "--state-dir",
+        type=Path,
+        default=os.environ.get("STATE_DIRECTORY") or None,
+        help="directory in which to save the zone, to serve it after a restart (default: systemd's $STATE_DIRECTORY)",
+    )
     add_secure_port_flags(parser, port=0)
     parser.add_argument("--v", "-v", type=int, default=0)
     return parser.parse_args(argv)
@@ -102,6 +109,7 @@ async def run(flags: argparse.Namespace) -> None:
         keys=[key for keys in flags.transfer_key_file for key in keys],
         secondaries=flags.secondary,
         allow_transfer=flags.allow_transfer,
+        state_dir=flags.state_dir,
     )
     async with (
         ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="federation-dns", connections=2) as client,

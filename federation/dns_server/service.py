@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from ipaddress import IPv4Network, IPv6Network, ip_address
+from pathlib import Path
 
 from cluster.api import resources
 from cluster.client.informer import Informer
@@ -23,6 +24,7 @@ from federation.dns_server.rate_limit import RateLimit
 from federation.dns_server.responder import FederationResponder
 from federation.dns_server.tsig import KeyRing
 from federation.dns_server.zone import FederationZone
+from federation.dns_server.zone_file import ZoneFile
 
 log = logging.getLogger(__name__)
 
@@ -48,6 +50,8 @@ class DnsServerSettings:
     """
     Networks allowed to request signed transfers. The default is the secondaries, or any address if there are none.
     """
+    state_dir: Path | None = None
+    """Where to save the zone. If None, queries get SERVFAIL after a restart until the API server responds."""
 
 
 def feed(zone: FederationZone, record_sets: Informer) -> None:
@@ -79,7 +83,9 @@ async def serve(settings: DnsServerSettings, client: ApiClient) -> None:
     limit = RateLimit(settings.rate_limit)
     responder = FederationResponder(zone, limit, keys, _may_transfer(settings), notifier.served)
     record_sets = Informer(client, DNS_RECORD_SETS)
-    feed(zone, record_sets)
+    zone_file = ZoneFile(settings.state_dir, zone, settings.servers) if settings.state_dir else None
+    if zone_file is not None:
+        zone_file.load()
     async with DnsServer(responder, settings.bind_address, settings.port) as server, asyncio.TaskGroup() as tasks:
         log.info("answering on %s:%s for %s", settings.bind_address, server.port, settings.zone)
         tasks.create_task(record_sets.run())
@@ -87,6 +93,9 @@ async def serve(settings: DnsServerSettings, client: ApiClient) -> None:
         complete = tasks.create_task(_complete(zone, record_sets, client))
         await asyncio.wait([complete], timeout=READY_TIMEOUT)
         notify_ready()
+        await complete
+        if zone_file is not None:
+            await zone_file.keep_current(record_sets)
 
 
 def _may_transfer(settings: DnsServerSettings) -> "TransferAcl":
@@ -111,7 +120,9 @@ class TransferAcl:
 async def _complete(zone: FederationZone, record_sets: Informer, client: ApiClient) -> None:
     await record_sets.wait_synced()
     zone.epoch = await _creation_time(client)
-    zone.complete(_number(record_sets.last_version))
+    current = {key_of(record_set): from_spec(record_set.get("spec") or {}) for record_set in record_sets.list()}
+    zone.replace(current, _number(record_sets.last_version))
+    feed(zone, record_sets)
     log.info("the zone is complete: %s names, serial %s", zone.names, zone.serial)
 
 

@@ -5,7 +5,7 @@ Each name belongs to one DNSRecordSet. If two claim it, the first by namespace a
 """
 
 import random
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import NamedTuple
 
@@ -22,6 +22,9 @@ NEGATIVE_TTL = 5  # seconds
 APEX_TTL = 60  # seconds
 SECONDARY_TIMES = (60, 15, 604_800)
 """SOA refresh, retry and expire times in seconds. With NOTIFY the first two rarely matter."""
+
+_SERVER = Key("", "")
+"""The owner of the NS records and of the name servers' addresses."""
 
 Address = IPv4Address | IPv6Address
 
@@ -99,7 +102,6 @@ class FederationZone:
         self.epoch = epoch
         self.history = History()
         self._counted = epoch
-        """The serial before truncation to 32 bits."""
         self._transfer: list[Record] | None = None
         self._listeners: list[Callable[[], None]] = []
         self._names: OwnedNames[Values] = OwnedNames()
@@ -114,11 +116,16 @@ class FederationZone:
                 own.setdefault(name, {}).setdefault(rtype, []).append(Value(parsed.packed, APEX_TTL, None, ()))
         self._primary = encode_name(next(iter(servers)))
         self._contact = encode_name(f"hostmaster.{self.domain}")
-        self._names.put(Key("", ""), own)
+        self._names.put(_SERVER, own)
 
     @property
     def serial(self) -> int:
         return self._counted & MASK
+
+    @property
+    def full_serial(self) -> int:
+        """The serial before truncation to 32 bits."""
+        return self._counted
 
     def on_serial(self, call: Callable[[], None]) -> None:
         """Register a callback for every serial change after the initial sync."""
@@ -142,6 +149,15 @@ class FederationZone:
         if self.synced:
             self._record_change(before, self._plain(names), version)
         return True
+
+    def replace(self, record_sets: Mapping[Key, Iterable[RecordSet]], version: int) -> None:
+        """Replace the records of all DNSRecordSets in one step, and mark the zone as synced at this version."""
+        was_served, self.synced = self.synced, False
+        owners = {*self._names.owners, *record_sets} - {_SERVER}
+        changes = sum(self.put(owner, record_sets.get(owner)) for owner in owners)
+        self.history.clear()
+        self._advance(version, at_least=int(was_served and changes > 0))
+        self.complete(version)
 
     def complete(self, version: int) -> None:
         """Mark the zone as synced at this version. Later changes are recorded for incremental transfers."""

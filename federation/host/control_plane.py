@@ -24,8 +24,9 @@ from federation.errors import FederateError, UnfitHostError, UnreachableError, W
 from federation.host import hosts
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider
 from federation.host.home import FederationConfig, Home
-from federation.host.processes import Processes
-from federation.host.services import APISERVER, SERVICES, expected, prepare, processes, url
+from federation.host.processes import Processes, Service
+from federation.host.services import APISERVER, DNS_SERVICE, SERVICES, expected, prepare, processes, url
+from federation.host.supervisor import SUPERVISOR, supervisor_of
 from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.membership.taints import as_text
 from federation.placement.status.holds import holds_of
@@ -62,22 +63,54 @@ async def init(
         raise UnfitHostError(
             f"cannot prepare federation {home.name}", why=str(error), next_step="Check the paths and their owners."
         ) from error
+    running = processes(home)
+    is_supervised = running.stop(SUPERVISOR)
+    try:
+        started = await _start_services(home, wanted, services, before_controllers)
+        is_supervised = True
+    finally:
+        if is_supervised:
+            _start(running, supervisor_of(running))
+    return started, warnings
+
+
+async def _start_services(
+    home: Home,
+    wanted: FederationConfig,
+    services: Sequence[Service],
+    before_controllers: Callable[[], Awaitable[None]] | None,
+) -> list[str]:
     running, started = processes(home), []
     for name in SERVICES:
         if name not in [service.name for service in services]:
             running.stop(name)
     for service in services:
-        try:
-            if running.start(service):
-                started.append(service.name)
-        except OSError as error:
-            raise UnfitHostError(f"cannot start {service.name}", why=str(error), next_step="Try again.") from error
+        if _start(running, service):
+            started.append(service.name)
         if service.name == APISERVER:
-            await _wait_ready(home, wanted, running)
+            try:
+                await _wait_ready(home, wanted, running)
+            except FederateError:
+                _start_name_server_alone(home, services)
+                raise
             if before_controllers is not None:
                 await before_controllers()
     await check_alive(running, [name for name in started if name != APISERVER])
-    return started, warnings
+    return started
+
+
+def _start_name_server_alone(home: Home, services: Sequence[Service]) -> None:
+    """Serve the saved zone, if there is one, although the API server does not start."""
+    for service in services:
+        if service.name == DNS_SERVICE and home.dns_state.exists():
+            _start(processes(home), service)
+
+
+def _start(running: Processes, service: Service) -> bool:
+    try:
+        return running.start(service)
+    except OSError as error:
+        raise UnfitHostError(f"cannot start {service.name}", why=str(error), next_step="Try again.") from error
 
 
 async def check_alive(running: Processes, names: Sequence[str]) -> None:
@@ -146,6 +179,7 @@ def is_up_to_date(home: Home) -> bool:
 def stop(home: Home) -> list[str]:
     """Stop all services and return the names of those that were running."""
     running = processes(home)
+    running.stop(SUPERVISOR)
     return [name for name in SERVICES if running.stop(name)]
 
 
@@ -187,7 +221,7 @@ async def status(home: Home) -> dict[str, Any]:
         report["hosts"] = await asyncio.to_thread(hosts.states, home)
     else:
         running = processes(home)
-        report["services"] = {name: _pid(running, name) for name in expected(description)}
+        report["services"] = {name: _pid(running, name) for name in (*expected(description), SUPERVISOR)}
     try:
         async with asyncio.timeout(10), client(home) as api:
             clusters, placements, wide, records = await asyncio.gather(

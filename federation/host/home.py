@@ -172,6 +172,11 @@ class Home:
         return self.path / "dns-transfer.key" if description.dns_secondaries else None
 
     @property
+    def dns_state(self) -> Path:
+        """The directory in which the name server saves the zone."""
+        return self.path / "dns"
+
+    @property
     def dns_key(self) -> Path:
         """The copied TSIG key for rfc2136."""
         return self.path / "dns.key"

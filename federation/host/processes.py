@@ -4,9 +4,11 @@ Background processes that outlive the command that started them, identified by P
 A PID alone is not enough, because it may be reused after a crash or a reboot.
 """
 
+import contextlib
 import functools
 import hashlib
 import json
+import os
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,6 +20,7 @@ from cluster.clock import unix_time
 from cluster.process.atomic_file import write_atomically
 
 STOP_SECONDS = 15.0
+_LOG_TAIL_BYTES = 65_536
 _CLOCK_SECONDS = 1.0
 """Tolerance for comparing start times, which shift when the clock is adjusted."""
 
@@ -48,12 +51,22 @@ class Processes:
         except (FileNotFoundError, ValueError, KeyError, TypeError, psutil.Error):
             return None
 
+    def recorded(self) -> list[Service]:
+        """Return the services that were started and not stopped, whether or not they still run."""
+        services = []
+        for file in sorted(self.folder.glob("*.pid")):
+            with contextlib.suppress(FileNotFoundError, ValueError, KeyError, TypeError):  # as in `running`
+                services.append(Service(file.stem, tuple(self._record(file.stem)["argv"])))
+        return services
+
     def log(self, name: str) -> Path:
         return self.folder / f"{name}.log"
 
     def last_log_line(self, name: str) -> str:
         try:
-            lines = self.log(name).read_text(errors="replace").strip().splitlines()
+            with self.log(name).open("rb") as log:
+                log.seek(max(0, log.seek(0, os.SEEK_END) - _LOG_TAIL_BYTES))
+                lines = log.read().decode(errors="replace").strip().splitlines()
         except FileNotFoundError:
             return "no log file exists"
         return lines[-1] if lines else "the log is empty"

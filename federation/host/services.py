@@ -107,6 +107,7 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
         Service(DNS_SERVICE, (
             *python, "federation.dns_server", f"--kubeconfig={files[DNS_SERVER]}", f"--zone={description.dns_zone}",
             f"--bind-address={description.bind_address}", f"--port={description.dns_port}",
+            f"--state-dir={home.dns_state}",
             *(f"--secondary={secondary}" for secondary in description.dns_secondaries.split(",") if secondary),
             *([f"--transfer-key-file={key}"] if (key := home.transfer_key(description)) else []),
             *_metrics_flags(description.dns_metrics_port, identity),

@@ -40,6 +40,7 @@ FOLDERS = (
     "/run/hanse-ingress",
     "/var/lib/hanse",
     "/var/lib/hanse-federation",
+    "/var/lib/hanse-federation-dns",
     "/var/log/hanse",
 )
 """Directories that only Hanse uses."""

@@ -51,6 +51,7 @@ ConditionPathExists={str(home.path.absolute() / "federation.json").replace("%", 
 [Service]
 Type=oneshot
 RemainAfterExit=yes
+OOMPolicy=continue
 Environment={_quoted(f"HANSE_HOME={federations_folder().parent.absolute()}")}
 ExecStart={_quoted(sys.executable)} {command}
 Restart=on-failure

@@ -101,6 +101,12 @@ zone:
     zonefile-sync: -1
     journal-content: all
 """
+RESOLVER = """
+options {{ directory "{where}"; listen-on port {port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }};
+  pid-file "{where}/pid"; session-keyfile "{where}/session.key"; recursion yes; dnssec-validation no; servfail-ttl 0;
+  forward only; forwarders {{ 127.0.0.1 port {server}; }}; }};
+controls {{ }};
+"""
 KEY = 'key "{name}" {{ algorithm hmac-sha256; secret "{secret}"; }};'
 
 
@@ -151,6 +157,15 @@ async def secondary_server(server: str, where: Path, primary: int, key: str) -> 
     )
     program = ["/usr/sbin/named", "-g", "-n", "1"] if server == "bind" else ["/usr/sbin/knotd"]
     async with _running(where, text, [*program, "-c", str(where / "conf")]):
+        yield port
+
+
+@contextlib.asynccontextmanager
+async def resolver(where: Path, server: int) -> AsyncIterator[int]:
+    """Run BIND as a caching resolver that sends every query to the server at that port, and yield its port."""
+    port = free_port()
+    text = RESOLVER.format(where=where, port=port, server=server)
+    async with _running(where, text, ["/usr/sbin/named", "-g", "-n", "1", "-c", str(where / "conf")]):
         yield port
 
 

@@ -1,10 +1,9 @@
 """The `federate` command: creates a federation, restarts failed services, reports status and cleans up."""
 
+import asyncio
 import base64
 import json
-import os
 import pathlib
-import signal
 import socket
 import ssl
 import stat
@@ -18,6 +17,7 @@ from typing import Any
 
 import dns.exception
 import dns.query
+import dns.rcode
 import dns.tsig
 import dns.xfr
 import dns.zone
@@ -27,10 +27,13 @@ import yaml
 
 from cluster.cli_support.grafana.render import FEDERATION_DASHBOARDS
 from federation.dns.key_files import read_key_file
+from federation.host.processes import Processes
+from federation.host.supervisor import supervisor_of
 from tests.integration.federation.command import federate, run_federate
+from tests.integration.federation.name_servers import resolver, until_resolves
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
 from tests.ports import free_ports
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, eventually, until
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +89,25 @@ def metrics_of(operator: Operator, port: int, token: str) -> tuple[int, str]:
         time.sleep(0.2)
 
 
+async def check_that_names_outlive_the_api_server(
+    operator: Operator, services: Processes, port: int, name: str
+) -> None:
+    saved = operator.folder / "dns" / "fed.example.com.json"
+    await until(lambda: saved.exists() and name in saved.read_text(), "the zone is saved")
+    services.stop("apiserver")
+    services.start(supervisor_of(services))
+    name_server = services.running("dns-server")
+    assert name_server is not None
+    name_server.kill()
+    await until(lambda: services.running("dns-server") not in (None, name_server), "the name server is restarted")
+    await until_resolves(port, name, ["192.0.2.1"])
+    (where := operator.home / "resolver").mkdir()
+    async with resolver(where, port) as resolver_port:
+        await until_resolves(resolver_port, name, ["192.0.2.1"])
+        await until_resolves(resolver_port, f"other.{name}", [], dns.rcode.NXDOMAIN)
+    assert services.running("apiserver") is None
+
+
 @NEEDS_KUBECTL
 def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     made = init(operator)
@@ -103,7 +125,9 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     assert metrics_of(operator, described["metrics_port"], "wrong")[0] in (401, 403)
 
     # Stop the controllers, which would delete records that have no Service.
-    os.kill(status["services"]["controller-manager"], signal.SIGKILL)
+    services = Processes(operator.folder / "run")
+    services.stop("supervisor")
+    services.stop("controller-manager")
     record = {"name": "web.shop.prod.svc.fed.example.com", "type": "A", "ttl": 5, "stale": True}
     record_set = {
         "apiVersion": "federation.hanse.io/v1beta1",
@@ -116,6 +140,9 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     assert operator.json("status")["dns"] == {"recordSets": 1, "records": 1, "stale": 1, "failing": 0}
     message = operator.run("dns", "status").stdout
     assert message == "web.shop.prod.svc.fed.example.com 5 A 192.0.2.1 (east)  [stale: serving last known targets]\n"
+
+    asyncio.run(check_that_names_outlive_the_api_server(operator, services, described["dns_port"], record["name"]))
+    assert operator.json("init", "prod")["started"] == ["apiserver", "controller-manager"]
 
     login = operator.json("board")
     assert login["url"] == f"{made['server']}/board/"
@@ -146,9 +173,12 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     assert operator.pid() == first
 
     # A killed service is restarted with its stored data.
-    killed = psutil.Process(first)
-    killed.kill()
-    psutil.wait_procs([killed], timeout=10)
+    psutil.Process(first).kill()
+    eventually(lambda: operator.pid() != first and operator.run("status").returncode == 0, "the API server is back")
+
+    # A stopped federation stays down until the next init.
+    assert operator.json("stop", "prod")["stopped"] == ["dns-server", "controller-manager", "apiserver"]
+    assert (services.recorded(), services.running("supervisor")) == ([], None)
     down = operator.run("status")
     assert down.returncode == 4
     assert "is unreachable" in down.stderr
