@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from cluster.apiserver import process
 from cluster.apiserver.configuration.durations import duration
 from cluster.apiserver.flags.options import Options
+from federation.dns.flags import add_name_servers_flag
 
 if TYPE_CHECKING:
     from cluster.apiserver.profile import Profile
@@ -20,6 +21,7 @@ def federation_flags() -> argparse.ArgumentParser:
         type=_positive_duration,
         help="how long a read of Pods, Nodes or Events waits for a member that is Ready",
     )
+    add_name_servers_flag(parser)
     return parser
 
 
@@ -36,7 +38,8 @@ def _positive_duration(text: str) -> float:
 def _profile(options: Options) -> "Profile":
     from federation.apiserver.profile import profile  # imported late so that flag errors are fast
 
-    return profile(options.profile_flags["federation_name"], options.profile_flags["member_response_timeout"])
+    flags = options.profile_flags
+    return profile(flags["federation_name"], flags["member_response_timeout"], flags["dns_name_servers"])
 
 
 def main(arguments: list[str]) -> int:

@@ -72,7 +72,7 @@ class ServiceTemplate(ServiceStrategy):
             spec["clusterIP"], spec["clusterIPs"] = NO_ADDRESS, [NO_ADDRESS]
 
 
-def profile(federation: str = "", member_timeout: float | None = None) -> Profile:
+def profile(federation: str = "", member_timeout: float | None = None, name_servers: tuple[str, ...] | None = None) -> Profile:
     """Return the profile for the federation with this name. Its views wait `member_timeout` for a Ready member."""
     return Profile(
         definitions=(*definitions(), *metrics.definitions()),
@@ -84,7 +84,7 @@ def profile(federation: str = "", member_timeout: float | None = None) -> Profil
             DeletionProtection,
             FederationAnnotations,
             PolicyAuthors,
-            claim_times_plugin(federation),
+            claim_times_plugin(federation, name_servers),
             PropagationWarnings,
             TemplateQuota,
         ),

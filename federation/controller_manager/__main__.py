@@ -14,6 +14,7 @@ from pathlib import Path
 
 from cluster.client.component import add_bool, add_component_flags, go_duration, parse_flags, run_component
 from cluster.client.rest import ApiClient
+from federation.dns.flags import add_name_servers_flag
 from federation.dns.key_files import KeyFileError
 from federation.dns.providers.choose import EMBEDDED, PROVIDERS, OptionsError, ProviderOptions, check_options
 
@@ -42,6 +43,7 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     parser.add_argument(
         "--dns-credentials-file", type=Path, help="route53: AWS credentials file (default: boto3's credential chain)"
     )
+    add_name_servers_flag(parser)
     add_bool(parser, "--multicluster-services", True, "enable the Multi-Cluster Services API (ServiceExport)")
     sign = parser.add_argument_group("agent certificate signing")
     sign.add_argument("--cluster-signing-cert-file", type=Path, help="client CA certificate of the API server")
@@ -97,7 +99,7 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
             )
             tasks.create_task(imports.run(), name="imports")
         if options.dns_zone:
-            dns = DnsOptions(options.federation_name, options.dns_zone, _provider(options), epoch)
+            dns = DnsOptions(options.federation_name, options.dns_zone, _provider(options), epoch, options.dns_name_servers)
             tasks.create_task(run_dns_controller(client, members, dns), name="names")
         if options.cluster_signing_cert_file and options.cluster_signing_key_file:
             signer = Signer(

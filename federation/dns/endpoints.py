@@ -237,7 +237,7 @@ def _records(
     last = _global_targets(serving, policy, chosen)
     standby = _fallback_members(serving, policy, chosen) if chosen else ()
     names = service.hosts or (service.global_name, *_hosts(policy, service.domain))
-    per_name = [_records_for(name, last, policy, ttl, standby=standby) for name in names]
+    per_name = [_records_for(name, last, policy, ttl, standby=standby, is_apex=name == service.domain) for name in names]
     if service.hosts:
         return tuple(record for records in per_name for record in records)
     for region in sorted({member.region for member in placed if member.region}):
@@ -292,9 +292,11 @@ def _records_for(
     *,
     otherwise: str = "",
     standby: Sequence[MemberFacts] = (),
+    is_apex: bool = False,
 ) -> list[RecordSet]:
     name = name.lower()
-    hostnames = [(hostname, member) for member in members for hostname in member.hostnames]
+    # The apex cannot be a CNAME, so it gets the resolved addresses of load balancers.
+    hostnames = [] if is_apex else [(hostname, member) for member in members for hostname in member.hostnames]
     targets, waiting = _targets_by_type(members, policy), _targets_by_type(standby, policy)
     alone = len(hostnames) == 1 and not any(member.addresses for member in members)
     if targets and not alone:

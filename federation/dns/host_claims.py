@@ -2,16 +2,22 @@
 Decides which namespace owns a DNS name. Pure.
 
 A generated Service name belongs to the namespace that it contains. Any other name belongs to the namespace with the
-oldest DNSPolicy, Ingress or HTTPRoute that lists it, whether or not that currently has addresses.
+oldest DNSPolicy, Ingress or HTTPRoute that lists it, whether or not that currently has addresses. A wildcard claims
+every name below it, unless a cluster-scoped policy lists it.
 """
 
 import json
-from collections.abc import Iterable
+import re
+from collections.abc import Collection, Iterable
 
 from cluster.machinery.objects import Object
 
 SINCE = "federation.hanse.io/hosts-since"
 """Annotation that the API server maintains: a JSON object with the time at which each host was added."""
+NAME_SERVER = "it is the name of one of the zone's name servers"
+_UNDATED = "9999"
+"""The time of a wildcard without a record. It claimed nothing when it was stored, so it must not take others' hosts."""
+_NUMBERED_SERVER = re.compile(r"ns[1-9][0-9]*")
 
 
 def listed_hosts(obj: Object | None) -> list[str]:
@@ -31,7 +37,42 @@ def claim_times(obj: Object | None) -> dict[str, str]:
         recorded = dict(json.loads((metadata.get("annotations") or {}).get(SINCE) or "{}"))
     except (ValueError, TypeError, RecursionError):
         recorded = {}
-    return {host: str(recorded.get(host) or metadata.get("creationTimestamp") or "") for host in listed_hosts(obj)}
+    created = metadata.get("creationTimestamp") or ""
+    return {
+        host: str(recorded.get(_record_key(host)) or (_UNDATED if is_wildcard(host) else created))
+        for host in listed_hosts(obj)
+    }
+
+
+def updated_record(obj: Object, old: Object | None, now: str) -> str | None:
+    """Return the value of SINCE for a written object, or None if its claims are those that `old` records."""
+    before = claim_times(old)
+    times = {host: now if (since := before.get(host, now)) == _UNDATED else since for host in listed_hosts(obj)}
+    if times == before and _record_of(obj) == _record_of(old):
+        return None
+    return json.dumps({_record_key(host): at for host, at in times.items()}, separators=(",", ":"), sort_keys=True)
+
+
+def _record_of(obj: Object | None) -> object:
+    return (((obj or {}).get("metadata") or {}).get("annotations") or {}).get(SINCE)
+
+
+def _record_key(host: str) -> str:
+    """Return `.example.com` for `*.example.com`. An entry with the asterisk is not a claim on the names below it."""
+    return host.removeprefix("*")
+
+
+def is_wildcard(host: str) -> bool:
+    return host.startswith("*.")
+
+
+def covers(wildcard: str, name: str) -> bool:
+    return is_wildcard(wildcard) and name.endswith(wildcard[1:])
+
+
+def is_numbered_server(host: str) -> bool:
+    """Return whether the host starts like the name servers on dedicated hosts: ns1, ns2 and so on."""
+    return _NUMBERED_SERVER.fullmatch(host.partition(".")[0]) is not None
 
 
 def generated_for(name: str, federation: str) -> set[str]:
@@ -41,15 +82,19 @@ def generated_for(name: str, federation: str) -> set[str]:
 
 
 class HostClaims:
-    """The claims on the names in one zone. Cluster-scoped policies claim names for the namespace ""."""
+    """
+    The claims on the names in one zone. Cluster-scoped policies claim names for the namespace "".
 
-    def __init__(self, federation: str, domain: str) -> None:
-        self._federation, self._domain = federation, domain
+    `name_servers` are reserved. None reserves ns1, ns2 and so on.
+    """
+
+    def __init__(self, federation: str, domain: str, name_servers: Collection[str] | None = ()) -> None:
+        self._federation, self._domain, self._name_servers = federation, domain, name_servers
         self._by_object: dict[tuple[str, str, str], dict[str, str]] = {}
         self._by_name: dict[str, dict[tuple[str, str, str], str]] = {}
 
     def put(self, kind: str, namespace: str, name: str, obj: Object | None) -> bool:
-        """Record an object's claims, or remove them if it is None. Return whether a name changed owners."""
+        """Record an object's claims, or remove them if it is None. Return whether a name may have changed owners."""
         key, claims = (namespace, kind, name), dict[str, str]()
         for host, since in claim_times(obj).items():
             full = host if f".{host}".endswith(f".{self._domain}") else f"{host}.{self._domain}"
@@ -65,6 +110,8 @@ class HostClaims:
             self._by_object[key] = claims
         for claimed, since in claims.items():
             self._by_name.setdefault(claimed, {})[key] = since
+        if old != claims and any(map(self._may_overlap, before)):
+            return True
         return any(
             None not in (previous, now := self._owner(hostname)) and previous != now
             for hostname, previous in before.items()
@@ -78,13 +125,52 @@ class HostClaims:
         """
         reasons = {}
         for name in names:
-            if generated := generated_for(name, self._federation):
+            if self._is_name_server(name):
+                reasons[name] = f"the name {name} is reserved: {NAME_SERVER}"
+            elif generated := generated_for(name, self._federation):
                 if generated != {namespace}:
                     reasons[name] = f"the name {name} is reserved for the Services of another namespace"
             elif (owner := self._owner(name)) not in (None, namespace) and not (by_administrator and owner == ""):
                 reasons[name] = f"the name {name} belongs to {f'namespace {owner}' if owner else 'a ClusterDNSPolicy'}"
+            elif owner and (older := self._older_overlap(name, owner)):
+                reasons[name] = f"the name {name} overlaps {older}, which belongs to namespace {self._owner(older)}"
         return reasons
 
+    def _is_name_server(self, name: str) -> bool:
+        if self._name_servers is None:
+            return is_numbered_server(name) and name.partition(".")[2] == self._domain
+        return name in self._name_servers
+
+    def _may_overlap(self, name: str) -> bool:
+        return is_wildcard(name) or bool(self._wildcards_above(name))
+
+    def _wildcards_above(self, name: str) -> list[str]:
+        labels = name.split(".")
+        candidates = (".".join(("*", *labels[index:])) for index in range(1, len(labels)))
+        return [wildcard for wildcard in candidates if wildcard in self._by_name]
+
+    def _older_overlap(self, name: str, namespace: str) -> str:
+        """Return an older name of another namespace that covers this one or is covered by it, or an empty string."""
+        older = self._older_rivals(name, namespace)
+        # A wildcard that is itself refused takes nothing away from later claims.
+        return next((other for other in older if not self._is_blocked_wildcard(other)), "")
+
+    def _is_blocked_wildcard(self, name: str) -> bool:
+        return is_wildcard(name) and bool(self._older_rivals(name, self._owner(name)))
+
+    def _older_rivals(self, name: str, namespace: str | None) -> list[str]:
+        below = [other for other in self._by_name if covers(name, other)] if is_wildcard(name) else []
+        return [
+            other
+            for other in (*self._wildcards_above(name), *sorted(below))
+            if self._owner(other) not in ("", namespace)
+            and not generated_for(other, self._federation)
+            and self._oldest(other) < self._oldest(name)
+        ]
+
+    def _oldest(self, name: str) -> tuple[str, tuple[str, str, str]]:
+        """Return the time and the object of the oldest claim."""
+        return min((since.removesuffix("Z"), key) for key, since in self._by_name[name].items())
+
     def _owner(self, name: str) -> str | None:
-        claims = self._by_name.get(name)
-        return min(claims, key=lambda key: (claims[key].removesuffix("Z"), key))[0] if claims else None
+        return self._oldest(name)[1][0] if name in self._by_name else None

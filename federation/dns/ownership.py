@@ -31,9 +31,13 @@ def owner_name(name: str) -> str:
     return PREFIX + name
 
 
-def unused_sibling_name(name: str) -> str:
-    """Return a random unused sibling name. Any records returned for it come from a wildcard."""
-    return f"_{secrets.token_hex(8)}.{name.partition('.')[2]}"
+def wildcard_probe(name: str) -> str:
+    """
+    Return a random unused name that has the same records as `name` if those come from a wildcard above it.
+
+    That is a sibling, except for a name that is itself a wildcard and so matches its own siblings.
+    """
+    return f"_{secrets.token_hex(8)}.{name if name.startswith('*.') else name.partition('.')[2]}"
 
 
 def read_owner(text: str) -> Owner | None:

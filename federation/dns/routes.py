@@ -37,11 +37,11 @@ def display_name(obj: str) -> str:
 
 
 def hosts_in(obj: Object, zone: str) -> tuple[str, ...]:
-    """Return the object's hosts that are in the zone. Wildcard hosts are not managed."""
+    """Return the object's hosts that are in the zone, including its apex and wildcards."""
     spec = obj["spec"]
     names = [*(rule.get("host") for rule in spec.get("rules") or ()), *(spec.get("hostnames") or ())]
     known = (str(name or "").lower() for name in names)
-    return tuple(dict.fromkeys(name for name in known if name.endswith(f".{zone}") and not name.startswith("*")))
+    return tuple(dict.fromkeys(name for name in known if f".{name}".endswith(f".{zone}")))
 
 
 def ingress_facts(ingress: Object, ready_of: ReadyOf) -> ServiceFacts:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import NamedTuple
 
-from cluster.dns.names import encode_name, is_below
+from cluster.dns.names import encode_labels, encode_name, is_below, parent, split_name
 from cluster.dns.owned_names import OwnedNames
 from cluster.dns.wire import ANY_HINFO, Answer, Rcode, Record, Type, soa_rdata
 from cluster.machinery.memo import MIB, Memo
@@ -23,6 +23,7 @@ APEX_TTL = 60  # seconds
 SECONDARY_TIMES = (60, 15, 604_800)
 """SOA refresh, retry and expire times in seconds. With NOTIFY the first two rarely matter."""
 
+_WILDCARD = encode_labels(b"*")
 _SERVER = Key("", "")
 """The owner of the NS records and of the name servers' addresses."""
 
@@ -196,7 +197,7 @@ class FederationZone:
                 values = [value for target in record.targets if (value := _value(rtype, record.ttl, target))]
             except ValueError:
                 continue  # skip an invalid, manually written record and serve the others
-            if values and is_below(name, self.apex) and name != self.apex:
+            if values and is_below(name, self.apex) and (name, rtype) != (self.apex, Type.CNAME):
                 by_name.setdefault(name, {})[rtype] = values
         return by_name
 
@@ -220,14 +221,14 @@ class FederationZone:
 
     def _compile(self, name: bytes, qtype: int) -> Answer | DynamicAnswer:
         answers: list[Record] = []
-        current, values = name, self._values_at(name)
+        current, values = name, self._matching(name)
         while values and qtype not in (Type.CNAME, Type.ANY) and Type.CNAME in values and len(answers) < MAX_CHAIN:
             target = values[Type.CNAME][0]
             answers.append(Record(current, Type.CNAME, target.ttl, target.rdata))
             current = target.rdata
             if not is_below(current, self.apex):
                 return Answer(name, Rcode.NOERROR, answers, recursive=False)
-            values = self._values_at(current)
+            values = self._matching(current)
         if values is None:
             known = self._names.has_below(current)
             rcode = Rcode.NOERROR if known else Rcode.NXDOMAIN
@@ -255,7 +256,25 @@ class FederationZone:
 
     def _values_at(self, name: bytes) -> Values | None:
         held = self._names.at(name)
-        return None if held is None else held[min(held)]
+        if held is None:
+            return None
+        if name == self.apex and len(held) > 1:
+            return {**held[min(held.keys() - {_SERVER})], **held[_SERVER]}
+        return held[min(held)]
+
+    def _matching(self, name: bytes) -> Values | None:
+        """
+        Return the values of a name in the zone, or those of the wildcard that covers it (RFC 4592).
+
+        No wildcard covers a name like SERVICE.NAMESPACE.FEDERATION.svc, which belongs to that namespace.
+        """
+        closest = name
+        while closest not in self._names and not self._names.has_below(closest):
+            closest = parent(closest)
+        if closest == name:
+            return self._values_at(name)
+        values = self._values_at(_WILDCARD + closest)
+        return None if values is None or split_name(name)[3:4] == [b"svc"] else values
 
     def soa(self, ttl: int) -> Record:
         rdata = soa_rdata(self._primary, self._contact, serial=self.serial, minimum=NEGATIVE_TTL, times=SECONDARY_TIMES)

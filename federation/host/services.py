@@ -11,6 +11,7 @@ from cluster.process.atomic_file import write_atomically
 from cluster.single_process.identity import Identity, ensure_identity
 from federation.dns.key_files import read_key_file, write_new_key
 from federation.dns.providers.choose import EMBEDDED
+from federation.dns.secondaries import read_secondary
 from federation.host.dns_provider import provider_flags
 from federation.host.home import FederationConfig, Home
 from federation.host.processes import Processes, Service
@@ -81,6 +82,7 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
     """Return the configured services that are installed."""
     python, files = (sys.executable, "-P", "-m"), _kubeconfigs(home)
     store = quote(str(Path(description.data_dir) / "store.db"))
+    name_servers = f"--dns-name-servers={','.join(_name_servers(description))}"
     all_services = [
         Service(APISERVER, (
             *python, "federation.apiserver", f"--federation-name={description.name}",
@@ -92,7 +94,7 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
             f"--service-account-key-file={identity.service_account_public}",
             f"--service-account-signing-key-file={identity.service_account_key}",
             f"--service-account-issuer={url(description)}", "--enable-bootstrap-token-auth=true",
-            f"--authentication-config={home.path / AUTHENTICATION}",
+            f"--authentication-config={home.path / AUTHENTICATION}", name_servers,
             *([f"--member-response-timeout={timeout}"] if (timeout := description.member_response_timeout) else []),
         )),
         Service("controller-manager", (
@@ -102,7 +104,7 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
             f"--cluster-signing-key-file={identity.ca_key}",
             *([f"--bind-address={description.bind_address}"] if description.metrics_port else []),
             *_metrics_flags(description.metrics_port, identity),
-            *provider_flags(home, description),
+            *provider_flags(home, description), name_servers,
         )),
         Service(DNS_SERVICE, (
             *python, "federation.dns_server", f"--kubeconfig={files[DNS_SERVER]}", f"--zone={description.dns_zone}",
@@ -116,6 +118,14 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
     return [
         service for service in all_services if service.name in expected(description) and _is_installed(service.argv[3])
     ]
+
+
+def _name_servers(description: FederationConfig) -> list[str]:
+    """Return the names in the zone that belong to its name servers."""
+    if description.dns_provider != EMBEDDED:
+        return []
+    secondaries = [read_secondary(text).name for text in description.dns_secondaries.split(",") if text]
+    return [f"ns1.{description.dns_zone}", *(name for name in secondaries if name.endswith(f".{description.dns_zone}"))]
 
 
 def _metrics_flags(port: int, identity: Identity) -> list[str]:

@@ -20,7 +20,7 @@ from federation.controllers.dns.member_services import MemberServices
 from federation.controllers.dns.member_view import INGRESSES
 from federation.controllers.dns.record_set_publisher import PublishSettings, RecordSetPublisher, Sources
 from federation.controllers.watch_members import ClusterStatusController
-from federation.dns.providers.choose import ProviderOptions, provider_of
+from federation.dns.providers.choose import EMBEDDED, ProviderOptions, provider_of
 from federation.dns.providers.provider import Provider, ProviderError
 
 log = logging.getLogger(__name__)
@@ -36,6 +36,8 @@ class DnsOptions:
     provider: ProviderOptions
     epoch: int | None = None
     """Leadership epoch, or None without leader election."""
+    name_servers: tuple[str, ...] | None = None
+    """The names of the embedded name servers. None stands for ns1, ns2 and so on."""
 
 
 async def run_dns_controller(client: ApiClient, watching: ClusterStatusController, options: DnsOptions) -> None:
@@ -47,7 +49,8 @@ async def run_dns_controller(client: ApiClient, watching: ClusterStatusControlle
     shared = (watching.clusters, policies, cluster_policies, record_sets)
     sources = Sources(services, placements, *shared, ingresses, routes)
     members = MemberServices(watching.clusters, watching.secrets, client.config)
-    settings = PublishSettings(options.federation, await federation_uid(client), options.zone)
+    servers = options.name_servers if options.provider.kind == EMBEDDED else ()
+    settings = PublishSettings(options.federation, await federation_uid(client), options.zone, name_servers=servers)
     provider = provider_of(options.provider, settings.uid, options.epoch)
     hostnames = Hostnames()
     publish = RecordSetPublisher(

@@ -70,6 +70,8 @@ class PublishSettings:
     domain: str
     default_ttl: int = 5
     """Seconds."""
+    name_servers: tuple[str, ...] | None = ()
+    """Names that are never published; see HostClaims."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +145,8 @@ class RecordSetPublisher:
         """The cached result of the mass-deletion check, as (expiry, result)."""
         self._controller = Controller("publish-dns", self.reconcile, workers=2)
         claimants = (sources.policies, sources.cluster_policies, sources.ingresses)
-        self._owners = NameOwners(client, HostClaims(settings.federation, settings.domain), claimants, self.enqueue_all)
+        claims = HostClaims(settings.federation, settings.domain, settings.name_servers)
+        self._owners = NameOwners(client, claims, claimants, self.enqueue_all)
         self._add_handlers()
 
     async def run(self) -> None:

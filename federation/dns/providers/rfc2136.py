@@ -28,7 +28,7 @@ import dns.update
 from cluster.clock import unix_time
 from cluster.process.cancellation import propagate_cancellation
 from federation.dns.key_files import KeyFileError, TsigSecret
-from federation.dns.ownership import Owner, next_generation, owner_name, read_owner, unused_sibling_name
+from federation.dns.ownership import Owner, next_generation, owner_name, read_owner, wildcard_probe
 from federation.dns.plan import Change, Observed, content
 from federation.dns.providers.followers import Followers, Server
 from federation.dns.providers.provider import ProviderError
@@ -118,7 +118,7 @@ class Rfc2136Provider:
 
     async def _apply(self, change: Change) -> str:
         name = dns.name.from_text(change.name)
-        if not name.is_subdomain(self._zone) or name == self._zone:
+        if not name.is_subdomain(self._zone):
             return f"{change.name} is not a name inside the zone {self._settings.zone}"
         before = change.before.owner if change.before else None
         generation = next_generation(self._settings.epoch, before.generation if before else None)
@@ -148,7 +148,8 @@ class Rfc2136Provider:
         group = await self._group(name)
         _, texts = await self._query(owner_name(name), "TXT")
         owner = next((owner for text in texts if (owner := read_owner(text))), None)
-        if group and owner is None and content(group) == content(await self._group(unused_sibling_name(name))):
+        may_be_covered = bool(group) and owner is None and dns.name.from_text(name) != self._zone
+        if may_be_covered and content(group) == content(await self._group(wildcard_probe(name))):
             return Observed({}, None)
         return Observed(group, owner)
 
@@ -230,7 +231,11 @@ def update_message(
     name, owned_by = dns.name.from_text(change.name), dns.name.from_text(owner_name(change.name))
     message = dns.update.UpdateMessage(zone, keyring=key)
     if before is None:
-        message.absent(name)
+        if name == zone:  # the apex always has other records
+            for rtype in MANAGED:
+                message.absent(name, rtype)
+        else:
+            message.absent(name)
         message.absent(owned_by)
     else:
         message.present(owned_by, "TXT", f'"{before.text()}"')

@@ -32,6 +32,8 @@ MAX_RECORDS, MAX_CHARACTERS = 1000, 32_000
 """Limits per batch: number of records, and total characters of their values."""
 CACHE_SECONDS = 30.0  # seconds to cache the zone; a stale cache fails the batch and is then refreshed
 SYNC_POLL_SECONDS, SYNC_TIMEOUT = 2.0, 120.0  # seconds between polls of a change's status, and before a warning
+WILDCARD_CHECK_LABEL = "health-check"
+"""Replaces `*` in the Host header of a health check."""
 _NO_CHECK, _REFERENCE_USED = "NoSuchHealthCheck", "HealthCheckAlreadyExists"
 LAG = Gauge("federation_dns_route53_sync_seconds", "Time for the last change to reach all Route 53 servers.")
 
@@ -192,7 +194,7 @@ class Route53Provider:
     async def _prepare(self, change: Change) -> _Work | str:
         """Convert a change to API form, or return why it is not allowed."""
         name, settings = change.name, self._settings
-        if not name.endswith(f".{settings.zone}"):
+        if not f".{name}".endswith(f".{settings.zone}"):
             return f"{name} is not a name inside the zone {settings.zone}"
         before = change.before.owner if change.before else None
         generation = next_generation(settings.epoch, before.generation if before else None)
@@ -250,9 +252,9 @@ class Route53Provider:
         """Return the health check ID for each cluster, reusing existing checks."""
         present = [str(record_set.get("HealthCheckId")) for record_set in old]
         existing = {self._checks[identity]: identity for identity in present if identity in self._checks}
-        check_ids = {}
+        check_ids, host = {}, name.replace("*", WILDCARD_CHECK_LABEL, 1)
         for cluster, (address, health_check) in records.clusters_to_check(group).items():
-            check = Check(address, health_check, "" if health_check.protocol == "TCP" else name)
+            check = Check(address, health_check, "" if health_check.protocol == "TCP" else host)
             if check not in existing:
                 check_key = repr((self._settings.federation, name, cluster, check, generation))
                 existing[check] = await self._make_check(check, hashlib.sha256(check_key.encode()).hexdigest()[:60])

@@ -216,3 +216,15 @@ async def test_load_balancer_hostnames_are_resolved_and_refreshed_after_their_tt
             now += 5.0
     finally:
         task.cancel()
+
+
+@always_with_knot
+async def test_apex_and_wildcards_are_published_and_removed(port: int) -> None:
+    provider, names = federation(port), (ZONE, f"*.apps.{ZONE}", f"*.inner.wild.{ZONE}")
+    for address in ("192.0.2.1", "192.0.2.2"):
+        assert await put(provider, "a", {name: group(name, address) for name in names}) == {}
+        assert [await values(port, name.replace("*", "a")) for name in names] == [[address]] * 3
+    taken = f"*.wild.{ZONE}"
+    assert "no owner record" in (await put(provider, "a", {taken: group(taken, "192.0.2.1")}))[taken]
+    assert await put(provider, "a", {name: {} for name in names}) == {}
+    assert (await provider.observe(names), await values(port, ZONE, "NS")) == ({}, [f"ns1.{ZONE}."])

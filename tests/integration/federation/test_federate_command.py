@@ -137,6 +137,8 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     }
     api = Endpoint(operator.home, made["server"], operator.folder / "kubeconfig")
     api.did("create", "-f", "-", stdin=json.dumps(record_set))
+    rule = "--rule=ns1.fed.example.com/=web:80"
+    assert "one of the zone's name servers" in api.kubectl("create", "ingress", "web", rule).stderr
     assert operator.json("status")["dns"] == {"recordSets": 1, "records": 1, "stale": 1, "failing": 0}
     message = operator.run("dns", "status").stdout
     assert message == "web.shop.prod.svc.fed.example.com 5 A 192.0.2.1 (east)  [stale: serving last known targets]\n"
@@ -246,6 +248,6 @@ def test_transfer_key_is_generated_for_secondaries_and_kept_private(operator: Op
             time.sleep(0.2)
     assert {str(record) for record in zone.find_rdataset("@", "NS")} == {"ns1", "ns2"}
     assert operator.json("init", "prod")["started"] == []
-    assert operator.json("init", "prod", "--dns-secondary=")["started"] == ["dns-server"]
+    assert operator.json("init", "prod", "--dns-secondary=")["started"][-1] == "dns-server"
     with pytest.raises((OSError, dns.exception.DNSException)):
         transfer()

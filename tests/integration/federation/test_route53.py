@@ -302,3 +302,13 @@ async def test_credentials_are_read_from_a_file(zone_id: str, tmp_path: Path, mo
 
 def test_names_with_unusual_characters_are_read() -> None:
     assert route53_records.name_of({"Name": "\\052.Example.com."}) == "*.example.com"
+
+
+async def test_apex_and_wildcard_are_published_and_removed(client: Any, zone_id: str) -> None:
+    names, before = (ZONE, f"*.apps.{ZONE}"), sets(client, zone_id)
+    for address in ("192.0.2.1", "192.0.2.2"):
+        groups = by_name(RecordSet(name, "A", 5, (Target(address),)) for name in names)
+        assert await bring(provider(zone_id), groups) == {}
+        assert {name: seen.group for name, seen in (await provider(zone_id).observe(names)).items()} == groups
+    assert await bring(provider(zone_id), {name: {} for name in names}) == {}
+    assert sets(client, zone_id) == before

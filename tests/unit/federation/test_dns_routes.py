@@ -27,7 +27,8 @@ def test_ingress_and_service_with_the_same_name_have_separate_records() -> None:
 
 def test_only_hosts_in_the_zone_are_published() -> None:
     found = ingress("WWW.example.com", "www.example.com", "*.example.com", "www.example.org", "badexample.com")
-    assert hosts_in(found, "example.com") == ("www.example.com",)
+    assert hosts_in(found, "example.com") == ("www.example.com", "*.example.com")
+    assert hosts_in(ingress("example.com", "com"), "example.com") == ("example.com",)
 
 
 @pytest.mark.parametrize(

@@ -188,3 +188,24 @@ def test_invalid_addresses_are_omitted(zone: FederationZone) -> None:
     assert server.values("y.example.com") == ["192.0.2.1"]
     assert encode_name("y.example.com") in {one.owner for one in zone.records()}
     assert zone.records()[0].type == Type.SOA
+
+
+def test_wildcard_answers_only_for_names_that_do_not_exist(zone: FederationZone) -> None:
+    wildcards = [record("*.example.com", "A", "192.0.2.8"), record("*.apps.example.com", "CNAME", "x.example.com")]
+    zone.put(Key("shop", "all.ingress"), wildcards)
+    server = Server(zone)
+    assert server.values("a.example.com") == server.values("a.b.example.com") == ["192.0.2.8"]
+    assert str(server.ask("A.example.com").answer[0].name).lower() == "a.example.com."
+    assert server.values("a.apps.example.com") == ["192.0.2.8", "x.example.com."]
+    assert server.values("ns1.example.com") == ["192.0.2.53"]
+    for name, rtype in (("a.example.com", "AAAA"), ("apps.example.com", "A"), ("example.com", "A")):
+        assert (server.ask(name, rtype).rcode(), server.values(name, rtype)) == (dns.rcode.NOERROR, [])
+    for name in ("a.geo.example.com", "db.shop.fed.svc.example.com", "web.shop.fed.svc.r9.example.com"):
+        assert server.ask(name).rcode() == dns.rcode.NXDOMAIN
+
+
+def test_apex_has_addresses_beside_its_name_servers_but_no_cname(zone: FederationZone) -> None:
+    zone.put(Key("shop", "all.ingress"), [record(ZONE, "A", "192.0.2.8"), record(ZONE, "CNAME", WEB)])
+    server = Server(zone)
+    assert (server.values(ZONE), server.values(ZONE, "NS")) == (["192.0.2.8"], [f"ns1.{ZONE}."])
+    assert [each.type for each in zone.records() if each.name == zone.apex] == [Type.SOA, Type.A, Type.NS]
