@@ -11,6 +11,7 @@ from cluster.machinery.objects import Object
 from federation.api.kinds import SYSTEM_NAMESPACE, definitions
 from federation.apiserver.admission.annotations import FederationAnnotations
 from federation.apiserver.admission.host_claims import claim_times_plugin
+from federation.apiserver.admission.node_ports import SharedNodePorts
 from federation.apiserver.admission.policy_authors import PolicyAuthors
 from federation.apiserver.admission.propagation_warnings import PropagationWarnings
 from federation.apiserver.admission.template_quota import TemplateQuota
@@ -22,7 +23,8 @@ from federation.apiserver.member_restriction import MemberRestriction
 from federation.apiserver.returning_members import ReturningMembers
 from federation.apiserver.views.member_request import RESPONSE_TIMEOUT
 from federation.apiserver.views.serving import CONNECTIONS, VIEWS, MemberViews
-from federation.placement.rendering.member_owned import NO_ADDRESS
+from federation.placement.node_ports import PER_MEMBER, SHARED, mode_of
+from federation.placement.rendering.member_owned import NO_ADDRESS, drop_chosen_node_ports
 
 PLUGINS_OFF = frozenset(
     {
@@ -64,7 +66,10 @@ class ServiceTemplate(ServiceStrategy):
 
     async def begin_update(self, new: Object, old: Object, *, dry_run: bool) -> Undo | None:
         self._fill_in(new)
-        return await super().begin_update(new, old, dry_run=dry_run)
+        undo = await super().begin_update(new, old, dry_run=dry_run)
+        if (mode_of(old), mode_of(new)) == (SHARED, PER_MEMBER):
+            drop_chosen_node_ports(new)
+        return undo
 
     def _fill_in(self, obj: Object) -> None:
         spec = obj.get("spec") or {}
@@ -72,7 +77,9 @@ class ServiceTemplate(ServiceStrategy):
             spec["clusterIP"], spec["clusterIPs"] = NO_ADDRESS, [NO_ADDRESS]
 
 
-def profile(federation: str = "", member_timeout: float | None = None, name_servers: tuple[str, ...] | None = None) -> Profile:
+def profile(
+    federation: str = "", member_timeout: float | None = None, name_servers: tuple[str, ...] | None = None
+) -> Profile:
     """Return the profile for the federation with this name. Its views wait `member_timeout` for a Ready member."""
     return Profile(
         definitions=(*definitions(), *metrics.definitions()),
@@ -85,6 +92,7 @@ def profile(federation: str = "", member_timeout: float | None = None, name_serv
             FederationAnnotations,
             PolicyAuthors,
             claim_times_plugin(federation, name_servers),
+            SharedNodePorts,
             PropagationWarnings,
             TemplateQuota,
         ),

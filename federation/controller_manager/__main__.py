@@ -99,7 +99,9 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
             )
             tasks.create_task(imports.run(), name="imports")
         if options.dns_zone:
-            dns = DnsOptions(options.federation_name, options.dns_zone, _provider(options), epoch, options.dns_name_servers)
+            dns = DnsOptions(
+                options.federation_name, options.dns_zone, _provider(options), epoch, options.dns_name_servers
+            )
             tasks.create_task(run_dns_controller(client, members, dns), name="names")
         if options.cluster_signing_cert_file and options.cluster_signing_key_file:
             signer = Signer(

@@ -21,10 +21,11 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.health import READY, SUSPECT
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
 from federation.membership.ownership.mark import RESTORED, hold_of, sequence_of
-from federation.multicluster.imported import imported
+from federation.multicluster.imported import imported, overlap_conditions
 from federation.multicluster.kinds import EXPORTS, NETWORK
 from federation.multicluster.member import MulticlusterMember
-from federation.multicluster.merge import Condition, Export, merge
+from federation.multicluster.merge import Condition, Export, Merged, merge
+from federation.multicluster.pod_networks import PodNetworks
 from federation.multicluster.writing import apply_import, clear
 
 log = logging.getLogger(__name__)
@@ -70,6 +71,7 @@ class ServiceImportController:
         self._phases: dict[str, str] = {}
         self._held: set[str] = set()
         """Members to which nothing may be written. Their exports still count."""
+        self._pod_networks = PodNetworks({})
         self._wake = asyncio.Event()
         self._controller = Controller("imports", self.reconcile, workers=4)
         for informer in (clusters, secrets):
@@ -157,15 +159,27 @@ class ServiceImportController:
         reachable = [
             watched.view for name, watched in self._watched.items() if self._is_healthy(name) and name not in self._held
         ]
+        pods = self._current_pod_networks(watch=merged.spec is not None)
+        importers = {view.name: view.network for view in reachable if view.has_namespace(key.namespace)}
+        overlaps = {export.cluster: overlap_conditions(export, importers, pods) for export in merged.members}
         reported = [
-            self._update_export_status(view, key, merged.conditions[view.name])
+            self._update_export_status(view, key, [*merged.conditions[view.name], *overlaps.get(view.name, ())])
             for view in reachable
             if view.name in merged.conditions
         ]
-        work = [self._sync_import(view, key, exports, unknown) for view in reachable if view.synced.is_set()]
+        work = [self._sync_import(view, key, merged, unknown, pods) for view in reachable if view.synced.is_set()]
         done = await asyncio.gather(*reported, *work)
         waits = [result for result in done if result is not None]
         return Requeue(min(waits)) if waits else None
+
+    def _current_pod_networks(self, *, watch: bool) -> PodNetworks:
+        """Return the Pod networks that are known. With `watch`, the members find out the others."""
+        for watched in self._watched.values() if watch else ():
+            watched.view.watch_nodes()
+        known = {name: network for name, watched in self._watched.items() if (network := watched.view.pod_network)}
+        if known != self._pod_networks.by_cluster:
+            self._pod_networks = PodNetworks(known)
+        return self._pod_networks
 
     def _exports(self, key: Key) -> tuple[list[Export], set[str]]:
         """Return the exports of healthy members, and the members whose state is unknown and must not be assumed."""
@@ -186,10 +200,9 @@ class ServiceImportController:
         return self._phases.get(name) in (READY, SUSPECT)
 
     async def _sync_import(
-        self, view: MulticlusterMember, key: Key, exports: list[Export], unknown: set[str]
+        self, view: MulticlusterMember, key: Key, merged: Merged, unknown: set[str], pods: PodNetworks
     ) -> float | None:
         """Update the import in one member. Return the seconds until a retry, or None."""
-        merged = merge(exports)
         try:
             async with asyncio.timeout(WRITE_SECONDS):
                 if merged.spec is None:
@@ -197,8 +210,9 @@ class ServiceImportController:
                     if not exporting & unknown:
                         await clear(view, key)
                     return None
-                if view.has_namespace(key.namespace):  # the view triggers a sync when the namespace appears
-                    await apply_import(view, key, imported(key, merged, view.name, view.network), keep=unknown)
+                # The view triggers a sync when the namespace appears, and when it has listed the Nodes.
+                if view.has_namespace(key.namespace) and view.name in pods.by_cluster:
+                    await apply_import(view, key, imported(key, merged, view.name, view.network, pods), keep=unknown)
                 return None
         except (ApiError, TimeoutError) as error:
             log.warning("cannot import Service %s into cluster %s: %s", key, view.name, str(error) or "timed out")

@@ -237,7 +237,9 @@ def _records(
     last = _global_targets(serving, policy, chosen)
     standby = _fallback_members(serving, policy, chosen) if chosen else ()
     names = service.hosts or (service.global_name, *_hosts(policy, service.domain))
-    per_name = [_records_for(name, last, policy, ttl, standby=standby, is_apex=name == service.domain) for name in names]
+    per_name = [
+        _records_for(name, last, policy, ttl, standby=standby, is_apex=name == service.domain) for name in names
+    ]
     if service.hosts:
         return tuple(record for records in per_name for record in records)
     for region in sorted({member.region for member in placed if member.region}):

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from cluster.api.resources import Resource
 from cluster.machinery.objects import Object, copy_object
+from federation.placement.node_ports import keep_per_member
 from federation.placement.not_propagated import is_propagated, is_propagated_kind
 from federation.placement.rendering import member_owned
 from federation.placement.rendering.render import MANAGED
@@ -39,6 +40,7 @@ def template_of(live: Object) -> Object:
     if template["kind"] == "PersistentVolumeClaim":
         # The member's volume controller set this field, so it appears user-specified.
         (template.get("spec") or {}).pop("volumeName", None)
+    keep_per_member(template)
     return template
 
 

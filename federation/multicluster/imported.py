@@ -2,10 +2,10 @@
 Builds the objects for an imported Service in one cluster: the ServiceImport, a Service for its IP, and EndpointSlices.
 
 Endpoints are Pod IPs for the cluster itself and for clusters on its network. For other networks they are external entry
-points: load balancer, external IPs or node ports. Pure.
+points: load balancer, external IPs or node ports. Pod IPs from overlapping Pod networks are omitted. Pure.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 
@@ -21,9 +21,22 @@ from federation.multicluster.kinds import (
     derived_name,
     slice_name,
 )
-from federation.multicluster.merge import Export, Merged
+from federation.multicluster.merge import Condition, Export, Merged
+from federation.multicluster.pod_networks import PodNetworks
 
 MANAGER = "federation.hanse.io"
+MAX_NAMED_CLUSTERS = 10
+
+
+@dataclass(frozen=True, slots=True)
+class _Reach:
+    """How one cluster reaches the endpoints of an export."""
+
+    outside: Sequence[tuple[str, list[str], list[Object]]] = ()
+    """The external (address type, addresses, ports)."""
+    is_direct: bool = False
+    omitted: frozenset[str] = frozenset()
+    """The endpoint addresses that are not imported because Pod networks overlap."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,13 +51,15 @@ class Imported:
     slices: tuple[Object, ...]
 
 
-def imported(key: Key, merged: Merged, cluster: str, network: str) -> Imported:
+def imported(key: Key, merged: Merged, cluster: str, network: str, pods: PodNetworks) -> Imported:
     """Build the objects for `cluster`. `merged.spec` must be set."""
     spec = merged.spec or {}
     service = _service(key, spec) if spec["type"] == "ClusterSetIP" else None
     parent = service["metadata"]["name"] if service else ""
     slices = [
-        endpoint_slice for export in merged.members for endpoint_slice in _slices(key, export, cluster, network, parent)
+        endpoint_slice
+        for export in merged.members
+        for endpoint_slice in _slices(key, export, _reach(export, cluster, network, pods), parent)
     ]
     metadata = _metadata(key, key.name)
     metadata["labels"] |= merged.labels
@@ -53,6 +68,40 @@ def imported(key: Key, merged: Merged, cluster: str, network: str) -> Imported:
     service_import = {"apiVersion": VERSION, "kind": "ServiceImport", "metadata": metadata, "spec": dict(spec)}
     clusters = tuple(sorted(export.cluster for export in merged.members))
     return Imported(service_import, clusters, service, tuple(slices))
+
+
+def overlap_conditions(export: Export, importers: Mapping[str, str], pods: PodNetworks) -> list[Condition]:
+    """Return a condition if endpoints are omitted in some of `importers`, which has each cluster's network label."""
+    names = sorted(name for name, network in importers.items() if _reach(export, name, network, pods).omitted)
+    if not names:
+        return []
+    more = f" and {len(names) - MAX_NAMED_CLUSTERS} more" if len(names) > MAX_NAMED_CLUSTERS else ""
+    message = (
+        f"Pod addresses are not imported into {', '.join(names[:MAX_NAMED_CLUSTERS])}{more}, because another cluster "
+        "uses the same Pod network; use distinct Pod networks, or a Service of type LoadBalancer or NodePort"
+    )
+    return [Condition("EndpointsReachable", "False", "OverlappingPodNetworks", message)]
+
+
+def _reach(export: Export, cluster: str, network: str, pods: PodNetworks) -> _Reach:
+    if export.cluster == cluster:
+        return _Reach(is_direct=True)
+    outside = [] if export.is_headless else _from_outside(export.service or {}, export)
+    is_near = bool(network) and network == export.network
+    if not is_near and (outside or (network and export.network)):
+        return _Reach(outside)
+    addresses = (
+        address
+        for endpoint_slice in _ip_slices(export)
+        for endpoint in endpoint_slice.get("endpoints") or ()
+        for address in endpoint.get("addresses") or ()
+    )
+    omitted = frozenset(address for address in addresses if pods.is_ambiguous(address, export.cluster, cluster))
+    return _Reach(outside) if omitted and outside else _Reach(is_direct=True, omitted=omitted)
+
+
+def _ip_slices(export: Export) -> list[Object]:
+    return [endpoint_slice for endpoint_slice in export.slices if endpoint_slice.get("addressType") in ("IPv4", "IPv6")]
 
 
 def _metadata(key: Key, name: str) -> Object:
@@ -72,32 +121,24 @@ def _service(key: Key, spec: Object) -> Object:
     return {"apiVersion": "v1", "kind": "Service", "metadata": _metadata(key, derived_name(key)), "spec": wanted}
 
 
-def _slices(key: Key, export: Export, cluster: str, network: str, service: str) -> Iterable[Object]:
-    service_object = export.service or {}
-    near = export.cluster == cluster or (bool(network) and network == export.network)
-    apart = export.cluster != cluster and bool(network) and bool(export.network) and network != export.network
-    outside = [] if near or export.is_headless else _from_outside(service_object, export)
-    for number, (family, addresses, ports) in enumerate(outside):
+def _slices(key: Key, export: Export, reach: _Reach, service: str) -> Iterable[Object]:
+    for number, (family, addresses, ports) in enumerate(reach.outside):
         endpoints = [{"addresses": [address], "conditions": {"ready": True}} for address in addresses]
         yield _slice(key, export, f"outside-{number}", service, family, ports, endpoints)
-    if outside or apart:
-        return
-    for endpoint_slice in export.slices:
-        if endpoint_slice.get("addressType") in ("IPv4", "IPv6"):
-            endpoints = [_endpoint(endpoint) for endpoint in endpoint_slice.get("endpoints") or ()]
-            ports = [
-                {field: port[field] for field in ("name", "protocol", "port", "appProtocol") if port.get(field)}
-                for port in endpoint_slice.get("ports") or ()
-            ]
-            yield _slice(
-                key,
-                export,
-                endpoint_slice["metadata"]["name"],
-                service,
-                endpoint_slice["addressType"],
-                ports,
-                endpoints,
-            )
+    for endpoint_slice in _ip_slices(export) if reach.is_direct else ():
+        endpoints = [
+            _endpoint(endpoint)
+            for endpoint in endpoint_slice.get("endpoints") or ()
+            if reach.omitted.isdisjoint(endpoint.get("addresses") or ())
+        ]
+        if reach.omitted and not endpoints:
+            continue
+        ports = [
+            {field: port[field] for field in ("name", "protocol", "port", "appProtocol") if port.get(field)}
+            for port in endpoint_slice.get("ports") or ()
+        ]
+        name, family = endpoint_slice["metadata"]["name"], endpoint_slice["addressType"]
+        yield _slice(key, export, name, service, family, ports, endpoints)
 
 
 def _endpoint(endpoint: Object) -> Object:

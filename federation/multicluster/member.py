@@ -1,7 +1,7 @@
 """
 Watches one member's ServiceExports and imported objects.
 
-All its Services and endpoints are watched only after it exports something.
+All its Services and endpoints are watched only after it exports something, and its Nodes after it exports or imports.
 """
 
 import asyncio
@@ -15,9 +15,10 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.dns.addresses import wants_nodes
+from federation.dns.addresses import node_addresses
 from federation.multicluster.kinds import EXPORTS, IMPORTED, IMPORTS, SERVICE_NAME, definitions
 from federation.multicluster.merge import Export
+from federation.multicluster.pod_networks import PodNetwork, pod_cidrs, ranges_of
 
 log = logging.getLogger(__name__)
 
@@ -63,6 +64,7 @@ class MulticlusterMember:
         self._nodes = Informer(client, resources.NODES)
         self._is_exporting = asyncio.Event()
         self._wants_nodes = asyncio.Event()
+        self._pod_network: PodNetwork | None = None
         self.slices.add_index("import", lambda obj: [str(_imported_as(obj))])
         self._endpoints.add_index("service", lambda obj: [str(_key_from_label(obj, SERVICE_NAME))])
 
@@ -74,6 +76,7 @@ class MulticlusterMember:
             first = (self._namespaces, self._exports, self.imports, self.derived, self.slices)
             for informer in first:
                 tasks.create_task(informer.run(), name=f"{informer.resource.plural} of {self.name}")
+            tasks.create_task(self._run_node_watch(), name=f"nodes of {self.name}")
             for informer in first:
                 await informer.wait_synced()
             if len(self._exports):
@@ -83,10 +86,24 @@ class MulticlusterMember:
             if not self._services.has_synced:
                 await self._watch_services(tasks)
                 self._mark_synced()
-            await self._wants_nodes.wait()
-            tasks.create_task(self._nodes.run(), name=f"nodes of {self.name}")
+
+    async def _run_node_watch(self) -> None:
+        await self._wants_nodes.wait()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._nodes.run())
             await self._nodes.wait_synced()
-            self._mark_synced()
+            self._resync("")
+
+    def watch_nodes(self) -> None:
+        """Start watching the Nodes. A resync follows when `pod_network` is known."""
+        self._wants_nodes.set()
+
+    @property
+    def pod_network(self) -> PodNetwork | None:
+        """None until the Nodes are listed."""
+        if self._pod_network is None and self._nodes.has_synced:
+            self._pod_network = PodNetwork(self.network, ranges_of(self._nodes.list()))
+        return self._pod_network
 
     def _mark_synced(self) -> None:
         """Mark the member as synced and resync everything, since other clusters' exports were skipped until now."""
@@ -120,7 +137,8 @@ class MulticlusterMember:
     async def _watch_services(self, tasks: asyncio.TaskGroup) -> None:
         for informer in (self._services, self._endpoints):
             tasks.create_task(informer.run(), name=f"all {informer.resource.plural} of {self.name}")
-        for informer in (self._services, self._endpoints):
+        self.watch_nodes()
+        for informer in (self._services, self._endpoints, self._nodes):
             await informer.wait_synced()
 
     def _add_handlers(self) -> None:
@@ -139,7 +157,17 @@ class MulticlusterMember:
             if self.synced.is_set():
                 self._resync(namespace["metadata"]["name"])
 
+        def nodes_changed(_: Object) -> None:
+            self._pod_network = None
+            if self._nodes.has_synced:
+                self._resync("")
+
+        def node_updated(old: Object, new: Object) -> None:
+            if (pod_cidrs(old), node_addresses([old])) != (pod_cidrs(new), node_addresses([new])):
+                nodes_changed(new)
+
         self._namespaces.add_handler(opened)
+        self._nodes.add_handler(nodes_changed, node_updated, nodes_changed)
         watch(self._exports, exported)
         watch(self._services, lambda obj: served(key_of(obj)))
         watch(self._endpoints, lambda obj: served(_key_from_label(obj, SERVICE_NAME)))
@@ -160,15 +188,14 @@ class MulticlusterMember:
         if service_export is None or service_export["metadata"].get("deletionTimestamp"):
             return None
         service = self._services.get(key)
-        if service is not None and wants_nodes(service):
-            self._wants_nodes.set()
         slices = self._endpoints.by_index("service", str(key)) if service is not None else []
         return Export(self.name, self.network, service_export, service, slices, self._nodes.list())
 
     @property
     def is_complete(self) -> bool:
         """Whether the results of `export` are reliable."""
-        return self.synced.is_set() and (not len(self._exports) or self._services.has_synced)
+        is_watching = self._services.has_synced and self._nodes.has_synced
+        return self.synced.is_set() and (not len(self._exports) or is_watching)
 
 
 def _key_from_label(obj: Object, label: str) -> Key:

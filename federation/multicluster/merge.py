@@ -31,7 +31,7 @@ class Export:
     slices: Sequence[Object] = ()
     """The Service's EndpointSlices."""
     nodes: Sequence[Object] = ()
-    """The cluster's Nodes, if the Service is reached through node addresses."""
+    """The cluster's Nodes."""
 
     @property
     def is_headless(self) -> bool:

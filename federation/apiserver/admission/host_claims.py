@@ -13,7 +13,15 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from federation.api import resources as own
 from federation.apiserver.admission.annotations import set_annotation
-from federation.dns.host_claims import NAME_SERVER, SINCE, covers, generated_for, is_numbered_server, listed_hosts, updated_record
+from federation.dns.host_claims import (
+    NAME_SERVER,
+    SINCE,
+    covers,
+    generated_for,
+    is_numbered_server,
+    listed_hosts,
+    updated_record,
+)
 
 _POLICIES = (own.DNS_POLICIES, own.CLUSTER_DNS_POLICIES)
 _INGRESSES = resources.named("ingresses.networking.k8s.io")
@@ -42,7 +50,9 @@ class HostClaimTimes(Plugin):
         others = list(self._hosts_of_others(request.namespace)) if added else []
         relative = request.resource.kind.endswith("DNSPolicy")
         for host in added:
-            if any(host == server or (relative and server.partition(".")[0] == host) for server in self.name_servers or ()):
+            if any(
+                host == server or (relative and server.partition(".")[0] == host) for server in self.name_servers or ()
+            ):
                 raise refuse(request, f"the host {host} cannot be used: {NAME_SERVER}")
             if self.name_servers is None and is_numbered_server(host):
                 why = "ns1, ns2 and so on are reserved for the name servers, if the federation serves the zone"

@@ -26,6 +26,14 @@ def mark(obj: Object, cluster: str, name: str = "") -> Object:
     return obj
 
 
+def mark_source(event: Object, cluster: str) -> None:
+    """Put the cluster before the Event's source. `kubectl describe` shows the source, but no labels."""
+    if "involvedObject" in event:  # not if only metadata was requested
+        source = event.get("source") or {}
+        component = source.get("component") or event.get("reportingComponent")
+        event["source"] = {**source, "component": f"{cluster}/{component}" if component else cluster}
+
+
 class Columns:
     """Merges tables from several members. The first table defines the columns, and later cells are aligned to them."""
 

@@ -138,9 +138,11 @@ def _part(wanted: ListRequest, name: str, response: Object) -> _Part:
     metadata = response.get("metadata") or {}
     if wanted.view.shape == TABLE:
         return _Part(name, metadata, table=response)
-    return _Part(
-        name, metadata, orjson.dumps([cluster_label.mark(item, name) for item in response.get("items") or []])[1:-1]
-    )
+    items = [cluster_label.mark(item, name) for item in response.get("items") or []]
+    if wanted.resource.plural == "events" and "involvedObject.name=" in wanted.params.get("fieldSelector", ""):
+        for event in items:
+            cluster_label.mark_source(event, name)
+    return _Part(name, metadata, orjson.dumps(items)[1:-1])
 
 
 def _body(wanted: ListRequest, parts: Sequence[_Part], metadata: Object) -> list[bytes]:

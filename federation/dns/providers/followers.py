@@ -21,7 +21,7 @@ import dns.rdatatype
 from cluster.client.metrics import Gauge
 from cluster.clock import monotonic
 from cluster.process.cancellation import propagate_cancellation
-from federation.dns.ownership import unused_sibling_name
+from federation.dns.ownership import wildcard_probe
 from federation.dns.plan import content
 from federation.dns.recordsets import Group, RecordSet, Target
 
@@ -84,7 +84,7 @@ class Followers:
         while True:
             group, since = self._expected[name]
             why, shown = await _group(server, name)
-            if shown and not group and content(shown) == content((await _group(server, unused_sibling_name(name)))[1]):
+            if shown and not group and content(shown) == content((await _group(server, wildcard_probe(name)))[1]):
                 shown = {}  # the records come from a wildcard
             waited = monotonic() - since
             if not why and content(shown) == content(group):

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster.machinery.objects import Object
+from federation.placement.node_ports import SHARED, mode_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +53,7 @@ LABELS = (
     ("federation.hanse.io/", "instructions for the federation"),
 )
 _ALLOCATED = "allocated by each member's server"
+_NODE_PORT = MemberOwnedField(("spec", "ports", "*", "nodePort"), _ALLOCATED, unless_set=True)
 _JOB_LABELS = ("controller-uid", "batch.kubernetes.io/controller-uid")
 _JOB_WHY = "derived by each server from the UID of its Job"
 _JOB_LIFE = MemberOwnedField(
@@ -77,7 +79,7 @@ KINDS: Mapping[tuple[str, str], tuple[MemberOwnedField, ...]] = {
         MemberOwnedField(("spec", "ipFamilies"), "depends on the member's network", unless_set=True),
         MemberOwnedField(("spec", "ipFamilyPolicy"), "depends on the member's network", unless_set=True),
         MemberOwnedField(("spec", "healthCheckNodePort"), _ALLOCATED, unless_set=True),
-        MemberOwnedField(("spec", "ports", "*", "nodePort"), _ALLOCATED, unless_set=True),
+        _NODE_PORT,
     ),
     ("", "PersistentVolumeClaim"): _CLAIM,
     ("apps", "StatefulSet"): tuple(
@@ -113,8 +115,10 @@ def strip(obj: Object) -> None:
     """Remove member-owned fields from the object in place. Reads managedFields and then removes them too."""
     group, kind = (obj.get("apiVersion") or "").rpartition("/")[0], obj.get("kind") or ""
     metadata = obj.setdefault("metadata", {})
-    owned = [entry.get("fieldsV1") or {} for entry in metadata.get("managedFields") or ()]
+    owned = _owned_fields(obj)
     lines = KINDS.get((group, kind), ())
+    if (group, kind) == ("", "Service") and mode_of(obj) == SHARED:
+        lines = tuple(line for line in lines if line is not _NODE_PORT)
     if (group, kind) == ("batch", "Job") and (obj.get("spec") or {}).get("manualSelector"):
         lines = (_JOB_LIFE,)
     if (group, kind) == ("rbac.authorization.k8s.io", "ClusterRole") and obj.get("aggregationRule"):
@@ -133,6 +137,15 @@ def strip(obj: Object) -> None:
     for field, table in (("annotations", ANNOTATIONS), ("labels", LABELS)):
         _drop_keys(metadata, field, [name for name, _ in table])
     obj.pop("status", None)
+
+
+def drop_chosen_node_ports(service: Object) -> None:
+    """Remove the node ports that no user set."""
+    _drop(service, _NODE_PORT.path, _owned_fields(service), unless_set=True)
+
+
+def _owned_fields(obj: Object) -> list[Object]:
+    return [entry.get("fieldsV1") or {} for entry in obj["metadata"].get("managedFields") or ()]
 
 
 def _claims(obj: Object) -> Iterable[Object]:

@@ -16,6 +16,7 @@ from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.patches import json_patch
 from cluster.machinery.status_errors import ApiError
 from federation.placement.members import Member
+from federation.placement.node_ports import drop_unused
 from federation.placement.policies import OverridePolicy
 from federation.placement.rendering import embedded, images, variables
 from federation.placement.workloads import pod_template
@@ -53,6 +54,7 @@ def override(obj: Object, member: Member, policies: Iterable[OverridePolicy]) ->
                 return Overridden(obj, tuple(applied), f"{title}, rule {number}: {error}")
             if title not in applied:
                 applied.append(title)
+    drop_unused(result)
     fault = _identity_error(obj, result)
     return Overridden(obj if fault else result, tuple(applied), fault)
 

@@ -83,7 +83,7 @@ def test_templates_are_stored_unchanged(federation: Endpoint) -> None:
     federation.did("create", "service", "nodeport", "web", "--tcp=80:80", "-n", "shop")
     service = json.loads(federation.did("get", "service", "web", "-n", "shop", "-o", "json"))
     assert service["spec"]["clusterIP"] == "0.0.0.0"
-    assert "nodePort" not in service["spec"]["ports"][0]
+    assert 30_000 <= service["spec"]["ports"][0]["nodePort"] <= 32_767
     federation.did("patch", "service", "web", "-n", "shop", "-p", '{"spec":{"type":"LoadBalancer"}}')
     everything = federation.did("get", "services,serviceaccounts,ipaddresses,servicecidrs", "-A", "-o", "name")
     assert everything.split() == ["service/web"]

@@ -208,4 +208,4 @@ def test_apex_has_addresses_beside_its_name_servers_but_no_cname(zone: Federatio
     zone.put(Key("shop", "all.ingress"), [record(ZONE, "A", "192.0.2.8"), record(ZONE, "CNAME", WEB)])
     server = Server(zone)
     assert (server.values(ZONE), server.values(ZONE, "NS")) == (["192.0.2.8"], [f"ns1.{ZONE}."])
-    assert [each.type for each in zone.records() if each.name == zone.apex] == [Type.SOA, Type.A, Type.NS]
+    assert [each.type for each in zone.records() if each.owner == zone.apex] == [Type.SOA, Type.A, Type.NS]

@@ -5,11 +5,13 @@ from typing import Any
 import pytest
 
 from cluster.machinery.objects import Key
-from federation.multicluster.imported import imported
+from federation.multicluster.imported import imported, overlap_conditions
 from federation.multicluster.kinds import definitions
 from federation.multicluster.merge import Export, merge
+from federation.multicluster.pod_networks import PodNetwork, PodNetworks, ranges_of
 from federation.multicluster.writing import contains
 
+UNKNOWN = PodNetworks({})
 KEY = Key("shop", "web")
 HTTP = {"name": "http", "protocol": "TCP", "port": 80, "targetPort": 8080}
 
@@ -137,10 +139,12 @@ def test_invalid_export_reports_a_reason_and_is_ignored() -> None:
     assert [each.cluster for each in merge([missing, outer, export("c")]).members] == ["c"]
 
 
-def addresses(exports: list[Export], cluster: str, network: str = "") -> dict[str, list[str]]:
+def addresses(
+    exports: list[Export], cluster: str, network: str = "", pods: PodNetworks = UNKNOWN
+) -> dict[str, list[str]]:
     """Return the imported addresses by exporting cluster."""
     found: dict[str, list[str]] = {}
-    for each in imported(KEY, merge(exports), cluster, network).slices:
+    for each in imported(KEY, merge(exports), cluster, network, pods).slices:
         name = each["metadata"]["labels"]["multicluster.kubernetes.io/source-cluster"]
         port = each["ports"][0]["port"]
         found.setdefault(name, []).extend(f"{one['addresses'][0]}:{port}" for one in each["endpoints"])
@@ -172,7 +176,7 @@ def test_pod_addresses_are_used_within_a_network_and_load_balancers_across_netwo
 
 
 def test_slices_have_their_labels_and_no_references_to_remote_pods() -> None:
-    wanted = imported(KEY, merge([export("a", clusterIP="None")]), "b", "")
+    wanted = imported(KEY, merge([export("a", clusterIP="None")]), "b", "", UNKNOWN)
     (each,) = wanted.slices
     labels = each["metadata"]["labels"]
     assert labels["multicluster.kubernetes.io/service-name"] == "web"
@@ -180,7 +184,7 @@ def test_slices_have_their_labels_and_no_references_to_remote_pods() -> None:
     assert "kubernetes.io/service-name" not in labels
     assert each["endpoints"] == [{"addresses": ["10.97.0.1"], "conditions": {"ready": True}, "hostname": "web-0"}]
     assert wanted.service is None
-    service = imported(KEY, merge([export("a")]), "b", "").service
+    service = imported(KEY, merge([export("a")]), "b", "", UNKNOWN).service
     assert service is not None
     assert "selector" not in service["spec"]
 
@@ -190,3 +194,35 @@ def test_definitions_are_complete_and_existing_objects_are_recognized() -> None:
     assert contains({"a": [{"x": 1, "y": 2}], "b": 3}, {"a": [{"x": 1}]})
     assert not contains({"a": [1, 2]}, {"a": [1]})
     assert not contains({"a": None}, {"a": {"x": 1}})
+
+
+def pod_networks(label: str = "", **cidrs: list[str]) -> PodNetworks:
+    nodes = {name: [{"spec": {"podCIDRs": [cidr]}} for cidr in own] for name, own in cidrs.items()}
+    return PodNetworks({name: PodNetwork(label, ranges_of(own)) for name, own in nodes.items()})
+
+
+@pytest.mark.parametrize("label", ["", "n1"])
+@pytest.mark.parametrize(
+    ("cidrs", "is_omitted"),
+    [
+        ({"a": ["10.97.0.0/24"], "z": ["10.97.0.0/24"]}, True),
+        ({"a": ["10.97.0.0/24", "10.97.1.0/24"], "z": ["10.97.1.0/24"]}, True),
+        ({"a": [], "z": ["10.97.0.0/16"]}, True),
+        ({"a": ["10.97.0.0/24"], "b": ["10.97.0.0/24"], "z": ["10.1.0.0/24"]}, True),
+        ({"a": ["10.97.0.0/24", "fd00::/64"], "z": ["10.1.0.0/24", "fd00::/64"]}, False),
+        ({"a": ["10.244.0.0/24"], "z": ["10.244.0.0/24"]}, False),  # the endpoint is not in the Pod network
+    ],
+)
+def test_addresses_from_an_overlapping_pod_network_are_omitted_and_reported(label, cidrs, is_omitted) -> None:
+    exported, pods = export("a", network=label), pod_networks(label, **cidrs)
+    assert addresses([exported], "z", label, pods) == ({} if is_omitted else {"a": ["10.97.0.1:8080"]})
+    assert addresses([exported], "a", label, pods) == {"a": ["10.97.0.1:8080"]}
+    conditions = overlap_conditions(exported, {"a": label, "z": label}, pods)
+    assert ["not imported into z," in condition.message for condition in conditions] == [True] * is_omitted
+
+
+def test_load_balancer_is_used_within_a_network_whose_pod_networks_overlap() -> None:
+    exported = export("a", network="n1", ingress="192.0.2.2")
+    pods = pod_networks("n1", a=["10.97.0.0/24"], z=["10.97.0.0/24"])
+    assert addresses([exported], "z", "n1", pods) == {"a": ["192.0.2.2:80"]}
+    assert overlap_conditions(exported, {"z": "n1"}, pods) == []

@@ -193,3 +193,16 @@ async def test_endpoints_of_a_lost_member_are_removed(lab: Lab) -> None:
         await until_equal(lambda: lab.b.addresses("cart"), ["10.1.0.9", "10.2.0.9"])
     await until_equal(lambda: lab.b.addresses("cart"), ["10.2.0.9"])
     await leave(lab.stack.api, "lost", force=True)
+
+
+async def test_endpoints_are_withdrawn_while_pod_networks_overlap(lab: Lab) -> None:
+    await lab.a.serve("web", "10.244.0.5")
+    await until_equal(lambda: lab.b.addresses("web"), ["10.244.0.5"])
+    for member in (lab.a, lab.b):
+        await member.client.create(resources.NODES, {"metadata": {"name": "n"}, "spec": {"podCIDR": "10.244.0.0/24"}})
+    await until_equal(lambda: lab.b.addresses("web"), [])
+    await until_equal(lambda: lab.a.condition("web", "EndpointsReachable"), ("False", "OverlappingPodNetworks"))
+    assert await lab.a.addresses("web") == ["10.244.0.5"]
+    await lab.b.client.delete(resources.NODES, "n")
+    await until_equal(lambda: lab.b.addresses("web"), ["10.244.0.5"])
+    await until_equal(lambda: lab.a.condition("web", "EndpointsReachable"), ("", ""))

@@ -4,8 +4,10 @@ import pytest
 import pytest_asyncio
 
 from cluster.api.resources import ENDPOINT_SLICES, NODES, SERVICES
+from federation.api.resources import PLACEMENTS
 from federation.dns_server.service import DnsServerSettings, serve
 from federation.multicluster.kinds import EXPORTS, SERVICE_LABEL
+from federation.placement.node_ports import NODE_PORTS, PER_MEMBER
 from tests.federations.names import Names
 from tests.federations.simulated.installed import agent, installed_apiserver
 from tests.federations.simulated.objects import Objects
@@ -97,3 +99,37 @@ async def test_export_of_a_pull_mode_member_is_imported_with_its_load_balancer(s
         return [endpoint["addresses"] for each in slices for endpoint in each.get("endpoints") or ()]
 
     await until_equal(imported, [["192.0.2.77"]])
+
+
+async def node_ports(objects, name):
+    service = await objects.get(SERVICES, name)
+    return [port.get("nodePort") for port in service["spec"]["ports"]] if service else None
+
+
+async def test_node_ports_are_the_same_everywhere_and_survive_updates(shop):
+    await shop.create_service("ports", "NodePort")
+    [first] = await node_ports(shop.api, "ports")
+    ports = [{"name": "web", "port": 80}, {"name": "quic", "port": 80, "protocol": "UDP"}, {"name": "b", "port": 81}]
+    await shop.api.patch(SERVICES, "ports", {"metadata": {"annotations": None}, "spec": {"ports": ports}})
+    chosen = await node_ports(shop.api, "ports")
+    assert (chosen[:2], chosen[2] in (None, first)) == ([first, first], False)
+    for member in shop.members.values():
+        await until_equal(lambda member=member: node_ports(member, "ports"), chosen)
+
+
+async def test_taken_node_port_is_reported_until_members_choose_their_own(shop):
+    service = obj("v1", "Service", "late", "shop", spec={"type": "NodePort", "ports": [{"port": 80}]})
+    predicted = await shop.api.client.create(SERVICES, service, params={"dryRun": "All"})
+    await shop.members["two"].put(
+        obj("v1", "Service", "local", spec={"type": "NodePort", "ports": predicted["spec"]["ports"]})
+    )
+    await shop.api.put(service)
+
+    async def is_reported():
+        return "already allocated" in str(await shop.api.get(PLACEMENTS, "service-late"))
+
+    await until(is_reported, "the failure in the Placement")
+    running = await until(lambda: node_ports(shop.members["one"], "late"), "the copy in the other member")
+    await shop.api.patch(SERVICES, "late", {"metadata": {"annotations": {NODE_PORTS: PER_MEMBER}}})
+    await until(lambda: node_ports(shop.members["two"], "late"), "the copy with its own port")
+    assert (await node_ports(shop.api, "late"), await node_ports(shop.members["one"], "late")) == ([None], running)
