@@ -8,6 +8,7 @@ from cluster.apiserver.registry.services import ServiceStrategy
 from cluster.apiserver.registry.strategy import Undo
 from cluster.apiserver.registry.workload_strategies import Generational, JobStrategy
 from cluster.machinery.objects import Object
+from federation.api import cluster_profiles
 from federation.api.kinds import SYSTEM_NAMESPACE, definitions
 from federation.apiserver.admission.annotations import FederationAnnotations
 from federation.apiserver.admission.host_claims import claim_times_plugin
@@ -23,8 +24,8 @@ from federation.apiserver.member_restriction import MemberRestriction
 from federation.apiserver.returning_members import ReturningMembers
 from federation.apiserver.views.member_request import RESPONSE_TIMEOUT
 from federation.apiserver.views.serving import CONNECTIONS, VIEWS, MemberViews
-from federation.placement.node_ports import PER_MEMBER, SHARED, mode_of
 from federation.placement.rendering.member_owned import NO_ADDRESS, drop_chosen_node_ports
+from federation.placement.rendering.node_ports import PER_MEMBER, SHARED, mode_of
 
 PLUGINS_OFF = frozenset(
     {
@@ -82,7 +83,8 @@ def profile(
 ) -> Profile:
     """Return the profile for the federation with this name. Its views wait `member_timeout` for a Ready member."""
     return Profile(
-        definitions=(*definitions(), *metrics.definitions()),
+        definitions=(*definitions(), *metrics.definitions(), cluster_profiles.definition()),
+        replaceable=frozenset({cluster_profiles.CLUSTER_PROFILES.group}),
         namespaces=(SYSTEM_NAMESPACE,),
         only_stores=True,
         plugins_off=PLUGINS_OFF,

@@ -72,6 +72,7 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
     # Imported late because only the leader needs these modules.
     from federation.controller_manager.collect_dependents import DependentCollector
     from federation.controller_manager.default_roles import DefaultRoles
+    from federation.controller_manager.publish_profiles import ClusterProfileController
     from federation.controller_manager.share_quotas import QuotaShareController
     from federation.controllers.admit_agents import AgentCertificateController, Signer
     from federation.controllers.dns.controller import DnsOptions, run_dns_controller
@@ -91,6 +92,7 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
         )
         tasks.create_task(propagation, name="propagation")
         tasks.create_task(DefaultRoles(client).run(), name="default roles")
+        tasks.create_task(ClusterProfileController(client, members.clusters).run(), name="cluster profiles")
         remedies = ClusterRemedyController(client, members.clusters, isolated=lambda: members.isolated)
         tasks.create_task(remedies.run(), name="remedies")
         if options.multicluster_services:

@@ -110,7 +110,7 @@ class HostClaims:
             self._by_object[key] = claims
         for claimed, since in claims.items():
             self._by_name.setdefault(claimed, {})[key] = since
-        if old != claims and any(map(self._may_overlap, before)):
+        if old != claims and any(self._may_overlap(hostname, namespace) for hostname in before):
             return True
         return any(
             None not in (previous, now := self._owner(hostname)) and previous != now
@@ -141,8 +141,8 @@ class HostClaims:
             return is_numbered_server(name) and name.partition(".")[2] == self._domain
         return name in self._name_servers
 
-    def _may_overlap(self, name: str) -> bool:
-        return is_wildcard(name) or bool(self._wildcards_above(name))
+    def _may_overlap(self, name: str, namespace: str) -> bool:
+        return is_wildcard(name) or any(self._owner(above) != namespace for above in self._wildcards_above(name))
 
     def _wildcards_above(self, name: str) -> list[str]:
         labels = name.split(".")

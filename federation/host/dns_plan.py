@@ -27,6 +27,7 @@ from federation.dns.plan import Desired, Observed, plan_changes
 from federation.dns.providers.choose import EMBEDDED, OptionsError, provider_of
 from federation.dns.providers.provider import ProviderError
 from federation.dns.recordsets import Group, RecordSet, Target, by_name, from_spec
+from federation.dns.routes import route_of
 from federation.errors import UnreachableError
 from federation.host import control_plane
 from federation.host.home import FederationConfig, Home
@@ -87,7 +88,8 @@ async def _desired_records(api: ApiClient) -> tuple[str, Wanted]:
 
 
 def _is_alive(record_set: Object, services: "set[Key]") -> bool:
-    return key_of(record_set) in services
+    """Return whether the records should exist. Those of an Ingress or HTTPRoute do until the controller drops them."""
+    return key_of(record_set) in services or route_of(key_of(record_set)) is not None
 
 
 def _values(group: Group) -> Group:

@@ -4,9 +4,9 @@ from collections.abc import Iterable
 
 from cluster.api.resources import Resource
 from cluster.machinery.objects import Object, copy_object
-from federation.placement.node_ports import keep_per_member
 from federation.placement.not_propagated import is_propagated, is_propagated_kind
 from federation.placement.rendering import member_owned
+from federation.placement.rendering.node_ports import keep_per_member
 from federation.placement.rendering.render import MANAGED
 from federation.placement.workloads import pod_template
 

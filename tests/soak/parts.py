@@ -58,6 +58,7 @@ PARTS = {
     "federation-histories": _soak("platform_histories"),
     "federation-chaos": _soak("federation_chaos"),
     "federation-dns": _soak("federation_dns", "federation_dns_attacks"),
+    "upstream-member": _soak("upstream_member"),
     "load": _soak("ingress_under_load", "log_shipper"),
     "scale": _soak("scale"),
     "memory": _soak("memory_under_churn"),

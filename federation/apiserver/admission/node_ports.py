@@ -11,7 +11,14 @@ from cluster.machinery.objects import Object
 from federation.api.resources import CLUSTERS
 from federation.apiserver.admission.annotations import set_annotation
 from federation.membership.ownership.mark import RESTORED, hold_of, sequence_of
-from federation.placement.node_ports import NODE_PORTS, PER_MEMBER, SHARED, NoFreePortError, free_port, mode_of
+from federation.placement.rendering.node_ports import (
+    NODE_PORTS,
+    PER_MEMBER,
+    SHARED,
+    NoFreePortError,
+    free_port,
+    mode_of,
+)
 
 MAX_RECENT = 256
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster.machinery.objects import Object
-from federation.placement.node_ports import SHARED, mode_of
+from federation.placement.rendering.node_ports import SHARED, mode_of
 
 
 @dataclass(frozen=True, slots=True)

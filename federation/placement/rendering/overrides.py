@@ -16,9 +16,9 @@ from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.patches import json_patch
 from cluster.machinery.status_errors import ApiError
 from federation.placement.members import Member
-from federation.placement.node_ports import drop_unused
 from federation.placement.policies import OverridePolicy
 from federation.placement.rendering import embedded, images, variables
+from federation.placement.rendering.node_ports import drop_unused
 from federation.placement.workloads import pod_template
 
 OWN_PREFIX = "federation.hanse.io/"

@@ -26,11 +26,11 @@ class Endpoint:
     url: str
     kubeconfig: pathlib.Path
 
-    def kubectl(self, *arguments: str, stdin: str = "") -> "subprocess.CompletedProcess[str]":
+    def kubectl(self, *arguments: str, stdin: str = "", **environment: str) -> "subprocess.CompletedProcess[str]":
         assert KUBECTL is not None
         return subprocess.run(
             [KUBECTL, *arguments],
-            env={"HOME": str(self.home), "KUBECONFIG": str(self.kubeconfig)},
+            env={"HOME": str(self.home), "KUBECONFIG": str(self.kubeconfig), **environment},
             input=stdin,
             capture_output=True,
             text=True,

@@ -109,6 +109,7 @@ async def check_that_names_outlive_the_api_server(
 
 
 @NEEDS_KUBECTL
+@pytest.mark.timeout(180)  # it starts the API server four times
 def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     made = init(operator)
     assert "apiserver" in made["started"]

@@ -51,19 +51,30 @@ class Kubelet(socketserver.StreamRequestHandler):
 
 
 @contextlib.contextmanager
-def working_member(folder: Path) -> Iterator[ControlPlane]:
-    identity = ensure_identity(folder, addresses=("127.0.0.1",), service_address="10.96.0.1", temporary=True)
+def serving_kubelet(certificate: Path, key: Path) -> Iterator[int]:
+    """Run `Kubelet` on loopback, and yield its port."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(identity.certificate, identity.key)
-    with control_plane() as plane, socketserver.ThreadingTCPServer(("127.0.0.1", 0), Kubelet) as kubelet:
+    context.load_cert_chain(certificate, key)
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Kubelet) as kubelet:
         kubelet.socket = context.wrap_socket(kubelet.socket, server_side=True)
         kubelet.daemon_threads = True
         serving = threading.Thread(target=kubelet.serve_forever)
         serving.start()
+        try:
+            yield kubelet.server_address[1]
+        finally:
+            kubelet.shutdown()
+            serving.join()
+
+
+@contextlib.contextmanager
+def working_member(folder: Path) -> Iterator[ControlPlane]:
+    identity = ensure_identity(folder, addresses=("127.0.0.1",), service_address="10.96.0.1", temporary=True)
+    with control_plane() as plane, serving_kubelet(identity.certificate, identity.key) as port:
         login = load_kubeconfig(plane.kubeconfig)
         status = {
             "addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
-            "daemonEndpoints": {"kubeletEndpoint": {"Port": kubelet.server_address[1]}},
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
         }
         call(login, lambda it: it.create(resources.NODES, {"metadata": {"name": "real"}}))
         call(login, lambda it: it.patch(resources.NODES, "real", {"status": status}, subresource="status"))
@@ -71,11 +82,7 @@ def working_member(folder: Path) -> Iterator[ControlPlane]:
         eventually(lambda: call(login, lambda it: it.list(account, namespace="default"))["items"], "an account")
         call(login, lambda it: it.create(resources.PODS, POD, namespace="default"))
         call(login, lambda it: serve_metrics(it, pod="web", node="real"))
-        try:
-            yield plane
-        finally:
-            kubelet.shutdown()
-            serving.join()
+        yield plane
 
 
 async def serve_metrics(member: ApiClient, *, pod: str, node: str, pod_cpu: str = "250m") -> None:

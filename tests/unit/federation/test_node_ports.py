@@ -8,7 +8,7 @@ from cluster.machinery.objects import copy_object
 from federation.apiserver.admission.node_ports import SharedNodePorts
 from federation.membership.ownership.mark import RESTORED
 from federation.migration.templates import template_of
-from federation.placement.node_ports import CHOSEN_RANGE, NoFreePortError, drop_unused, free_port
+from federation.placement.rendering.node_ports import CHOSEN_RANGE, NoFreePortError, drop_unused, free_port
 
 
 def service(service_type="NodePort", **port):

@@ -4,10 +4,12 @@ import pytest
 import pytest_asyncio
 
 from cluster.api.resources import ENDPOINT_SLICES, NODES, SERVICES
-from federation.api.resources import PLACEMENTS
+from federation.api.cluster_profiles import CLUSTER_PROFILES
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.dns_server.service import DnsServerSettings, serve
 from federation.multicluster.kinds import EXPORTS, SERVICE_LABEL
-from federation.placement.node_ports import NODE_PORTS, PER_MEMBER
+from federation.placement.rendering.node_ports import NODE_PORTS, PER_MEMBER
 from tests.federations.names import Names
 from tests.federations.simulated.installed import agent, installed_apiserver
 from tests.federations.simulated.objects import Objects
@@ -133,3 +135,27 @@ async def test_taken_node_port_is_reported_until_members_choose_their_own(shop):
     await shop.api.patch(SERVICES, "late", {"metadata": {"annotations": {NODE_PORTS: PER_MEMBER}}})
     await until(lambda: node_ports(shop.members["two"], "late"), "the copy with its own port")
     assert (await node_ports(shop.api, "late"), await node_ports(shop.members["one"], "late")) == ([None], running)
+
+
+async def test_members_are_published_as_cluster_profiles(shop):
+    async def profiles():
+        listed = await shop.api.client.list(CLUSTER_PROFILES, label_selector="x-k8s.io/cluster-manager=hanse")
+        return {profile["metadata"]["name"]: profile for profile in listed["items"] if profile.get("status")}
+
+    async def summary():
+        return {
+            name: (
+                profile["metadata"]["labels"].get("tier"),
+                profile["status"]["conditions"][0]["status"],
+                len(profile["status"].get("accessProviders") or ()),
+            )
+            for name, profile in (await profiles()).items()
+        }
+
+    other = obj(CLUSTER_PROFILES.api_version, "ClusterProfile", "other", SYSTEM_NAMESPACE)
+    await shop.api.client.create(CLUSTER_PROFILES, {**other, "spec": {"clusterManager": {"name": "another"}}})
+    await shop.api.client.delete(CLUSTER_PROFILES, "one", namespace=SYSTEM_NAMESPACE)
+    await shop.api.client.patch(CLUSTERS, "two", {"metadata": {"labels": {"tier": "gold"}}})
+    await until_equal(summary, {"one": (None, "True", 0), "two": ("gold", "True", 1)})
+    assert (await profiles())["two"]["status"]["version"]["kubernetes"].startswith("v1.")
+    assert await shop.api.client.get(CLUSTER_PROFILES, "other", namespace=SYSTEM_NAMESPACE)

@@ -1,0 +1,125 @@
+"""
+A cluster of upstream's kube-apiserver, controller manager and scheduler is a member, in push mode and in pull mode.
+
+Its Nodes are simulated. The programs come from the PATH, or else from conda-forge.
+"""
+
+import asyncio
+import contextlib
+import json
+import shutil
+
+import pytest
+
+from cluster.client.rest import ApiClient
+from cluster.single_process.hollow_nodes import HollowNodes
+from federation.api.kinds import SYSTEM_NAMESPACE
+from tests.federations.simulated.stack import background
+from tests.integration.control_plane_processes import process, running
+from tests.integration.federation.agents import agent, federation
+from tests.integration.federation.members import config_map, deployment
+from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.working_member import LINES, serving_kubelet
+from tests.package_layers import CONDA_PREFIX, CondaForge
+from tests.waiting import eventually
+
+pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(900)]
+PROGRAMS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+
+
+@pytest.fixture(scope="module")
+def programs(tmp_path_factory):
+    if all(map(shutil.which, PROGRAMS)):
+        return {name: shutil.which(name) for name in PROGRAMS}
+    root = tmp_path_factory.mktemp("upstream") / "root"
+    CondaForge(("kubernetes-server",), with_dependencies=False, keep=("bin",)).install(root)
+    return {name: str(root / CONDA_PREFIX.lstrip("/") / "bin" / name) for name in PROGRAMS}
+
+
+@pytest.fixture
+async def member(programs, tmp_path):
+    (home := tmp_path / "member").mkdir()
+    flags = ("--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none")
+    flags += ("--kubelet-preferred-address-types=InternalDNS",)  # localhost
+    async with contextlib.AsyncExitStack() as stack:
+        started = running(home, apiserver_flags=flags, apiserver_command=[programs["kube-apiserver"]])
+        plane = stack.enter_context(started)
+        common = (f"--kubeconfig={plane.kubeconfig}", "--leader-elect=false", "--secure-port=0")
+        keys = (f"--service-account-private-key-file={home}/sa.key", f"--root-ca-file={plane.certificate}")
+        plugins = f"--flex-volume-plugin-dir={home}/plugins"
+        stack.enter_context(process(home / "manager.log", programs["kube-controller-manager"], *common, *keys, plugins))
+        stack.enter_context(process(home / "scheduler.log", programs["kube-scheduler"], *common))
+        client = await stack.enter_async_context(ApiClient.from_kubeconfig(plane.kubeconfig))
+        port = stack.enter_context(serving_kubelet(plane.certificate, plane.certificate.with_suffix(".key")))
+        nodes = HollowNodes(client, 1)
+        await nodes.register(port)
+        await stack.enter_async_context(background(nodes.run()))
+        yield Endpoint(home, plane.url, plane.kubeconfig)
+
+
+@pytest.mark.parametrize("mode", ["Push", "Pull"])
+async def test_upstream_member_is_operated_with_kubectl_at_the_federation(member, tmp_path, mode):
+    await asyncio.to_thread(join_operate_and_leave, member, tmp_path, mode)
+
+
+def join_operate_and_leave(member, folder, mode):
+    with federation(folder / "home") as world, contextlib.ExitStack() as agents:
+        join = ("join", "east", f"--kubeconfig={member.kubeconfig}")
+        if mode == "Pull":
+            arguments = world.federate(*join, "--pull", "--image=")["arguments"]
+            agents.enter_context(agent(world.folder / "agent.log", member.kubeconfig, arguments))
+        else:
+            world.federate(*join)
+        eventually(lambda: world.cluster("east").get("phase") == "Ready", "the member is ready")
+        api = Endpoint(world.home, world.url, world.kubeconfig)
+        profiles = ("clusterprofiles", "-n", SYSTEM_NAMESPACE)
+        eventually(lambda: "east" in api.did("get", *profiles), "the member has a profile")
+        api.did("wait", *profiles, "east", "--for=condition=ControlPlaneHealthy", "--timeout=60s")
+        operate(api, member)
+        assert world.federate("leave", "east")["remains"] == []
+        eventually(lambda: not api.did("get", *profiles), "the profile is deleted")
+        member.did("get", "deployment", "web")
+        for log in world.folder.glob("*.log"):
+            assert "Traceback" not in log.read_text(), log.read_text()
+
+
+def manifest(image, settings):
+    ports = {"type": "NodePort", "selector": {"app": "web"}, "ports": [{"port": 80}]}
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": ports}
+    items = [deployment("web", image=image), service, config_map(settings)]
+    for item in items:
+        item["metadata"]["labels"] = {"app": "web"}
+    return json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+
+
+def operate(api, member):
+    first, second = manifest("registry.test/web:1", "first"), manifest("registry.test/web:2", "second")
+    prune = ("--prune", "--applyset=web", "--namespace=default")
+
+    def apply(text):
+        done = api.kubectl("apply", "--server-side", *prune, "-f", "-", stdin=text, KUBECTL_APPLYSET="true")
+        assert done.returncode == 0, done.stderr
+        api.did("rollout", "status", "deployment/web", "--timeout=60s")
+
+    def diff(text):
+        return api.kubectl("diff", "--server-side", "-f", "-", stdin=text, PATH="/usr/bin:/bin")
+
+    apply(first)
+    api.did("wait", "deployment/web", "--for=condition=Available", "--timeout=60s")
+    api.did("wait", "pods", "-l", "app=web", "--for=condition=Ready", "--timeout=60s")
+    node_port = ("get", "service", "web", "-o", "jsonpath={.spec.ports[0].nodePort}")
+    chosen = api.did(*node_port)
+    eventually(lambda: member.kubectl(*node_port).stdout == chosen != "", "the member has the same node port")
+    eventually(lambda: "east/deployment-controller" in api.did("describe", "deployment", "web"), "the member's Event")
+    pod = api.did("get", "pods", "-o", "name").split()[0]
+    assert "east/default-scheduler" in api.did("describe", pod)
+    assert api.did("logs", pod) == LINES.decode()
+
+    changed = diff(second)
+    assert (changed.returncode, "+      - image: registry.test/web:2" in changed.stdout) == (1, True), changed
+    assert [line for line in changed.stdout.splitlines() if line[0] in "+-" and "nodePort" in line] == []
+    apply(second)
+    assert member.did("get", "deployment", "web", "-o", "jsonpath={..image}") == "registry.test/web:2"
+    config_maps = ("get", "configmaps", "-l", "app=web", "-o", "name")
+    eventually(lambda: member.did(*config_maps).split() == ["configmap/second"], "the old ConfigMap is pruned")
+    assert member.did(*node_port) == chosen
