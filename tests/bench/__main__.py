@@ -23,6 +23,7 @@ from tests.bench import (
     placement,
     pod_cost,
     provisioning,
+    provisioning_ratios,
     scheduling,
     store,
     traffic,
@@ -57,17 +58,19 @@ SUITES = {
     "logs": logs.measure,
     "monitoring": monitoring.measure,
 }
+PARTS = {"provisioning-ratios": provisioning_ratios.measure}
+"""Parts of suites that can also run alone."""
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="make bench")
-    parser.add_argument("suites", nargs="*", default=list(SUITES), help=f"of {', '.join(SUITES)}")
+    parser.add_argument("suites", nargs="*", default=list(SUITES), help=f"of {', '.join(SUITES | PARTS)}")
     parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path("bench.json"))
     parser.add_argument("--full", action="store_true", help="run the long form of suites that have one")
     arguments = parser.parse_args()
     figures = Figures(sys.stdout, full=arguments.full)
     for suite in arguments.suites:
-        SUITES[suite](figures)
+        (SUITES | PARTS)[suite](figures)
     arguments.out.write_text(json.dumps(figures.as_json(), indent=1) + "\n")
 
 

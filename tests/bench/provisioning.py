@@ -2,7 +2,8 @@
 Benchmark provisioning of five local machines: each phase, a second run, idle services, adding and removing a worker,
 and destroy.
 
-With 12 GiB of free memory, it also provisions twenty nodes and adds one more.
+With 12 GiB of free memory, it also provisions twenty nodes and adds one more. It ends with the comparison
+in `provisioning_ratios`.
 """
 
 import json
@@ -15,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
-from tests.bench import pod_starts
+from tests.bench import pod_starts, provisioning_ratios
 from tests.bench.figures import Figures, machine_cpu_seconds, process_cpu_seconds, process_memory
 from tests.bench.local_cluster import BIN, HOME
 
@@ -53,6 +54,7 @@ def measure(figures: Figures) -> None:
         began = time.monotonic()
         _provision("destroy", NAME)
         figures.add("destroy", time.monotonic() - began, "s")
+    provisioning_ratios.measure(figures)
 
 
 def _first_run(figures: Figures) -> None:
