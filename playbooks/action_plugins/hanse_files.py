@@ -1,8 +1,8 @@
 """
 The action plugin for the module `hanse_files`. It runs on the operator's machine.
 
-A role's task only records the role's files. The last task, which has no role, sends all of them to the host, because
-each remote task costs more than the files that it writes.
+It pipes the module's source and the declarations of all roles to the host's Python. Ansible's own packaging would make
+every host compile Ansible's module library, which takes several times as long as installing the files.
 
 `copies` maps a path below `copies_root` to a file on the operator's machine. `copies_owners` assigns owners; the first
 matching pattern applies. `copies_renewed` lists certificate and key pairs, without suffix, that the host renews itself;
@@ -18,37 +18,41 @@ import base64
 import fnmatch
 import json
 import re
+import shlex
 from pathlib import Path
 from typing import Any
 
-from ansible import constants
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 
 SECRET_NAMES = (".key", "encryption.yaml", "credentials")
+MODULE = Path(__file__).parents[1] / "library" / "hanse_files.py"
+PYTHON_ARGUMENTS = ("-IBS", "-Xutf8", "-c", "import json, sys; exec(json.loads(sys.stdin.readline()))")
 
 
 class ActionModule(ActionBase):  # type: ignore[misc]  # ansible publishes no types
-    """Record the arguments of a task with `role`, and run the module for a task without it."""
+    """Add the files from the operator's machine to the declarations, and run the module."""
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         result: dict[str, Any] = super().run(tmp, task_vars)
-        arguments = dict(self._task.args)
-        # Each task runs in its own process. This directory is shared by all tasks of one run.
-        wanted = Path(constants.DEFAULT_LOCAL_TMP, f"wanted-{(task_vars or {})['inventory_hostname']}")
-        if "role" in arguments:
-            with wanted.open("a") as file:
-                file.write(json.dumps(arguments) + "\n")
-            return result
-        if "roles" not in arguments:
-            roles = [json.loads(line) for line in wanted.read_text().splitlines()]
-            contents = {path: content for role in roles for path, content in self._take_copies(role)}
-            contents |= {path: content for role in roles for path, content in self._take_sources(role)}
-            if hardening := arguments.pop("hardening", None):
-                harden(roles, hardening)
-            arguments |= {"roles": roles, "contents": contents}
-        result.update(self._execute_module("hanse_files", module_args=arguments, task_vars=task_vars))
-        result.pop("invocation", None)
+        arguments = self._task.args
+        roles = json.loads(json.dumps(arguments["roles"]))  # a copy, because roles may share variables
+        contents = {path: content for role in roles for path, content in self._take_copies(role)}
+        contents |= {path: content for role in roles for path, content in self._take_sources(role)}
+        if hardening := arguments.get("hardening"):
+            harden(roles, hardening)
+        state = arguments.get("state", "present")
+        request = {"state": state, "roles": roles, "contents": contents, "check": bool(self._task.check_mode)}
+        done = self._low_level_execute_command(
+            shlex.join([(task_vars or {}).get("ansible_python_interpreter", "/usr/bin/python3"), *PYTHON_ARGUMENTS]),
+            in_data=f"{json.dumps(MODULE.read_text())}\n{json.dumps(request)}\n".encode(),
+        )
+        # A login script may print other lines.
+        replies = [line for line in done["stdout"].splitlines() if line.startswith('{"changed": ')]
+        if done["rc"] != 0 or not replies:
+            output = (done["stderr"] or done["stdout"]).strip()[-500:]
+            raise AnsibleActionFail(f"Python exited with code {done['rc']} on the host: {output}")
+        result.update(json.loads(replies[-1]))
         return result
 
     def _take_copies(self, role: dict[str, Any]) -> list[tuple[str, str]]:

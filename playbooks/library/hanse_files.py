@@ -1,10 +1,11 @@
-#!/usr/bin/python
 """
 Bring the files of all roles on this host to their desired state in one task, and report the differences.
 
 A task takes about 0.25 s per host when five hosts share two cores, so forty small tasks would dominate a run. Each role
 has a record of its files in /var/lib/hanse/files/ROLE.json. A file that is no longer wanted is removed, and `state:
 absent` removes exactly the recorded files.
+
+The action plugin runs this file on the host, where it may use only the standard library of Python 3.9.
 """
 
 from __future__ import annotations
@@ -19,18 +20,17 @@ import os
 import pwd
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from typing import Any
-
-from ansible.module_utils.basic import AnsibleModule
 
 DOCUMENTATION = r"""
 module: hanse_files
 short_description: Bring every file of all roles to its desired state
 description:
   - Users, directories, files, links and systemd units of roles, written atomically, with a true diff in check mode.
-  - A role declares its files with O(role) and the options below it. A task without O(role) installs all of them.
+  - Each entry of O(roles) is the declaration of one role. It consists of O(role) and the options below it.
   - The values of O(contents) never appear in a diff or a log.
 options:
   state:
@@ -38,7 +38,7 @@ options:
     type: str
     choices: [present, absent]
     default: present
-  roles: {description: The declarations of the roles; set by the action plugin., type: list, elements: dict}
+  roles: {description: The declarations of the roles in the order of installation., type: list, elements: dict}
   contents: {description: Path to base64 content of files that are secret; filled in by the action., type: dict}
   hardening: {description: Overrides for the files and units of all roles; applied by the action., type: dict}
   role: {description: Name of the role that owns the files., type: str}
@@ -78,12 +78,11 @@ options:
 author: [Hanse]
 """
 EXAMPLES = r"""
-- name: Declare the proxy's files
+- name: Install the proxy's files
   hanse_files:
-    role: proxy
-    files: [{path: /etc/proxy.conf, content: "port 1", mode: "0644"}]
-- name: Install the roles' files
-  hanse_files:
+    roles:
+      - role: proxy
+        files: [{path: /etc/proxy.conf, content: "port 1", mode: "0644"}]
 """
 RETURN = r"""
 paths: {description: The paths that were created, changed or removed., type: list, returned: always}
@@ -469,38 +468,31 @@ def install_role(role: dict[str, Any], contents: dict[str, str], installer: Inst
         installer.paths += [f"sysctl {key}" for key in apply_sysctl(text)]
 
 
-def main() -> None:
-    module = AnsibleModule(
-        argument_spec={
-            "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
-            "roles": {"type": "list", "elements": "dict", "required": True},
-            "contents": {"type": "dict", "default": {}, "no_log": True},
-        },
-        supports_check_mode=True,
-    )
-    installer = Installer(module.check_mode)
+def apply_request(request: dict[str, Any]) -> dict[str, Any]:
+    """Return the task's result. The request has the options `state`, `roles` and `contents`, and `check`."""
+    installer = Installer(request["check"])
     os.umask(0o022)  # the login's umask may be 077, but services must be able to enter parent directories
     try:
-        if not module.check_mode:
+        if not installer.check:
             # The module keeps running after a lost connection while Ansible retries it, so serialize the runs.
             fcntl.flock(os.open(UNIT_DIR, os.O_RDONLY), fcntl.LOCK_EX)
-        for role in module.params["roles"]:
+        for role in request["roles"]:
             if role.get("exclusive"):
-                reject_foreign_files(role, module.params["roles"])
-        if module.params["state"] == "absent":
+                reject_foreign_files(role, request["roles"])
+        if request["state"] == "absent":
             set_own_sysctls({}, installer)
-        for role in module.params["roles"]:
-            if module.params["state"] == "absent":
+        for role in request["roles"]:
+            if request["state"] == "absent":
                 uninstall_role(role, installer)
             else:
-                install_role(role, module.params["contents"], installer)
-        if installer.units_changed and not module.check_mode:
+                install_role(role, request["contents"], installer)
+        if installer.units_changed and not installer.check:
             subprocess.run(["systemctl", "daemon-reload"], check=True, capture_output=True)
     except (OSError, KeyError, RejectedError, subprocess.CalledProcessError) as failure:
         stderr = getattr(failure, "stderr", b"") or b""
-        module.fail_json(msg=f"{failure} {stderr.decode(errors='replace').strip()}".strip())
-    module.exit_json(changed=bool(installer.paths), paths=installer.paths, diff=installer.diffs)
+        return {"changed": False, "failed": True, "msg": f"{failure} {stderr.decode(errors='replace').strip()}".strip()}
+    return {"changed": bool(installer.paths), "paths": installer.paths, "diff": installer.diffs}
 
 
 if __name__ == "__main__":
-    main()
+    sys.stdout.write(f"\n{json.dumps(apply_request(json.loads(sys.stdin.readline())))}\n")
