@@ -24,6 +24,8 @@ from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.model import Bundle
 from provisioner.errors import HostUnfitError
 from provisioner.execution.fan_out import for_each, retry_on_connection_loss
+from provisioner.file_lock import file_lock
+from provisioner.machines.programs import run_program
 from provisioner.phase_status import current_phase
 from provisioner.phases.distribution.host_commands import (
     STORED_PREFIX,
@@ -57,14 +59,28 @@ async def share_bundle(run: Run, bundle: Bundle) -> None:
     if directory is not None and not (directory / bundle.digest).exists():
         architecture = local_architecture() or Architecture.AMD64
         bundle = await bundle_for(run, bundle, {architecture})
-        await asyncio.to_thread(_unpack, bundle.archive(architecture), directory / bundle.digest)
+        await asyncio.to_thread(_link_release, bundle, architecture, run.home.cache, directory / bundle.digest)
 
 
-def _unpack(archive: Path, release: Path) -> None:
-    """The local equivalent of the script `host_commands.UNPACK`."""
-    partial = _fresh_partial(release)
-    # If tar outlived this process, it would write into a directory that the next run deletes.
-    unpack_archive(archive, partial, ["setpriv", "--pdeathsig", "KILL"])
+def _link_release(bundle: Bundle, architecture: Architecture, cache: Path, release: Path) -> None:
+    """
+    The local equivalent of the script `host_commands.UNPACK`.
+
+    The cache keeps the release that was unpacked last. Machines mount it read-only, so clusters can share its files.
+    """
+    unpacked, partial = cache / "unpacked" / bundle.checksums[architecture], _fresh_partial(release)
+    # If a program outlived this process, it would write into a directory that the next run deletes.
+    launcher = ["setpriv", "--pdeathsig", "KILL"]
+    unpacked.parent.mkdir(parents=True, exist_ok=True)
+    with file_lock(cache / "unpacked.lock", "the unpacked release"):
+        if not unpacked.exists():
+            for older in list(unpacked.parent.iterdir()):  # renamed first, so that a killed run leaves none incomplete
+                shutil.rmtree(older if older.suffix else older.rename(_fresh_partial(older)))
+            unpack_archive(bundle.archive(architecture), incomplete := _fresh_partial(unpacked), launcher)
+            incomplete.rename(unpacked)
+        if run_program([*launcher, "cp", "-al", str(unpacked), str(partial)], may_fail=True).returncode:
+            # The cache is on another file system.
+            run_program([*launcher, "cp", "-a", str(unpacked), str(_fresh_partial(release))])
     if (key := partial / runtime.DIRECTORY / runtime.KEY_FILE).exists():
         shared = release.with_name(settings.RUNTIMES_IN_RELEASES) / key.read_text().strip()
         if not shared.exists():
