@@ -14,7 +14,7 @@ from provisioner.bundle.build import release_metadata
 from provisioner.bundle.features import ReleaseFeature, unit_environment
 from provisioner.bundle.versions import versions_in
 from provisioner.facts.host_facts import HostFacts
-from provisioner.facts.role_variables import cgroup_driver
+from provisioner.facts.role_variables import cgroup_driver, role_variables
 from provisioner.machines.existing import ExistingMachines
 from provisioner.phases.settings.variables import report_missing_hardening
 from provisioner.progress import PlainProgress
@@ -44,8 +44,12 @@ def test_a_new_release_declares_every_feature_whatever_its_packages():
     ("packages", "missing", "environment"),
     [
         ({}, set(ReleaseFeature), ["LD_LIBRARY_PATH=/opt/hanse/current/lib"]),
-        (SERVICES, {"runtime", "systemd-cgroups", "hardening"}, ["LD_LIBRARY_PATH=/opt/hanse/current/lib"]),
-        (SELF_CONTAINED, set(), []),
+        (
+            SERVICES,
+            {"runtime", "systemd-cgroups", "hardening", "lazy-unpack"},
+            ["LD_LIBRARY_PATH=/opt/hanse/current/lib"],
+        ),
+        (SELF_CONTAINED, {"lazy-unpack"}, []),
     ],
 )
 def test_a_release_without_a_list_has_the_features_of_its_packages(packages, missing, environment):
@@ -88,3 +92,15 @@ def test_hardening_that_the_release_lacks_is_not_dropped_silently(tmp_path, prof
     report_missing_hardening(run, "digest")
 
     assert ("does not support hardening" in output.getvalue()) == warns
+
+
+def test_only_a_release_with_lazy_unpacking_gets_the_newer_options_of_ctr():
+    path = pathlib.Path(playbooks.__path__[0], "roles/container_runtime/templates/hanse-images.service.j2")
+    old, new = (
+        jinja2.Template(path.read_text(), trim_blocks=True).render(hanse_host=role_variables(facts, "digest"))
+        for facts in (host_with({}, SELF_CONTAINED), host_with({"features": list(ReleaseFeature)}, SELF_CONTAINED))
+    )
+
+    assert "import --local --no-unpack" in new
+    assert "--local" not in old
+    assert old.count("ExecStart=") == new.count("ExecStart=") == 1
