@@ -2,28 +2,34 @@
 
 import io
 from collections.abc import Callable, Iterable
-
-from elftools.elf.dynamic import DynamicSection
-from elftools.elf.elffile import ELFFile
+from typing import TYPE_CHECKING
 
 from provisioner.bundle.architectures import Architecture
+
+if TYPE_CHECKING:
+    from elftools.elf.elffile import ELFFile
 
 _MACHINES = {"EM_X86_64": Architecture.AMD64, "EM_AARCH64": Architecture.ARM64}
 _MAGIC = b"\x7fELF"
 
 
+def parse_elf(content: bytes) -> "ELFFile":
+    from elftools.elf.elffile import ELFFile  # imported late because only builds need it
+
+    return ELFFile(io.BytesIO(content))
+
+
 def elf_architecture(content: bytes) -> Architecture | None:
     """Return None for other architectures and for files that are not in the ELF format."""
-    return _MACHINES.get(ELFFile(io.BytesIO(content))["e_machine"]) if content.startswith(_MAGIC) else None
+    return _MACHINES.get(parse_elf(content)["e_machine"]) if content.startswith(_MAGIC) else None
 
 
 def needed_libraries(content: bytes) -> list[str]:
     """Return the names of the shared libraries that a program or library links directly."""
     return [
-        tag.needed  # type: ignore[attr-defined]  # set for this type of tag
-        for section in ELFFile(io.BytesIO(content)).iter_sections("SHT_DYNAMIC")
-        if isinstance(section, DynamicSection)
-        for tag in section.iter_tags("DT_NEEDED")
+        tag.needed
+        for section in parse_elf(content).iter_sections("SHT_DYNAMIC")
+        for tag in section.iter_tags("DT_NEEDED")  # type: ignore[attr-defined]  # this type of section has tags
     ]
 
 
@@ -41,7 +47,7 @@ def library_closure(names: Iterable[str], read: Callable[[str], bytes]) -> dict[
 
 def with_interpreter(content: bytes, loader: str) -> bytes:
     """Return a program that starts with another dynamic loader. A static program is returned unchanged."""
-    for segment in ELFFile(io.BytesIO(content)).iter_segments("PT_INTERP"):
+    for segment in parse_elf(content).iter_segments("PT_INTERP"):
         start, size = segment["p_offset"], segment["p_filesz"]
         return b"".join((content[:start], _padded(loader.encode(), size - 1, b"\0"), content[start + size - 1 :]))
     return content

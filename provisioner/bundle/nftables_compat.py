@@ -10,11 +10,9 @@ The description is written by the optional callback `build_udata` of `constant_e
 needed only for maps of queue numbers, which Hanse does not use, so the build sets that callback to NULL.
 """
 
-import io
 import struct
 
-from elftools.elf.elffile import ELFFile
-
+from provisioner.bundle.elf import parse_elf
 from provisioner.bundle.errors import BundleBuildError
 
 _RELOCATION = struct.Struct("<QQq")
@@ -28,7 +26,7 @@ _NAME_TO_BUILD_UDATA = 8 * _POINTER_SIZE
 
 def without_constant_descriptions(library: bytes) -> bytes:
     """Return libnftables with the callback removed. Raise BundleBuildError if the structure is not found."""
-    elf = ELFFile(io.BytesIO(library))
+    elf = parse_elf(library)
     segments = [
         (segment["p_vaddr"], segment["p_filesz"], segment["p_offset"]) for segment in elf.iter_segments("PT_LOAD")
     ]

@@ -4,6 +4,8 @@ The `provision` command line: parses arguments and calls one action. Exit codes 
 Commands are imported lazily. Register each new command in `COMMANDS`.
 """
 
+import os
+
 import click
 
 from cluster.cli_support.lazy_commands import LazyCommand, LazyGroup
@@ -11,6 +13,7 @@ from cluster.cli_support.operator_files import run_command
 from cluster.process.environment import set_up_process
 from cluster.version import VERSION
 
+_CA_FILE = "SSL_CERT_FILE"
 _CLUSTER = "provisioner.cli.cluster"
 COMMANDS = {
     "cluster": LazyCommand(f"{_CLUSTER}:cluster", "Create a cluster, or reconcile it with its inventory."),
@@ -57,7 +60,24 @@ COMMANDS = {
 }
 
 
-@click.group(cls=LazyGroup, lazy=COMMANDS, context_settings={"help_option_names": ["-h", "--help"]})
+class _Commands(LazyGroup):
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        """
+        Import a command while the system's CA certificates are hidden.
+
+        aiohttp parses them twice when it is imported, which takes 0.2 s. That is only for its default TLS context,
+        and `provision` always passes its own.
+        """
+        hidden = os.environ.get(_CA_FILE)
+        os.environ[_CA_FILE] = os.devnull
+        try:
+            return super().get_command(ctx, cmd_name)
+        finally:
+            del os.environ[_CA_FILE]
+            os.environ.update({} if hidden is None else {_CA_FILE: hidden})
+
+
+@click.group(cls=_Commands, lazy=COMMANDS, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(VERSION, prog_name="provision")
 def provision() -> None:
     """Provision and maintain Kubernetes clusters on machines reachable over SSH."""

@@ -1,10 +1,5 @@
 """Health checks of a federation's controller manager and name server on one host. Each returns "" if healthy."""
 
-import dns.asyncquery
-import dns.exception
-import dns.message
-import dns.rcode
-
 from cluster.process.cancellation import propagate_cancellation
 from provisioner.transports.base import Transport
 
@@ -30,6 +25,11 @@ async def controller_manager_error(transport: Transport) -> str:
 
 async def name_server_error(address: str, zone: str) -> str:
     """Query the zone's name server from the operator's machine, and return the error, if any."""
+    import dns.asyncquery  # imported late because it takes 0.2 s
+    import dns.exception
+    import dns.message
+    import dns.rcode
+
     try:
         query = dns.message.make_query(zone, "SOA")
         response = await propagate_cancellation(dns.asyncquery.udp(query, address, timeout=_QUERY_TIMEOUT))
