@@ -12,7 +12,7 @@ import hashlib
 import os
 import shutil
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
 
 from cluster import settings
@@ -106,13 +106,14 @@ class NspawnMachines:
         return "hanse" + hashlib.sha256(str(self._folder(host)).encode()).hexdigest()[:7]
 
     def observe(self, hosts: Sequence[HostSpec]) -> dict[str, MachineState]:
-        return {host.name: self._state(host.name) for host in hosts}
+        supervised = nspawn_process.supervisors() if self._network.exists() else {}
+        return {host.name: self._state(host.name, supervised) for host in hosts}
 
-    def _state(self, host: str) -> MachineState:
+    def _state(self, host: str, supervised: Container[str]) -> MachineState:
         folder = self._folder(host)
         if not (folder / "made").exists():
             return MachineState.ABSENT
-        running = self._network.exists() and nspawn_process.is_running(self.machine_name(host), folder / "root")
+        running = self.machine_name(host) in supervised and nspawn_process.inits(folder / "root")
         return MachineState.RUNNING if running else MachineState.STOPPED
 
     @property

@@ -141,17 +141,18 @@ def _remove_cgroup(group: Path, deadline: float) -> None:
             return
 
 
-def supervisors(name: str) -> list[int]:
-    """Return the process IDs of systemd-nspawn for the machine."""
-    argument = f"--machine={name}".encode()
-    pids = []
+def supervisors() -> dict[str, list[int]]:
+    """Return the process IDs of systemd-nspawn, by machine name."""
+    pids: dict[str, list[int]] = {}
     for process in _processes():
         try:
-            argv = (process / "cmdline").read_bytes().split(b"\0")
+            with open(f"/proc/{process}/cmdline", "rb") as file:
+                program, *arguments = os.fsdecode(file.read()).split("\0")
         except OSError:
             continue  # the process has exited
-        if argument in argv and argv[0].endswith(b"systemd-nspawn"):
-            pids.append(int(process.name))
+        for argument in arguments if program.endswith("systemd-nspawn") else ():
+            if argument.startswith("--machine="):
+                pids.setdefault(argument.partition("=")[2], []).append(process)
     return pids
 
 
@@ -164,26 +165,23 @@ def inits(root: Path) -> list[int]:
     pids = []
     for process in _processes():
         try:
-            status = os.stat(process / "root")
+            status = os.stat(f"/proc/{process}/root")
             if (status.st_dev, status.st_ino) != (wanted.st_dev, wanted.st_ino):
                 continue
-            numbers = next(line for line in (process / "status").read_text().splitlines() if line.startswith("NSpid:"))
+            lines = Path(f"/proc/{process}/status").read_text().splitlines()
+            numbers = next(line for line in lines if line.startswith("NSpid:"))
         except (OSError, StopIteration):
             continue
         if len(numbers.split()) > 2 and numbers.split()[-1] == "1":
-            pids.append(int(process.name))
+            pids.append(process)
     return pids
-
-
-def is_running(name: str, root: Path) -> bool:
-    return bool(supervisors(name)) and bool(inits(root))
 
 
 def end_machine(name: str, root: Path) -> None:
     """Kill the machine, and wait until its processes and its network interface are gone."""
     deadline = monotonic() + _STOP_TIMEOUT
     link = Path("/sys/class/net", f"vb-{name}")
-    while (left := [*supervisors(name), *inits(root)]) or link.exists():
+    while (left := [*supervisors().get(name, ()), *inits(root)]) or link.exists():
         for process in left:
             try:
                 os.kill(process, signal.SIGKILL)
@@ -201,5 +199,5 @@ def end_machine(name: str, root: Path) -> None:
         time.sleep(0.02)
 
 
-def _processes() -> Iterator[Path]:
-    return (path for path in Path("/proc").iterdir() if path.name.isdigit())
+def _processes() -> Iterator[int]:
+    return (int(name) for name in os.listdir("/proc") if name.isdigit())

@@ -71,7 +71,8 @@ def _link_release(bundle: Bundle, architecture: Architecture, cache: Path, relea
     unpacked, partial = cache / "unpacked" / bundle.checksums[architecture], _fresh_partial(release)
     # If a program outlived this process, it would write into a directory that the next run deletes.
     launcher = ["setpriv", "--pdeathsig", "KILL"]
-    unpacked.parent.mkdir(parents=True, exist_ok=True)
+    for directory in (unpacked.parent, release.parent):
+        directory.mkdir(parents=True, exist_ok=True)
     with file_lock(cache / "unpacked.lock", "the unpacked release"):
         if not unpacked.exists():
             for older in list(unpacked.parent.iterdir()):  # renamed first, so that a killed run leaves none incomplete

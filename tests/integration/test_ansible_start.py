@@ -169,3 +169,22 @@ async def test_hanse_can_be_installed_under_any_path(tmp_path: Path, monkeypatch
 
     async with start_ansible("reset.yml", check=True) as ansible:
         assert await run_late(ansible, "here") == {"here": HostResult(visited=True)}
+
+
+@pytest.mark.parametrize(
+    ("script", "failed"),
+    [
+        (f'printf "Welcome"; exec {sys.executable} "$@"', ""),
+        ("cat >/dev/null; echo broken >&2; exit 3", "Python exited with code 3 on the host: broken"),
+    ],
+    ids=["a login script prints", "Python fails"],
+)
+async def test_result_is_read_from_the_output_of_the_host(tmp_path: Path, script: str, failed: str) -> None:
+    python = tmp_path / "python"
+    python.write_text(f"#!/bin/sh\n{script}\n")
+    python.chmod(0o755)
+    async with start_ansible("reset.yml", check=True) as ansible:
+        results = await ansible.run({"all": {"hosts": {"here": {**HERE, "ansible_python_interpreter": str(python)}}}})
+
+    assert results["here"].failed.endswith(failed)
+    assert bool(results["here"].failed) == bool(failed)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, cast
 
 import pytest
+import yaml
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
@@ -100,6 +101,22 @@ def test_roles_do_not_use_the_lookup_that_copies_all_variables() -> None:
     }
 
     assert lookups == {"hanse_template"}
+
+
+def test_one_task_installs_the_declarations_of_all_roles() -> None:
+    [play] = yaml.safe_load((PLAYBOOKS / "site.yml").read_text())
+    [task] = play["tasks"]
+    declared = re.findall(r"(\w+)_declaration", str(task["hanse_files"]["roles"]))
+
+    assert declared == play["roles"]
+    assert sorted(declared) == sorted(role.name for role in (PLAYBOOKS / "roles").iterdir())
+    assert not list(PLAYBOOKS.glob("roles/*/tasks/*"))
+
+
+def test_templates_have_unique_names_because_the_lookup_searches_all_roles() -> None:
+    names = [path.name for path in PLAYBOOKS.rglob("*.j2")]
+
+    assert len(names) == len(set(names))
 
 
 async def test_joining_host_lists_no_nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
