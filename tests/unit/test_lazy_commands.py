@@ -1,5 +1,6 @@
 """Command groups import commands on first use, and their summaries match the commands' own help."""
 
+import os
 import subprocess
 import sys
 
@@ -50,3 +51,20 @@ def test_unknown_command_is_rejected() -> None:
 def test_group_exposes_commands_like_a_click_group(group: LazyGroup) -> None:
     assert sorted(group.commands) == sorted(group.lazy)
     assert all(isinstance(command, click.Command) for command in group.commands.values())
+
+
+@pytest.mark.parametrize("ca_file", [None, "/etc/own-ca.pem"])
+def test_importing_a_command_keeps_the_operators_ca_file(ca_file: str | None, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("SSL_CERT_FILE", raising=False)
+    if ca_file:
+        monkeypatch.setenv("SSL_CERT_FILE", ca_file)
+
+    provision.get_command(click.Context(provision), "schema")
+
+    assert os.environ.get("SSL_CERT_FILE") == ca_file
+
+
+def test_provision_cluster_does_not_import_what_only_builds_and_federations_need() -> None:
+    requested = "import sys, provisioner.cli.cluster; print(sorted({'dns', 'elftools', 'boto3'} & set(sys.modules)))"
+    output = subprocess.run([sys.executable, "-c", requested], capture_output=True, text=True, check=True)
+    assert output.stdout.strip() == "[]"
