@@ -21,8 +21,8 @@ class ReleaseFeature(StrEnum):
     """The services accept the flags and the unit directives of the hardening profiles."""
     MONITORING = "monitoring"
     BGP = "bgp"
-    LAZY_UNPACK = "lazy-unpack"
-    """Its images are imported with `ctr images import --local --no-unpack`, and unpacked when they are first used."""
+    LOCAL_IMPORT = "local-import"
+    """Its images are imported with `ctr images import --local`, which takes half the CPU time."""
 
 
 def features_missing_from(declared: Collection[str] | None, versions: ReleaseVersions) -> frozenset[ReleaseFeature]:

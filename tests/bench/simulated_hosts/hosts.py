@@ -35,7 +35,7 @@ class SimulatedHost(StubHost):
         """The release that each running unit was started with."""
 
     async def run_session(self, command: str, stdin: bytes) -> tuple[int, str]:
-        if b"ANSIBALLZ" in stdin.upper():
+        if b"def install_role(" in stdin:
             [self._current] = set(re.findall(r'"releases/([0-9a-f]{16})', stdin.decode()))
             return 0, json.dumps({"changed": True, "paths": ["/opt/hanse/current"], "diff": []})
         return await self._run(shlex.split(command)[len(remote_command([], None)) :], stdin)

@@ -46,10 +46,10 @@ def test_a_new_release_declares_every_feature_whatever_its_packages():
         ({}, set(ReleaseFeature), ["LD_LIBRARY_PATH=/opt/hanse/current/lib"]),
         (
             SERVICES,
-            {"runtime", "systemd-cgroups", "hardening", "lazy-unpack"},
+            {"runtime", "systemd-cgroups", "hardening", "local-import"},
             ["LD_LIBRARY_PATH=/opt/hanse/current/lib"],
         ),
-        (SELF_CONTAINED, {"lazy-unpack"}, []),
+        (SELF_CONTAINED, {"local-import"}, []),
     ],
 )
 def test_a_release_without_a_list_has_the_features_of_its_packages(packages, missing, environment):
@@ -94,13 +94,11 @@ def test_hardening_that_the_release_lacks_is_not_dropped_silently(tmp_path, prof
     assert ("does not support hardening" in output.getvalue()) == warns
 
 
-def test_only_a_release_with_lazy_unpacking_gets_the_newer_options_of_ctr():
+def test_only_a_release_with_the_feature_imports_its_images_with_local():
     path = pathlib.Path(playbooks.__path__[0], "roles/container_runtime/templates/hanse-images.service.j2")
     old, new = (
         jinja2.Template(path.read_text(), trim_blocks=True).render(hanse_host=role_variables(facts, "digest"))
         for facts in (host_with({}, SELF_CONTAINED), host_with({"features": list(ReleaseFeature)}, SELF_CONTAINED))
     )
 
-    assert "import --local --no-unpack" in new
-    assert "--local" not in old
-    assert old.count("ExecStart=") == new.count("ExecStart=") == 1
+    assert old == new.replace("images import --local ", "images import ") != new
