@@ -54,9 +54,7 @@ def follow_advice(team: Team, kill_at: Failpoint = 0) -> None:
         result = team.run(["status", team.cluster])
         status = result.events[-1]
         if "advice" not in status:
-            if not team.remedy:
-                raise BadAdviceError("status fails")
-            arguments = team.remedy
+            arguments = _without_status(team, status)
         elif status["advice"]:
             arguments = _prepare(team, status["advice"][0])
         elif faults := _faults(team, status):
@@ -68,6 +66,15 @@ def follow_advice(team: Team, kill_at: Failpoint = 0) -> None:
             raise BadAdviceError("the advised command fails")
         kill_at = 0
     raise BadAdviceError(f"the cluster is not healthy after {MAX_ADVICE} advised commands")
+
+
+def _without_status(team: Team, error: Mapping[str, Any]) -> Sequence[str]:
+    """Return the command to run while the operator has no record of the cluster."""
+    if resume := re.search(r"Run `provision ([^`]+)` again", error.get("next_step", "")):
+        return shlex.split(resume[1])
+    if not team.remedy or error.get("what") != f"there is no cluster {team.cluster}":
+        raise BadAdviceError("status fails")
+    return team.remedy
 
 
 def _prepare(team: Team, advice: Mapping[str, str]) -> Sequence[str]:
