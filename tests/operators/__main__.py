@@ -1,4 +1,4 @@
-"""Run simulated histories: `python -m tests.operators SEED` prints one, and `FIRST LAST` only those that fail."""
+"""Run simulated histories: `python -m tests.operators SEED` prints one, and `FIRST LAST` runs a range."""
 
 import argparse
 import gc
@@ -27,8 +27,7 @@ def main() -> int:
                 traceback.print_exception(error, limit=0 if isinstance(error, AssertionError) else -8, file=sys.stdout)
                 print(flush=True)
             else:
-                if len(seeds) == 1:
-                    print(*team.log, sep="\n")
+                print(*team.log * (len(seeds) == 1), f"History {seed} passed.", sep="\n", flush=True)
     print(
         f"{len(seeds) - len(failed)} of {len(seeds)} passed in {time.process_time():.0f} CPU seconds. Failed: {failed}"
     )

@@ -25,6 +25,7 @@ from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, ETCD_UNIT
+from provisioner.machines.base import MachineState
 from provisioner.operations import etcd_members
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.etcd_members import Quorum
@@ -76,6 +77,10 @@ async def plan_control_plane(run: Run, change: ControlPlaneChange, *, resumed: b
     """
     with run.progress.phase("Inspect the current state"):
         await connect_reachable_hosts(run, [host for host in run.spec.hosts if host.name not in change.dead])
+        if resumed and change.coming:  # the new members may be the only ones by now
+            machines = await asyncio.to_thread(run.provider.observe, change.coming)
+            running = [host for host in change.coming if machines[host.name] is MachineState.RUNNING]
+            await connect_reachable_hosts(run, running)
     for host in change.going:
         if host.name not in change.dead and host.name not in run.transports and not resumed:
             raise HostUnreachableError(
@@ -272,7 +277,8 @@ class _ControlPlaneSteps:
         return self._run.facts_of(host).unit(ETCD_UNIT).active
 
     async def _take_snapshot(self) -> None:
-        requested = [host for host in self._run.spec.hosts if host.name in self._run.transports]
+        hosts = (*self._run.spec.hosts, *self._change.coming)
+        requested = [host for host in hosts if host.name in self._run.transports]
         await take_snapshot(self._run.narrowed(requested), keep=KEPT_SNAPSHOTS)
         self._snapshot = True
 

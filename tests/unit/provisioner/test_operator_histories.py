@@ -18,6 +18,17 @@ def test_nothing_is_lost_rejections_change_nothing_and_the_advice_heals(seed, tm
     run_simulated(seed, tmp_path / "site")
 
 
+@pytest.mark.parametrize("makes_machines", [True, False])
+def test_replacing_the_only_master_resumes_after_its_member_was_removed(makes_machines, tmp_path):
+    old = "sim-1" if makes_machines else "host-1"
+
+    with simulated_site(tmp_path / "site", makes_machines=makes_machines) as site:
+        team = run_history(site, 1, [Step("replace_host", Fault.KILL, f"after etcd/remove {old}")], size=(1, 0))
+
+    assert any(f"killed after etcd/remove {old}" in line for line in team.log)
+    assert old not in team.hosts()
+
+
 SAFEGUARDS = {
     "a replaced encryption key is kept": (
         [Step("rotate_secret_key")],
