@@ -74,7 +74,7 @@ class StubHost:
 
     async def _script(self, source: bytes, arguments: Sequence[str]) -> Any:
         if source == facts_script.SOURCE:
-            return fresh_facts(self.address, time.time())
+            return self._facts()
         if source == _EXAMINE:
             return examined(self._number)
         query = json.loads(arguments[1])
@@ -82,6 +82,9 @@ class StubHost:
             await asyncio.sleep(query["seconds"])
             return None
         return [{"closed": [], "seconds": 0.001, "full_mtu": True} for _ in query["targets"]]
+
+    def _facts(self) -> dict[str, Any]:
+        return fresh_facts(self.address, time.time())
 
 
 async def _serve_helper(host: StubHost, process: "asyncssh.SSHServerProcess[bytes]", size: int) -> None:
