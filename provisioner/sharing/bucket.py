@@ -10,19 +10,16 @@ Servers disagree on the ETag in If-Match: HTTP requires its quotes, and some Cep
 import json
 import time
 from dataclasses import asdict, dataclass, field, replace
-from http import HTTPStatus
 from typing import Any
 
 from cluster.stored_formats import SHARED_STATE, migrate_to_current, with_version_header
 from provisioner.errors import InventoryError, ProvisionError
-from provisioner.snapshots.s3 import s3_client, split_url
+from provisioner.snapshots import s3
 from provisioner.state import ClusterHome
 from provisioner.state_files import known_format
 
 _CONFLICTS = ("PreconditionFailed", "ConditionalRequestConflict", "NoSuchKey")
 _NOT_IMPLEMENTED = ("NotImplemented", "501")
-_RETRY_DELAYS = (1.0, 1.0, 2.0, 4.0)
-"""Seconds. Some servers allow only one write to an object in each second."""
 
 
 class BucketError(ProvisionError):
@@ -55,9 +52,9 @@ class StateObject:
     """Raises InventoryError for an invalid URL or without boto3. Its methods raise BucketError or CannotLockError."""
 
     def __init__(self, home: ClusterHome, url: str, endpoint: str) -> None:
-        bucket, prefix = split_url(url)
+        bucket, prefix = s3.split_url(url)
         self._location = {"Bucket": bucket, "Key": f"{prefix}{home.path.parent.name}/{home.name}.state"}
-        self._client = s3_client(endpoint)
+        self._client = s3.s3_client(endpoint)
         self._quotes_etag = True
 
     def __str__(self) -> str:
@@ -82,7 +79,7 @@ class StateObject:
 
     def write(self, new: Stored, replacing: Stored | None) -> Stored | None:
         """Store `new` if the object is still `replacing`, or is absent for None. Return None otherwise."""
-        for delay in (0.0, *_RETRY_DELAYS):
+        for delay in (0.0, *s3.RETRY_DELAYS):
             if response := self._put(new, replacing.etag if replacing else None):
                 return Stored(new.revision, new.lock, new.archive, response["ETag"])
             stored = self.read()
@@ -135,27 +132,21 @@ class StateObject:
         """Return the response, or None for an error with an `expected` code."""
         from botocore.exceptions import BotoCoreError, ClientError
 
-        delays = iter(_RETRY_DELAYS)
-        while True:
-            try:
-                response: dict[str, Any] = getattr(self._client, operation)(**self._location, **arguments)
-                return {**response, "Body": response["Body"].read()} if "Body" in response else response
-            except (BotoCoreError, ClientError) as error:
-                details = error.response if isinstance(error, ClientError) else {}
-                code = details.get("Error", {}).get("Code")
-                if code in expected:
-                    return None
-                if code in _NOT_IMPLEMENTED and operation == "put_object":
-                    raise self._cannot_lock("the server does not implement conditional writes") from error
-                is_throttled = details.get("ResponseMetadata", {}).get("HTTPStatusCode") == HTTPStatus.TOO_MANY_REQUESTS
-                if not is_throttled or (delay := next(delays, None)) is None:
-                    raise BucketError(
-                        f"cannot access the shared state {self}",
-                        why=str(error),
-                        next_step="Check the bucket, the endpoint and your credentials (AWS_PROFILE or "
-                        "AWS_ACCESS_KEY_ID), then run again.",
-                    ) from error
-            time.sleep(delay)
+        try:
+            response: dict[str, Any] = getattr(self._client, operation)(**self._location, **arguments)
+            return {**response, "Body": response["Body"].read()} if "Body" in response else response
+        except (BotoCoreError, ClientError) as error:
+            code = error.response.get("Error", {}).get("Code") if isinstance(error, ClientError) else ""
+            if code in expected:
+                return None
+            if code in _NOT_IMPLEMENTED and operation == "put_object":
+                raise self._cannot_lock("the server does not implement conditional writes") from error
+            raise BucketError(
+                f"cannot access the shared state {self}",
+                why=str(error),
+                next_step="Check the bucket, the endpoint and your credentials (AWS_PROFILE or AWS_ACCESS_KEY_ID), "
+                "then run again.",
+            ) from error
 
 
 def _encode(stored: Stored) -> bytes:

@@ -12,6 +12,7 @@ import contextlib
 import hashlib
 import tempfile
 from collections.abc import Iterator
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -21,6 +22,8 @@ from cluster.snapshots.keep import Snapshot, parsed, surplus
 from provisioner.errors import InventoryError, ProvisionError
 
 SCHEME = "s3://"
+RETRY_DELAYS = (1.0, 1.0, 2.0, 4.0)
+"""Seconds. Some servers allow only one write to an object in each second."""
 
 
 class S3Folder:
@@ -129,10 +132,17 @@ def s3_client(endpoint: str) -> Any:
         response_checksum_validation="when_required",
     )
     client = boto3.client("s3", endpoint_url=endpoint or None, config=config)
+    client.meta.events.register("needs-retry.s3", _delay_if_throttled)
     if not is_amazon(client.meta.endpoint_url):
         for operation in ("PutObject", "UploadPart"):
             client.meta.events.register(f"before-call.s3.{operation}", _add_content_md5)
     return client
+
+
+def _delay_if_throttled(response: Any, attempts: int, **_: Any) -> float | None:
+    """Let botocore repeat a request after status 429, which its retry modes know only by Amazon's error codes."""
+    is_throttled = response is not None and response[0].status_code == HTTPStatus.TOO_MANY_REQUESTS
+    return RETRY_DELAYS[attempts - 1] if is_throttled and attempts <= len(RETRY_DELAYS) else None
 
 
 def _add_content_md5(params: dict[str, Any], **_: Any) -> None:

@@ -16,9 +16,9 @@ from provisioner.journal import Journal
 from provisioner.machines.existing import ExistingMachines
 from provisioner.progress import PlainProgress
 from provisioner.run import Run
-from provisioner.sharing import bucket as bucket_module
 from provisioner.sharing.archive import StateKey, read_files
 from provisioner.sharing.link import is_shared, read_link
+from provisioner.snapshots import s3
 from provisioner.state import ClusterHome, ClusterRecord, LockedError
 from provisioner.transports.login import SshAccess
 from tests.fakes.conditional_bucket import conditional_bucket
@@ -34,7 +34,7 @@ def quick(monkeypatch, tmp_path):
     monkeypatch.setenv("AWS_DEFAULT_REGION", "us-east-1")
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
     monkeypatch.setattr(StateKey, "derive", lambda passphrase, salt=b"": StateKey(bytes(16), bytes(32)))
-    monkeypatch.setattr(bucket_module, "_RETRY_DELAYS", (0.0,) * 4)
+    monkeypatch.setattr(s3, "RETRY_DELAYS", (0.001,) * 4)
 
 
 @pytest.fixture
@@ -102,6 +102,15 @@ def test_throttled_write_is_repeated(bucket, first, second):
         bucket.throttled_writes = 3
 
     assert shared_files(second)["note"] == b"first"
+
+
+def test_server_that_always_throttles_is_reported(bucket, first):
+    bucket.throttled_writes = 100
+
+    with pytest.raises(ProvisionError, match="TooManyRequests"), locked_state(first, progress()):
+        pass
+
+    assert bucket.throttled_writes == 95
 
 
 def run_actions(home, **work):
