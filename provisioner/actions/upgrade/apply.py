@@ -24,7 +24,7 @@ from provisioner.actions.upgrade.plan import (
     plan_upgrade,
     releases_of,
 )
-from provisioner.actions.upgrade.steps import UpgradeSteps, is_upgraded
+from provisioner.actions.upgrade.steps import Failing, UpgradeSteps, is_upgraded
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import UNKNOWN_VERSIONS, minor_of
 from provisioner.errors import ProvisionError
@@ -105,7 +105,9 @@ async def upgrade(run: Run, bundle: Bundle, options: UpgradeOptions) -> ActionPl
                 async with ReleaseSender(run, bundle, run.spec.hosts) as sender:
                     await execute_plan(plan, work.steps(sender), ledger, on_entry=log_actions(run))
             except ProvisionError as failure:
-                await _roll_back_and_raise(run, bundle.digest, client, before, ledger, failure, etcd_apart=apart)
+                await _roll_back_and_raise(
+                    run, bundle.digest, client, before, ledger, failure, work.failing, etcd_apart=apart
+                )
         if not any(action.id == "pause" for action in plan):
             await asyncio.to_thread(keep_release, run.home, bundle)
     return plan
@@ -178,6 +180,7 @@ async def _roll_back_and_raise(
     before: Mapping[str, str],
     ledger: Ledger,
     failure: ProvisionError,
+    failing: Failing,
     *,
     etcd_apart: bool,
 ) -> None:
@@ -188,7 +191,7 @@ async def _roll_back_and_raise(
     if etcd_apart:
         await _roll_back_etcd(run, new, client, before, failure)
     if changed:
-        await _roll_back(run, client, before, changed, ledger, etcd_apart=etcd_apart)
+        await _roll_back(run, client, before, changed, ledger, failing, etcd_apart=etcd_apart)
     end_upgrade(run.home)
     if not changed:
         raise failure
@@ -246,6 +249,7 @@ async def _roll_back(
     before: Mapping[str, str],
     changed: Sequence[HostSpec],
     ledger: Ledger,
+    failing: Failing,
     *,
     etcd_apart: bool,
 ) -> None:
@@ -255,7 +259,7 @@ async def _roll_back(
         for host in reversed(changed):
             old = unpacked_bundle(run.home, before[host.name])
             await on_entry(ledger.write("begun", action=f"{host.name}/roll back", host=host.name, what="roll back"))
-            work = UpgradeSteps(run, old, client, etcd_apart=etcd_apart)
+            work = UpgradeSteps(run, old, client, etcd_apart=etcd_apart, failing=failing)
             await work.upgrade(host)
             await work.gate(host)
             await on_entry(

@@ -13,7 +13,7 @@ from provisioner.execution.execute import Step
 from provisioner.facts.host_facts import ETCD_UNIT, LOG_SHIPPER_UNIT, HostFacts, units_of
 from provisioner.phases.configure_hosts import BatchedFiles, configure_hosts
 from provisioner.phases.gather_facts import gather_facts
-from provisioner.phases.health_gate import wait_api, wait_serving
+from provisioner.phases.health_gate import Check, checks_of, failing_checks, wait_api, wait_passing
 from provisioner.phases.join_nodes import start_node_services, start_runtime
 from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.start_control_plane import start_control_plane
@@ -24,6 +24,8 @@ from provisioner.releases import pause_upgrade, read_release_state
 from provisioner.run import Run
 
 KEPT_SNAPSHOTS = 48
+Failing = dict[str, set[Check]]
+"""Host name -> the checks that it failed before it was changed. They say nothing about the release."""
 
 
 def is_upgraded(host: HostSpec, facts: HostFacts, digest: str, complete: bool) -> bool:
@@ -42,7 +44,17 @@ def is_upgraded(host: HostSpec, facts: HostFacts, digest: str, complete: bool) -
 class UpgradeSteps:
     """The steps of an upgrade to `bundle`. With `etcd_apart`, etcd members keep their release until `move_etcd`."""
 
-    def __init__(self, run: Run, bundle: Bundle, client: ApiClient, *, etcd_apart: bool, pause_after: str = "") -> None:
+    def __init__(
+        self,
+        run: Run,
+        bundle: Bundle,
+        client: ApiClient,
+        *,
+        etcd_apart: bool,
+        pause_after: str = "",
+        failing: Failing | None = None,
+    ) -> None:
+        self.failing = {} if failing is None else failing
         self._run = run
         self._digest = bundle.digest
         self._client = client
@@ -79,6 +91,13 @@ class UpgradeSteps:
         return self._digest in self._run.facts_of(host).releases
 
     async def _upgrade_with_hook(self, host: HostSpec) -> None:
+        is_unchanged = self._run.facts_of(host).release != self._digest
+        if is_unchanged and (failing := await failing_checks(self._run, self._client, host)):
+            self.failing[host.name] = failing
+            names = ", ".join(check for check in Check if check in failing)
+            self._run.progress.line(
+                f"warning: unhealthy before the upgrade, so not checked after it: {names}", host.name
+            )
         await run_hook(self._run, "before_upgrade", [host])
         await self.upgrade(host)
 
@@ -111,7 +130,9 @@ class UpgradeSteps:
 
     async def gate(self, host: HostSpec) -> None:
         """Raise ProvisionError if the host does not become healthy in time."""
-        await wait_serving(self._run, self._client, host)
+        for check in checks_of(host):
+            if check not in self.failing.get(host.name, ()):
+                await wait_passing(self._run, self._client, host, check)
         self._passed.add(host.name)
 
     async def _has_passed(self, host: HostSpec) -> bool:
