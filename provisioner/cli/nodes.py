@@ -37,7 +37,7 @@ from provisioner.cli.frame import (
 from provisioner.cli.host_keys import accept_key
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.execution.actions import ActionPlan
-from provisioner.operation_record import Joining, MasterChange, end_operation, read_operation, record_operation
+from provisioner.operation_record import Joining, MasterChange, end_operation, read_operation
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.require_dead import require_dead
 
@@ -338,11 +338,10 @@ def _add_workers(
     names = [host.name for host in new_hosts]
     if not wanted(plan_addition(cluster.spec, new_hosts)):
         return []
-    record_operation(work.home, Joining(command_line, tuple(names)))
     while True:
         run = work.run(cluster)
         try:
-            work.finish(run, add_nodes(run, hosts_named(cluster.spec, names), cluster.record))
+            work.finish(run, add_nodes(run, hosts_named(cluster.spec, names), cluster.record, command_line))
         except BaseException as failure:
             fallback = with_fallback_placement(work.home, cluster, failure)
             if fallback is None:

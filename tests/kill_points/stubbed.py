@@ -28,7 +28,7 @@ from inventory.model import HostSpec
 from provisioner.actions.certs import rotate_ca
 from provisioner.actions.cluster import apply, observe
 from provisioner.actions.describe import describe_record
-from provisioner.actions.nodes import change_control_plane
+from provisioner.actions.nodes import add, change_control_plane
 from provisioner.actions.secrets import rotate_key
 from provisioner.actions.status import read
 from provisioner.bundle.model import Bundle
@@ -44,6 +44,7 @@ from provisioner.operations.etcd_members import Quorum
 from provisioner.operations.membership import Member
 from provisioner.phases import connect
 from provisioner.phases.issue_certificates import issue_certificates
+from provisioner.preflight.model import Result
 from provisioner.releases import keep_release
 from provisioner.snapshots.keys import ensure_keys
 from provisioner.state import ClusterHome, ClusterRecord
@@ -153,6 +154,7 @@ class StubbedSite:
             patched.setattr(rotate_key, "_wait_read", _pass_gate)
             patched.setattr(rotate_key, "are_written", lambda *_: True)
             patched.setattr(etcd_members, "find_quorum", _quorum)
+            patched.setattr(add, "preflight", _preflight)
             patched.setattr(apply, "validate_hosts", lambda *_: None)
             patched.setattr(observe, "expect_file_changes", _no_differences)
             for module in (connect, read):
@@ -204,6 +206,10 @@ async def _pass_gate(*_: object) -> None:
 
 async def _no_differences(*_: object) -> dict[str, Any]:
     return {}
+
+
+async def _preflight(*_: object) -> list[Result]:
+    return []
 
 
 async def _quorum(*_: object, **__: object) -> tuple[Quorum, FakeTransport]:

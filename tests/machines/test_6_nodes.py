@@ -78,7 +78,7 @@ def test_same_command_finishes_adding_the_worker(cluster: Operator) -> None:
     done = cluster.provision("nodes", "add", NAME)
 
     assert done.code == 0, done.err + done.out
-    assert logins(cluster) == [times + 1 for times in visited], "other hosts must not be contacted"
+    assert logins(cluster)[1:] == [times + 1 for times in visited[1:]], "only one master is asked for the time"
     cluster.kubectl("wait", "--for=condition=Ready", f"node/{NAME}-6", "--timeout=5s")
     assert {name: value for name, value in starts(cluster).items() if name != f"{NAME}-6"} == before
     again = cluster.provision("cluster", NAME)

@@ -86,7 +86,7 @@ async def renew_certificates(run: Run, *, only_due: bool) -> int:
 
     actions = [Action("issue", "issue certificates"), Action("files", "install the certificates")]
     steps = {"issue": Step(issue, is_issued), "files": Step(lambda: write_files(run, outdated), are_installed)}
-    async with locked_hosts(served):
+    async with locked_hosts(served, any_clock=True):  # their clocks were read above
         with run.progress.phase("Renew certificates"), ledger.running("renew certificates"):
             plan = ActionPlan(ledger.verb, run.spec.name, chain(actions))
             await execute_plan(plan, steps, ledger, on_entry=log_actions(run))

@@ -9,6 +9,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec
+from provisioner import operation_record
 from provisioner.actions.action_log import admin_client, log_actions
 from provisioner.actions.hooks import with_hooks
 from provisioner.actions.nodes.plan import plan_addition
@@ -22,7 +23,7 @@ from provisioner.machines.base import MachineState
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.operations.node_taints import taint_steps
 from provisioner.phases.configure_hosts import BatchedFiles, expecting_files
-from provisioner.phases.connect import connect_hosts, locked_hosts, require_matching_clocks
+from provisioner.phases.connect import connect_hosts, connect_reachable_hosts, locked_hosts, require_matching_clocks
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates
 from provisioner.phases.join_nodes import (
@@ -44,7 +45,7 @@ from provisioner.run import Run
 from provisioner.state import ClusterRecord
 
 
-async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) -> ActionPlan:
+async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord, command: str = "") -> ActionPlan:
     """
     Add the hosts and return the plan. Completed actions are skipped. The caller holds the cluster lock.
 
@@ -52,16 +53,23 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
         run: A run whose spec includes the new hosts.
         new: The new hosts.
         record: The record to store. It is written before the first change, so `provision cluster` can also resume.
+        command: The command line that resumes the addition; empty for a pool, which has its own record.
     """
     plan = plan_addition(run.spec, new)
     ledger = Ledger(run.home.ledger, plan.verb)
-    if not run.spec.provider.makes_machines:  # a foreign host must not enter the record
-        await connect_hosts(run, new, booting=False)
-        await require_matching_clocks(run, new)
     if isinstance(run.provider, CloudMachines):
         await asyncio.to_thread(run.provider.require_quota, run.spec.hosts)
+    if run.spec.provider.makes_machines:
+        await require_clock_of_a_master(run)
+    else:
+        await connect_hosts(run, new, booting=False)
+        await check_existing_hosts(run, new)
     async with expecting_files(run), admin_client(run) as client, contextlib.AsyncExitStack() as locks:
         bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
+        if command:
+            operation_record.record_operation(
+                run.home, operation_record.Joining(command, tuple(host.name for host in new))
+            )
         run.home.write_record(record)
         steps = taint_steps(client, plan)
         files, sender = BatchedFiles(lambda: run, bundle.digest), ReleaseSender(run, bundle, new)
@@ -71,6 +79,25 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
             async with sender:
                 await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
     return plan
+
+
+async def require_clock_of_a_master(run: Run) -> None:
+    """Check this machine's clock before it dates the certificates of machines that do not exist yet."""
+    for master in run.spec.masters:
+        await connect_reachable_hosts(run, [master])
+        if master.name in run.transports:
+            await require_matching_clocks(run, [master])
+            return
+
+
+async def check_existing_hosts(run: Run, new: Sequence[HostSpec]) -> None:
+    """Check connected hosts before they enter a record. Their `fit` step prints warnings. Raises ProvisionError."""
+    await require_matching_clocks(run, new)
+    if not run.spec.hooks.get("before_provision"):  # it may install what the checks ask for
+        await gather_facts(run, new)
+        results = await asyncio.gather(*(preflight(run, [host]) for host in new))
+        if failures := errors_of([result for of_host in results for result in of_host]):
+            raise_together(failures, len(new))
 
 
 class Joining:

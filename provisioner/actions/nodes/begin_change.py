@@ -10,14 +10,14 @@ from provisioner.actions import user_kubeconfigs
 from provisioner.actions.cluster.cloud import next_placement_record, record_with_endpoints
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named, machine_provider
 from provisioner.actions.kubeconfig_files import write_kubeconfig
+from provisioner.actions.nodes.add import check_existing_hosts
 from provisioner.actions.nodes.change_control_plane import Plan, change_control_plane, forget_hosts, plan_control_plane
 from provisioner.actions.nodes.plan import roles_of
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, check_change
-from provisioner.facts.ownership import raise_if_foreign
 from provisioner.operation_record import MasterChange, end_operation, record_operation
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.choose_bastion import with_reachable_bastion
-from provisioner.phases.connect import require_matching_clocks, try_connect_hosts
+from provisioner.phases.connect import connect_hosts, require_matching_clocks
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.phases.require_dead import require_dead
 from provisioner.pools.record import without_hosts
@@ -130,8 +130,9 @@ async def execute_change(
     plan = await plan_control_plane(run, change, resumed=resumed)
     if not wanted(plan):
         return None
-    if not run.spec.provider.makes_machines:  # a foreign host must not enter the pending change
-        raise_if_foreign(await try_connect_hosts(run, change.coming))
+    if change.coming and not resumed and not run.spec.provider.makes_machines:
+        await connect_hosts(run, change.coming, booting=False)
+        await check_existing_hosts(dataclasses.replace(run, spec=change.after), change.coming)
     await require_matching_clocks(run, [host for host in change.after.hosts if host.name in run.transports])
     record_operation(run.home, pending)
     plan, pending, next_run = await _with_endpoints(run, plan, pending)

@@ -1,4 +1,4 @@
-"""A command that is rejected for a wrong clock or a full etcd has changed nothing."""
+"""A command that is rejected for a wrong clock, an unfit host or a full etcd has changed nothing."""
 
 import time
 
@@ -7,10 +7,13 @@ import pytest
 from cluster.clock import utc_now
 from provisioner.actions.certs import rotate
 from provisioner.actions.etcd.snapshot import take_snapshot
+from provisioner.actions.nodes.add import add_nodes
 from provisioner.cli import frame
 from provisioner.errors import ProvisionError
 from provisioner.phases.connect import locked_hosts
 from provisioner.phases.issue_certificates import issue_certificates
+from provisioner.preflight.model import Result, Severity
+from provisioner.state import ClusterRecord
 from provisioner.transports.base import CommandResult
 from tests.fakes.fake_transport import FakeTransport
 from tests.kill_points import stubbed
@@ -73,6 +76,33 @@ def test_wrong_clock_rejects_the_command_before_any_change(site, monkeypatch, co
 
     assert (done.code, "its clock is 70 days behind this machine's" in done.out) == (3, True), done.out
     assert (files_in(state), stubbed_site.did()) == (before, [])
+
+
+@pytest.mark.parametrize("command", ["add c --inventory={}/w2.yaml", "replace c m2 --inventory={}/m4.yaml"])
+def test_unfit_host_does_not_enter_the_state(site, monkeypatch, command):
+    stubbed_site, state = site
+
+    async def fail(_run, hosts):
+        return [Result("memory", Severity.ERROR, host.name, "too little memory", "Add some.") for host in hosts]
+
+    monkeypatch.setattr(stubbed, "_preflight", fail)
+    stubbed_site.renew()
+    before = files_in(state)
+
+    with stubbed_site.stubbed():
+        done = stubbed_site.run(f"provision nodes {command.format(state.parents[1])}")
+
+    assert (done.code, "too little memory" in done.out) == (3, True), done.out
+    assert (files_in(state), stubbed_site.did()) == (before, [])
+
+
+async def test_wrong_clock_rejects_new_machines_before_they_are_recorded(tmp_path):
+    run = connected_run(tmp_path, DAY, 0)
+
+    with pytest.raises(ProvisionError, match="dev-1: the clocks do not match"):
+        await add_nodes(run, run.spec.hosts[1:], ClusterRecord(provider="local"), "provision nodes add dev")
+
+    assert files_in(tmp_path) == {}
 
 
 def test_restore_runs_the_plan_of_its_dry_run_once_it_is_confirmed(site, monkeypatch):
