@@ -54,9 +54,8 @@ def unfinished_work(
     history = runs_in(read_entries(home.ledger))
     runs = open_runs(history)
     record = home.read_record()
-    operations = unfinished_operations(
-        home, [host.name for host in describe_record(home, record).hosts] if record else ()
-    )
+    hosts = {host.name for host in describe_record(home, record).hosts} if record else set()
+    operations = unfinished_operations(home, hosts)
     unfinished = [_of_operation(home, operation, runs.values()) for operation in operations]
     if any(operation.replaces_hosts for operation in operations):
         return unfinished[:1]
@@ -75,7 +74,7 @@ def unfinished_work(
         ]
     for verb in _BY_LEDGER:
         run = runs.get(verb)
-        if run is None or (verb == "nodes remove" and ("nodes" in verbs or set(run.hosts) <= set(present))):
+        if run is None or (verb == "nodes remove" and ("nodes" in verbs or _is_abandoned(run, hosts, present))):
             continue
         if verb == "converge" and unfinished:
             continue  # resuming the other operation also converges
@@ -85,6 +84,12 @@ def unfinished_work(
         summary = f"A run to {run.what} did not finish"
         unfinished.append(_unfinished(summary, command, run, is_exclusive=verb in ("nodes remove", "etcd replace")))
     return unfinished
+
+
+def _is_abandoned(removal: RecordedRun, hosts: set[str], present: Collection[str]) -> bool:
+    """Return whether all hosts of a `nodes remove` take Pods again, or one has left the cluster in another way."""
+    leaving = set(removal.what.partition("remove ")[2].split(", "))
+    return leaving.issubset(present) or not leaving <= hosts
 
 
 def _of_operation(home: ClusterHome, operation: Operation, runs: Iterable[RecordedRun]) -> Unfinished:

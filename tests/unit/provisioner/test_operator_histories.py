@@ -44,7 +44,11 @@ SAFEGUARDS = {
     ),
     "the clocks are compared before a change is recorded": (
         [Step("add_masters", Fault.OPERATOR_CLOCK)],
-        lambda: mock.patch("provisioner.actions.nodes.begin_change.require_matching_clocks", mock.AsyncMock()),
+        lambda: mock.patch.multiple(
+            "provisioner.actions.nodes.begin_change",
+            require_matching_clocks=mock.AsyncMock(),
+            check_existing_hosts=mock.AsyncMock(),
+        ),
         RejectedChangeError,
         "changing.json",
     ),

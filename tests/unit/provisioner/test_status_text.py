@@ -13,7 +13,7 @@ from provisioner.actions.status.text import status_lines
 from provisioner.actions.status.unfinished import unfinished_work
 from provisioner.actions.upgrade.state import describe_upgrade, upgrade_state
 from provisioner.bundle.model import Bundle
-from provisioner.execution.ledger import Ledger
+from provisioner.execution.ledger import Ledger, read_entries
 from provisioner.operation_record import CaRotation, Joining, MasterChange, Restore, Stage, record_operation
 from provisioner.phases.encryption_keys import make_key, write_keys
 from provisioner.releases import begin_upgrade, earlier_release, end_upgrade, keep_release, read_release_state
@@ -77,14 +77,14 @@ def cut_off(home: ClusterHome, verb: str, what: str, typed: str) -> None:
     """Record a run of this command that made a change and was killed."""
     ledger = Ledger(home.ledger, verb, clock=lambda: BEGAN)
     ledger.write("run-begun", what=what, command=f"provision {typed}")
-    ledger.write("begun", action="c-4/drain", host="c-4", what="evict its Pods")
+    ledger.write("begun", action="c-3/drain", host="c-3", what="evict its Pods")
 
 
 @pytest.mark.parametrize(
     ("verb", "what", "typed"),
     [
         ("converge", "converge c", "cluster c --nodes=3"),
-        ("nodes remove", "remove c-4", "nodes remove c c-4"),
+        ("nodes remove", "remove c-3", "nodes remove c c-3"),
         ("os-update", "bring packages to 4 hosts", "os-update c"),
         ("etcd replace", "replace c-2", "etcd replace c c-2"),
         ("etcd repair", "repair etcd", "etcd repair c"),
@@ -121,9 +121,21 @@ def test_failed_change_of_settings_is_not_advised_again(tmp_path: pathlib.Path) 
 def test_uncordoned_host_is_no_longer_reported_as_being_removed(tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "c")
     home.write_record(RECORD)
-    cut_off(home, "nodes remove", "remove c-4", "nodes remove c c-4")
+    cut_off(home, "nodes remove", "remove c-3", "nodes remove c c-3")
 
-    assert said(home, present=["c-4"]) == []
+    Ledger(home.ledger, "nodes remove", run=next(read_entries(home.ledger)).run).write(
+        "done", action="c-1/free", host="c-1"
+    )
+
+    assert said(home, present=["c-3"]) == [], "the state of the master does not matter"
+
+
+def test_host_that_was_replaced_is_no_longer_reported_as_being_removed(tmp_path: pathlib.Path) -> None:
+    home = ClusterHome(tmp_path, "c")
+    home.write_record(dataclasses.replace(RECORD, absent=("c-3",)))
+    cut_off(home, "nodes remove", "remove c-3", "nodes remove c c-3")
+
+    assert said(home) == []
 
 
 def test_killed_run_that_changed_nothing_is_not_reported(tmp_path: pathlib.Path) -> None:
