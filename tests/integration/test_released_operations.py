@@ -27,7 +27,8 @@ def folder(tmp_path_factory):
     folder = tmp_path_factory.mktemp("site")
     for release in RELEASES:
         with tarfile.open(ROOT / "tests" / "released" / f"interrupted-{release}.tar.xz") as archive:
-            archive.extractall(folder / release, filter="data")
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12's Python has none
+            archive.extractall(folder / release)
     return folder
 
 
