@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+import dns.exception
 import dns.message
 import dns.name
 import dns.query
@@ -59,6 +60,27 @@ def host(operator: Operator) -> Iterator[Host]:
     finally:
         if not KEEP:
             federate(operator, "destroy", FEDERATION)
+
+
+@long_run
+def test_restarted_name_server_answers_while_the_api_server_is_down(host: Host) -> None:
+    def serial() -> int | None:
+        with contextlib.suppress(OSError, dns.exception.DNSException):
+            answer = dns.query.udp(dns.message.make_query(ZONE, "SOA"), host.address, timeout=1).answer
+            return answer[0][0].serial if answer else None
+        return None
+
+    before = eventually(serial, "the zone is served")
+    eventually(lambda: host.sh("ls /var/lib/hanse-federation-dns"), "the zone is saved")
+    main_pid = "systemctl show --property=MainPID --value federation-dns"
+    killed = host.sh(main_pid)
+    host.sh("systemctl stop federation-apiserver; systemctl kill --signal=KILL federation-dns")
+    try:
+        eventually(lambda: host.sh(main_pid) not in (killed, "0"), "the name server is restarted")
+        assert eventually(serial, "the saved zone is served") == before
+        assert host.sh("systemctl is-active federation-apiserver") != "active"
+    finally:
+        host.sh("systemctl start federation-apiserver")
 
 
 @long_run

@@ -78,7 +78,8 @@ def test_timeout_flag_is_a_positive_duration(capsys):
         "--etcd-servers=embedded://:memory:",
     ]
     parsed = options.parse(arguments, profile_flags=federation_flags())
-    assert (parsed.profile_flags, parsed.verbosity) == ({"federation_name": "prod", "member_response_timeout": 60}, 2)
+    expected = {"federation_name": "prod", "member_response_timeout": 60, "dns_name_servers": None}
+    assert (parsed.profile_flags, parsed.verbosity) == (expected, 2)
     for value in ("0", "soon"):
         with pytest.raises(SystemExit):
             options.parse([f"--member-response-timeout={value}"], profile_flags=federation_flags())
