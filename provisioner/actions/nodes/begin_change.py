@@ -5,7 +5,7 @@ import dataclasses
 from collections.abc import Callable, Sequence
 
 from cluster.clock import utc_now
-from inventory.model import ClusterSpec, HostSpec
+from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions import user_kubeconfigs
 from provisioner.actions.cluster.cloud import next_placement_record, record_with_endpoints
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named, machine_provider
@@ -133,7 +133,10 @@ async def execute_change(
     if change.coming and not resumed and not run.spec.provider.makes_machines:
         await connect_hosts(run, change.coming, booting=False)
         await check_existing_hosts(dataclasses.replace(run, spec=change.after), change.coming)
-    await require_matching_clocks(run, [host for host in change.after.hosts if host.name in run.transports])
+    # A wrong clock does not keep a host from leaving, unless the snapshot must be taken on it.
+    has_member = any(host.has(Role.ETCD) and host.name in run.transports for host in change.staying)
+    needed = change.after.hosts if has_member else (*change.after.hosts, *change.going)
+    await require_matching_clocks(run, [host for host in needed if host.name in run.transports])
     record_operation(run.home, pending)
     plan, pending, next_run = await _with_endpoints(run, plan, pending)
     await change_control_plane(run, next_run, plan, drain_timeout=drain_timeout)

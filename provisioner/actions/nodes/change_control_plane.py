@@ -277,7 +277,8 @@ class _ControlPlaneSteps:
         return self._run.facts_of(host).unit(ETCD_UNIT).active
 
     async def _take_snapshot(self) -> None:
-        hosts = (*self._run.spec.hosts, *self._change.coming)
+        leaving = {host.name for host in self._change.going}
+        hosts = (*sorted(self._run.spec.hosts, key=lambda host: host.name in leaving), *self._change.coming)
         requested = [host for host in hosts if host.name in self._run.transports]
         await take_snapshot(self._run.narrowed(requested), keep=KEPT_SNAPSHOTS)
         self._snapshot = True

@@ -18,7 +18,9 @@ from provisioner.actions.status.controllers import read_stuck_controllers
 from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus
 from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import unfinished_work
-from provisioner.actions.upgrade.state import upgrade_state
+from provisioner.actions.upgrade.state import UpgradeState, upgrade_state
+from provisioner.bundle.build import expected_digest
+from provisioner.bundle.files import imported_digests
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.errors import ProvisionError
 from provisioner.facts.host_facts import ETCD_UNIT, HostFacts, read_facts, units_of
@@ -75,7 +77,8 @@ async def read_status(run: Run) -> ClusterStatus:
     upgrade = upgrade_state(home, read_release_state(home), {status.name: status.release for status in hosts})
     present = [status.name for status in hosts if status.node == "Ready" and not status.takes_no_pods]
     holder, lock_id = await asyncio.to_thread(read_lock_holder, home, run.progress.line)
-    open_work = unfinished_work(home, upgrade=upgrade, present=present)
+    lacks_release = upgrade is not None and await asyncio.to_thread(_lacks_release, run, upgrade)
+    open_work = unfinished_work(home, upgrade=upgrade, present=present, lacks_release=lacks_release)
     authorities = [entry.name for entry in invalid_authorities(home.pki, now)]
     return ClusterStatus(
         run.spec.name,
@@ -102,6 +105,15 @@ async def read_status(run: Run) -> ClusterStatus:
         lacks_snapshot_copy=bool(kept and kept.taken)
         and all(now - snapshot.taken > MAX_COPY_AGE for snapshot in snapshots_in(home.snapshots)),
     )
+
+
+def _lacks_release(run: Run, upgrade: UpgradeState) -> bool:
+    """Return whether only the machine that began the upgrade has its release, and no host runs it yet."""
+    masters = [run.facts.get(host.name) for host in run.spec.hosts if host.serves_api]
+    if upgrade.back or upgrade.there or any(facts is None or upgrade.going_to in facts.releases for facts in masters):
+        return False
+    cache = run.home.cache
+    return upgrade.going_to not in (*imported_digests(cache), expected_digest(cache, run.spec.components))
 
 
 def read_lock_holder(home: ClusterHome, report: Callable[[str], None]) -> tuple[str, str]:
@@ -133,7 +145,7 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
                 run.transports[host.name] = transport = await connect(host, run.access)
             timed_out = f"SSH login succeeds, but the checks take more than {CHECKS_TIMEOUT:g} s"
             async with asyncio.timeout(CHECKS_TIMEOUT):
-                facts = await read_facts(transport, host)
+                run.facts[host.name] = facts = await read_facts(transport, host)
                 status.clock_skew = round(facts.clock_skew, 1)
                 status.release, status.components = facts.release, _components(facts)
                 record_served_certificates(run.home.pki, host.name, facts.certificates)

@@ -41,7 +41,11 @@ class Unfinished:
 
 
 def unfinished_work(
-    home: ClusterHome, *, upgrade: UpgradeState | None = None, present: Collection[str] = ()
+    home: ClusterHome,
+    *,
+    upgrade: UpgradeState | None = None,
+    present: Collection[str] = (),
+    lacks_release: bool = False,
 ) -> list[Unfinished]:
     """
     Return all unfinished operations.
@@ -50,6 +54,7 @@ def unfinished_work(
         home: The cluster's state directory.
         upgrade: The state of an upgrade in progress.
         present: Hosts whose Nodes are schedulable, which means that their removal was abandoned.
+        lacks_release: Whether this machine cannot get the release of the upgrade, and can only roll it back.
     """
     history = runs_in(read_entries(home.ledger))
     runs = open_runs(history)
@@ -61,8 +66,9 @@ def unfinished_work(
         return unfinished[:1]
     verbs = {operation.verb for operation in operations}
     if upgrade is not None and "etcd restore" not in verbs:  # a restore may install its own release
-        command = f"{home.command('upgrade')}{' --back' if upgrade.back else ''}"
-        unfinished.append(_unfinished_with_message(upgrade_message(upgrade), command, runs.get("upgrade")))
+        command = f"{home.command('upgrade')}{' --back' if upgrade.back or lacks_release else ''}"
+        missing = " Resuming requires `provision bundle import` of that release." if lacks_release else ""
+        unfinished.append(_unfinished_with_message(upgrade_message(upgrade) + missing, command, runs.get("upgrade")))
     if "rotate-key" not in runs and len(active_keys(home.pki)) > 1:
         command = home.command("secrets rotate-key")
         summary = "Several Secret encryption keys are in use"

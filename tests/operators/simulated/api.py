@@ -1,7 +1,7 @@
 """
 The API server of a simulated master: a store of objects behind TLS, with the encryption of Secrets at rest.
 
-Nothing is validated, and Pods run at once on a node that is Ready.
+Nothing is validated, and Pods run immediately on a node that is Ready.
 """
 
 import hashlib

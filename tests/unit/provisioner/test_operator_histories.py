@@ -5,8 +5,9 @@ from unittest import mock
 
 import pytest
 
+from tests.operators.commands import COMMANDS
 from tests.operators.history import Fault, Step, run_history, run_simulated
-from tests.operators.properties import BadAdviceError, LostError, RejectedChangeError
+from tests.operators.properties import BadAdviceError, LostError, RejectedChangeError, follow_advice
 from tests.operators.simulated import shell
 from tests.operators.simulated.seams import replaced
 from tests.operators.simulated.site import simulated_site
@@ -18,15 +19,29 @@ def test_nothing_is_lost_rejections_change_nothing_and_the_advice_heals(seed, tm
     run_simulated(seed, tmp_path / "site")
 
 
-@pytest.mark.parametrize("makes_machines", [True, False])
-def test_replacing_the_only_master_resumes_after_its_member_was_removed(makes_machines, tmp_path):
-    old = "sim-1" if makes_machines else "host-1"
+def test_replacing_the_only_master_resumes_after_its_member_was_removed(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [Step("replace_host", Fault.KILL, "after etcd/remove sim-1")], size=(1, 0))
 
-    with simulated_site(tmp_path / "site", makes_machines=makes_machines) as site:
-        team = run_history(site, 1, [Step("replace_host", Fault.KILL, f"after etcd/remove {old}")], size=(1, 0))
+    assert any("killed after etcd/remove sim-1" in line for line in team.log)
+    assert team.hosts() == ["sim-2"]
 
-    assert any(f"killed after etcd/remove {old}" in line for line in team.log)
-    assert old not in team.hosts()
+
+def test_the_only_master_with_a_wrong_clock_is_not_replaced_halfway(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [Step("replace_host", Fault.HOST_CLOCK)], size=(1, 0))
+
+    assert team.hosts() == ["host-1"]
+
+
+def test_a_colleague_without_the_release_is_advised_to_roll_an_upgrade_back(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [Step("share_state")], size=(1, 0))
+        team.run(COMMANDS["upgrade"].prepare(team), "begun snapshot")
+        team.hand_over()
+        follow_advice(team)
+
+    assert any(line.endswith("provision upgrade sim --back: exit 0") for line in team.log)
 
 
 SAFEGUARDS = {
