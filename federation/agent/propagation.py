@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections.abc import Callable
 
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
@@ -20,17 +21,48 @@ POLL_SECONDS = 2.0  # seconds between checks of the sync's conditions
 log = logging.getLogger(__name__)
 
 
+class _OutdatedCachesError(Exception):
+    """The federation's store was restored or has been recovered, and the caches may have missed that."""
+
+
 async def propagate(
     reading: ApiClient, writing: ApiClient, member: ApiClient, cluster: str, clusters: Informer
 ) -> None:
     """
     Run propagation until cancelled.
 
+    A watch that resumes at a resourceVersion of the previous store never reports what a restore has undone. All caches
+    are therefore rebuilt when a restore is detected, and again before writes resume.
+
     Args:
         reading: Federation client with enough connections for one watch per kind and per placed Secret.
         writing: Federation client for status updates.
         clusters: Informer of Clusters, run by the caller.
     """
+    is_restored = False
+
+    def on_restore(is_held: bool) -> None:
+        nonlocal is_restored
+        if not (is_held and is_restored):
+            is_restored = is_held
+            raise _OutdatedCachesError
+
+    while True:
+        try:
+            await _propagate(reading, writing, member, cluster, clusters, on_restore=on_restore)
+        except* _OutdatedCachesError:
+            log.info("the federation's store was restored; reading it again")
+
+
+async def _propagate(
+    reading: ApiClient,
+    writing: ApiClient,
+    member: ApiClient,
+    cluster: str,
+    clusters: Informer,
+    *,
+    on_restore: Callable[[bool], None],
+) -> None:
     read = informers(reading)
 
     def informer_of(resource: Resource, managed_fields: bool) -> Informer:
@@ -48,11 +80,13 @@ async def propagate(
         tasks.create_task(reporter.run(), name="reports")
         await sources.wait_synced()
         while True:
-            sync = MemberSync(cluster, member, sources, reporter)
+            sync = MemberSync(cluster, member, sources, reporter, on_restore)
             reporting = tasks.create_task(_report_conditions(writing, cluster, sync, clusters), name="conditions")
             try:
                 await sync.run()
-            except Exception:
+            except* _OutdatedCachesError:
+                raise
+            except* Exception:
                 log.exception("the sync failed; restarting it")
             finally:
                 reporting.cancel()

@@ -26,6 +26,8 @@ from federation.host.fleet import Fleet, fleet
 from federation.host.lifecycle import backups, boot
 from federation.membership.ownership.mark import hold_of
 from federation.migration.recovery import run
+from federation.migration.recovery.forecast import Forecast, forecast
+from federation.migration.recovery.preferences import Preference, parse_preference
 from federation.migration.recovery.survey import Survey, survey
 
 RESUME_SECONDS, POLL_SECONDS = 30.0, 0.3
@@ -113,7 +115,12 @@ def upgrade(name: str | None, release: str, back: bool, ask_become_pass: bool, a
 @click.command()
 @click.option("--adopt", is_flag=True, help="Change the federation's objects to match what the members run.")
 @click.option("--overwrite", is_flag=True, help="Change the members to match the federation's objects.")
-@click.option("--prefer", multiple=True, metavar="CLUSTER", help="With --adopt: use its version where members differ.")
+@click.option(
+    "--prefer",
+    multiple=True,
+    metavar="[OBJECT=]CLUSTER",
+    help="With --adopt: use its version where members differ. OBJECT is [NAMESPACE/]KIND/NAME.",
+)
 @click.option("--prune", is_flag=True, help="With --overwrite: delete copies that the federation does not know.")
 @YES
 @FEDERATION
@@ -134,23 +141,27 @@ def recover(
     """
     choice = run.ADOPT if adopt else run.OVERWRITE if overwrite else ""
 
-    async def work() -> tuple[Survey, list[str]]:
+    async def work() -> tuple[Survey, Forecast, list[str]]:
         async with fleet(homes.select_home(federation)) as members:
-            for name in prefer:
-                members.member(name)
+            preferences = _preferences(prefer)
+            for preference in preferences:
+                members.member(preference.cluster)
             result = await survey(members.federation, {name: member.client for name, member in members.members.items()})
             result.skipped |= members.errors
+            _check_named_copies(result, preferences)
+            expected = Forecast({}, {}) if overwrite else forecast(result, prefer)
             if not as_json:
                 _print_survey(result)
+                _print_forecast(expected)
             if not (choice and result.held):
-                return result, []
+                return result, expected, []
             if not (sure or as_json):
                 confirm(_CONSEQUENCES[choice])
             if adopt:
                 await run.adopt(members.federation, result, prefer=prefer)
             else:
                 await run.overwrite(members.federation, result, prune=prune)
-            return result, await _resumed(members, sorted(result.held))
+            return result, expected, await _resumed(members, sorted(result.held))
 
     with report_errors(as_json):
         if (adopt and overwrite) or (prefer and not adopt) or (prune and not overwrite):
@@ -160,18 +171,40 @@ def recover(
                 next_step="Run `federate recover` without options to see the differences.",
             )
         try:
-            surveyed, resumed = asyncio.run(work())
+            surveyed, expected, resumed = asyncio.run(work())
         except run.Contradiction as error:
             raise FederateError(
                 "nothing was adopted",
                 why=f"the members have different versions of {error}",
-                next_step="Apply the OverridePolicies that explain this, or choose a version with --prefer CLUSTER.",
+                next_step="Apply the OverridePolicies that explain this, or choose a version with --prefer CLUSTER, "
+                "or for one object with --prefer KIND/NAME=CLUSTER.",
             ) from error
         except ApiError as error:
             raise FederateError(
                 "the recovery did not finish", why=str(error), next_step="Fix the error and run the command again."
             ) from error
-        _print_result(surveyed, choice, resumed, as_json)
+        _print_result(surveyed, expected, choice, resumed, as_json)
+
+
+def _preferences(texts: Sequence[str]) -> list[Preference]:
+    try:
+        return list(map(parse_preference, texts))
+    except ValueError as error:
+        raise WrongInputError(
+            "nothing was adopted", why=str(error), next_step="Write it like --prefer deployment/web=east."
+        ) from error
+
+
+def _check_named_copies(surveyed: Survey, preferences: Sequence[Preference]) -> None:
+    for preference in (preference for preference in preferences if preference.kind and surveyed.held):
+        if not any(
+            preference.names(obj.ref, obj.resource) and preference.cluster in obj.copies for obj in surveyed.objects
+        ):
+            raise WrongInputError(
+                "nothing was adopted",
+                why=f"no copy of {preference.kind}/{preference.name} was found in cluster {preference.cluster}",
+                next_step="Run `federate recover` without options to see the differences.",
+            )
 
 
 async def _resumed(members: Fleet, names: Sequence[str]) -> list[str]:
@@ -201,7 +234,16 @@ def _print_survey(surveyed: Survey) -> None:
         click.echo("The store and the members do not differ.")
 
 
-def _print_result(surveyed: Survey, choice: str, resumed: Sequence[str], as_json: bool) -> None:
+def _print_forecast(expected: Forecast) -> None:
+    for title, column, listed in (
+        ("--adopt copies these objects to members that do not have them:", "CLUSTERS", expected.new_copies),
+        ("--adopt cannot know these fields. Check them afterwards:", "FIELDS", expected.uncertain),
+    ):
+        if rows := [(str(ref), ", ".join(names)) for ref, names in listed.items()]:
+            click.echo("\n".join(["", title, *format_columns([("OBJECT", column), *rows])]))
+
+
+def _print_result(surveyed: Survey, expected: Forecast, choice: str, resumed: Sequence[str], as_json: bool) -> None:
     if as_json:
         differences = [
             {
@@ -212,7 +254,13 @@ def _print_result(surveyed: Survey, choice: str, resumed: Sequence[str], as_json
             }
             for difference in surveyed.differences()
         ]
-        fields = {"held": sorted(surveyed.held), "skipped": surveyed.skipped, "differences": differences}
+        fields: dict[str, object] = {
+            "held": sorted(surveyed.held),
+            "skipped": surveyed.skipped,
+            "differences": differences,
+        }
+        fields["newCopies"] = [{**ref._asdict(), "clusters": names} for ref, names in expected.new_copies.items()]
+        fields["uncertain"] = [{**ref._asdict(), "fields": names} for ref, names in expected.uncertain.items()]
         print_json({**fields, "choice": choice, "resumed": list(resumed)})
     elif resumed:
         click.echo(f"Writes to {', '.join(resumed)} have resumed.")

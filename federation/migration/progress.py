@@ -42,6 +42,8 @@ class Placed:
         report = self.reports.get(cluster, Report())
         if report.state in STUCK:
             raise Unfinished(f"{self.ref} in {cluster}: {report.state}, {report.message}")
+        if self.record.move is not None:
+            return f"{self.ref} is still moving: {self.record.move.message}"
         assignment = next((entry for entry in self.record.clusters if entry.cluster == cluster), None)
         if assignment is None:
             why = self.record.passed_over.get(cluster) or self.record.fault or "it was not chosen"

@@ -9,6 +9,7 @@ from cluster.clock import utc_now
 from cluster.wording import pluralize
 from federation.api.refs import Ref
 from federation.controllers.placement.effective_policy import REBALANCE
+from federation.controllers.placement.paced_moves import planned_clusters
 from federation.migration.progress import Placed, read_placement, until
 from federation.placement.record import Record, where
 
@@ -71,7 +72,7 @@ def describe(result: Rebalanced) -> str:
 
 def skipped_clusters(record: Record) -> dict[str, str]:
     """Return the reason for each cluster that runs none of the object."""
-    idle = {assignment.cluster: assignment.why for assignment in record.clusters if assignment.replicas == 0}
+    idle = {assignment.cluster: assignment.why for assignment in planned_clusters(record) if assignment.replicas == 0}
     return {**record.passed_over, **idle}
 
 
@@ -80,4 +81,4 @@ def placed_in(record: Record | None) -> str:
     if record is None:
         return ""
     staying = [f"{eviction.cluster} until it runs elsewhere" for eviction in record.evicting]
-    return ", ".join(filter(None, [where(record.clusters), *staying]))
+    return ", ".join(filter(None, [where(planned_clusters(record)), *staying]))

@@ -10,6 +10,7 @@ processes deletions (prune.py) before applying (apply.py).
 
 import asyncio
 import logging
+from collections.abc import Callable
 
 from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
@@ -56,9 +57,16 @@ HELD_COPIES = Gauge("hanse_federation_member_objects", "Federated objects in a m
 
 
 class MemberSync:
-    """The sync loop for one member cluster. Call `run` in a task."""
+    """The sync loop for one member cluster. Call `run` in a task. See WriteGuard for `on_restore`."""
 
-    def __init__(self, name: str, client: ApiClient, sources: Sources, reporter: Reporter) -> None:
+    def __init__(
+        self,
+        name: str,
+        client: ApiClient,
+        sources: Sources,
+        reporter: Reporter,
+        on_restore: Callable[[bool], None] = lambda _: None,
+    ) -> None:
         self.name = name
         self._sources, self._reporter = sources, reporter
         self._client, self._api = client, MemberApi(name, client)
@@ -67,7 +75,7 @@ class MemberSync:
         self._queue: PriorityQueue[Ref] = PriorityQueue(base_backoff=BASE_BACKOFF, max_backoff=MAX_BACKOFF)
         self._context = SyncContext(name, sources, reporter, self._queue, self._served, Writer(self._api))
         self._brake = DeletionGuard(name, monotonic)
-        self._guard = WriteGuard(self._context, client, reporter)
+        self._guard = WriteGuard(self._context, client, reporter, on_restore)
         self._api.on_write = self._guard.wrote
         self._applier = Applier(self._context, FieldSupport(self._api), self._guard)
         self._pruner = Pruner(self._context, self._brake, self._guard.blocks_deletions)

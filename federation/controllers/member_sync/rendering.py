@@ -13,10 +13,26 @@ from federation.placement.kind_rules import value_at
 from federation.placement.members import Member
 from federation.placement.policies import OverridePolicy
 from federation.placement.rendering.overrides import override
-from federation.placement.rendering.render import APPLIED, MANAGED, TEMPLATE_UID, render, replicas_path, with_hash
+from federation.placement.rendering.render import (
+    APPLIED,
+    CARRIED,
+    MANAGED,
+    TEMPLATE_UID,
+    render,
+    replicas_path,
+    with_hash,
+)
 from federation.placement.rollout.release import released_copy
 
-OWN_ANNOTATIONS = (APPLIED, TEMPLATE_UID, TEMPLATE_GENERATION, ADOPTED, "federation.hanse.io/last-applied", POLICY)
+OWN_ANNOTATIONS = (
+    APPLIED,
+    TEMPLATE_UID,
+    TEMPLATE_GENERATION,
+    ADOPTED,
+    "federation.hanse.io/last-applied",
+    POLICY,
+    *(key for keys in CARRIED.values() for key in keys),
+)
 OWN_LABELS = (MANAGED,)
 
 

@@ -32,6 +32,7 @@ from federation.controllers.placement.effective_policy import EffectivePolicies
 from federation.controllers.placement.fleet import Fleet
 from federation.controllers.placement.planning import Planning
 from federation.controllers.placement.policy_index import PolicyIndex, PolicyInformers
+from federation.controllers.placement.recovery.requests import TEMPLATE_RETRY, RecoveryRequests
 from federation.controllers.placement.related_objects import RelatedObjects
 from federation.controllers.placement.replica_ownership import autoscaler_decisions, replicas_to_keep
 from federation.controllers.placement.reports import NO_REPORT, is_ready, reports_of
@@ -133,6 +134,7 @@ class PlacementController:
         )
         held = HeldDependencies(client, sources.templates, self.store, self.dependencies)
         self.tombstones = Tombstones(client, sources.templates, self.store, self.fleet, held, now)
+        self.recovery = RecoveryRequests(client, self.store, self.queue.add, now)
         self.triggers = Triggers(
             sources.templates,
             self.store,
@@ -260,6 +262,8 @@ class PlacementController:
         if stored is None and not self.index.is_current:
             return POLICY_WATCH_RETRY
         known = before = record_of(stored) if stored is not None else None
+        if known is not None and (before := self.recovery.before(ref, stored, known, template)) is None:
+            return TEMPLATE_RETRY
         if moved is not None:
             before = self._with_moved(before, template, moved)
         reports = self.store.reports(stored) if stored is not None else {}
@@ -286,6 +290,7 @@ class PlacementController:
         for affected in self.rollouts.affected(ref, before, record):
             self.queue.add_slow(affected)
         await self.rollouts.prune(ref, before, record)
+        await self.recovery.acknowledge(ref, stored)
         return decision.again
 
     async def _keep_replicas(

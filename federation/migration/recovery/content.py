@@ -85,8 +85,29 @@ def merged(template: Any, rendered: Any, live: Any) -> Any:
             for name in {**base, **live}
         }
         return {name: value for name, value in result.items() if value is not _ABSENT}
-    if all(isinstance(value, list) for value in (template, rendered, live)) and len(template) == len(rendered) == len(
-        live
-    ):
-        return [merged(*three) for three in zip(template, rendered, live, strict=True)]
+    if all(isinstance(value, list) for value in (template, rendered, live)):
+        return _merged_items(template, rendered, live)
     return live
+
+
+def _merged_items(template: list[Any], rendered: list[Any], live: list[Any]) -> list[Any]:
+    """Merge lists by the items' names or values. Items that an override removes keep their positions."""
+    stored, written, running = ([_identity(item) for item in items] for items in (template, rendered, live))
+    is_named = all(isinstance(identity, str) and running.count(identity) == 1 for identity in running)
+    if len(template) == len(rendered) == len(live) and (written == running or not is_named):
+        return [merged(*three) for three in zip(template, rendered, live, strict=True)]
+    sources = written if len(template) == len(rendered) else stored  # an override may have replaced an item
+    result = [
+        merged(template[sources.index(identity)], rendered[written.index(identity)], item)
+        if running.count(identity) == 1 and identity in sources and identity in written
+        else item
+        for identity, item in zip(running, live, strict=True)
+    ]
+    for index, identity in enumerate(stored if len(rendered) < len(template) else ()):
+        if identity not in written and identity not in running:
+            result.insert(index, template[index])
+    return result
+
+
+def _identity(item: Any) -> Any:
+    return item.get("name", item) if isinstance(item, dict) else item

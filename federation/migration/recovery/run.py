@@ -1,8 +1,8 @@
 """
 Ends the hold on writes after a restore, by adopting what the members run or by overwriting it with the store.
 
-Either way, Placements start from the replicas that run, so that no workload runs twice. The hold ends last, so an
-interrupted run has changed no workload and can be repeated.
+Either way, the placement controller is told what runs and decides from there, with its stages and budgets. The hold
+ends last, so an interrupted run has changed no workload and can be repeated.
 """
 
 import asyncio
@@ -13,34 +13,31 @@ from itertools import groupby
 from typing import TypeVar
 
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic, utc_now
+from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, Invalid, NotFound
-from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref, placement_key, placement_resource
 from federation.api.resources import CLUSTERS
-from federation.controllers.assignments import clusters_of
 from federation.controllers.member_sync.copies import copy_of
 from federation.controllers.member_sync.guards.stale_store import relink_patch
 from federation.controllers.member_sync.rendering import release_patch
+from federation.controllers.placement.recovery.request import RECOVER, Request, request_text
 from federation.membership.ownership.mark import read_mark, sequence_of, set_sequence
 from federation.membership.retention.marks import DEFINITION, NAMESPACE
 from federation.membership.retention.protect import remove_copy
+from federation.migration.recovery.adoption import adoption_of
 from federation.migration.recovery.compare import Comparison
 from federation.migration.recovery.content import differs
 from federation.migration.recovery.survey import Survey
+from federation.migration.recovery.versions import Versions
 from federation.placement.dependencies import rank
-from federation.placement.record import NOT_SELECTED
-from federation.placement.rollout.phases import Phase
-from federation.placement.rollout.state import rollout_of
+from federation.placement.rollout.revisions import SNAPSHOT_KINDS, snapshot_of, with_content
 from federation.placement.workloads import AUTOSCALER
 
 T = TypeVar("T")
 
 ADOPT, OVERWRITE = "adopt", "overwrite"
-RETRY_SECONDS, POLL_SECONDS = 60.0, 0.2
-SETTLE_SECONDS = 1.0
-"""Seconds for the controllers to receive the changed templates, and later the rewritten Placements."""
+RETRY_SECONDS, POLL_SECONDS = 60.0, 0.1
 CONCURRENCY = 8
 
 
@@ -55,30 +52,25 @@ class Contradiction(Exception):
 async def adopt(federation: ApiClient, surveyed: Survey, *, prefer: Sequence[str] = ()) -> None:
     """Change the store to match the members. Raises Contradiction or ApiError."""
     running = [obj for obj in surveyed.objects if obj.copies]
-    wanted = {obj.ref: obj.adopted(prefer) for obj in running}
-    if contradictory := [ref for ref, template in wanted.items() if template is None]:
+    wanted = {obj.ref: adoption_of(obj, prefer) for obj in running}
+    if contradictory := [ref for ref, adoption in wanted.items() if not adoption.is_agreed]:
         raise Contradiction(contradictory)
 
     stored: dict[Ref, Object] = {}
 
     async def store(comparison: Comparison) -> None:
-        if comparison.template is None or differs(comparison.template, wanted[comparison.ref]):
-            stored[comparison.ref] = await _store(federation, comparison, wanted[comparison.ref] or {})
+        template = wanted[comparison.ref].template
+        if comparison.template is None or differs(comparison.template, template):
+            stored[comparison.ref] = await _store(federation, comparison, template)
 
     async def link(comparison: Comparison) -> None:
-        rollout = rollout_of((comparison.placement or {"spec": {}})["spec"].get("rollout"))
-        is_changed = comparison.ref in stored or (rollout is not None and rollout.phase != Phase.COMPLETE)
-        await _link(
-            federation,
-            surveyed,
-            comparison,
-            stored.get(comparison.ref) or comparison.template or {},
-            is_changed=is_changed,
-        )
+        await _link(federation, surveyed, comparison, stored.get(comparison.ref) or comparison.template or {})
 
-    await _in_order(running, store)
-    await asyncio.sleep(SETTLE_SECONDS if stored else 0)  # no Placement shows when a Secret's change has been seen
-    await _in_order(running, link)
+    # The controller must know a namespace's allowed clusters before it places anything in it.
+    namespaces = [obj for obj in running if obj.ref[:2] == NAMESPACE]
+    for objects in (namespaces, [obj for obj in running if obj.ref[:2] != NAMESPACE]):
+        await _in_order(objects, store)
+        await _link_all(objects, link)
     await _in_order(
         _deleted(surveyed.objects), lambda obj: _delete_template(federation, obj, "Background"), reverse=True
     )
@@ -97,7 +89,7 @@ async def overwrite(federation: ApiClient, surveyed: Survey, *, prune: bool = Fa
                 await _retried(partial(_release, member, comparison), Conflict)
 
     known = [obj for obj in surveyed.objects if obj.copies and obj.template is not None]
-    await _in_order(known, lambda obj: _link(federation, surveyed, obj, obj.template or {}, is_changed=False))
+    await _link_all(known, lambda obj: _link(federation, surveyed, obj, obj.template or {}))
     await _in_order([obj for obj in surveyed.objects if obj.template is None], drop, reverse=True)
     await _end_hold(federation, surveyed)
 
@@ -123,6 +115,12 @@ async def _in_order(
         batch = list(group)
         for start in range(0, len(batch), CONCURRENCY):
             await asyncio.gather(*map(action, batch[start : start + CONCURRENCY]))
+
+
+async def _link_all(objects: Sequence[Comparison], link: Callable[[Comparison], Awaitable[None]]) -> None:
+    """Link ConfigMaps and Secrets last, because they take their stages from the workloads that use them."""
+    await _in_order([obj for obj in objects if obj.ref[:2] not in SNAPSHOT_KINDS], link)
+    await _in_order([obj for obj in objects if obj.ref[:2] in SNAPSHOT_KINDS], link)
 
 
 async def _retried(attempt: Callable[[], Awaitable[T]], *errors: type[ApiError]) -> T:
@@ -189,10 +187,8 @@ async def _release(member: ApiClient, comparison: Comparison) -> None:
         )
 
 
-async def _link(
-    federation: ApiClient, surveyed: Survey, comparison: Comparison, template: Object, *, is_changed: bool
-) -> None:
-    """Make the copies those of the template, and make the Placement assign what runs."""
+async def _link(federation: ApiClient, surveyed: Survey, comparison: Comparison, template: Object) -> None:
+    """Make the copies those of the template, and make the Placement start from what runs."""
     metadata = template["metadata"]
     for name, live in comparison.copies.items():
         copy = copy_of(live)
@@ -201,47 +197,56 @@ async def _link(
             await surveyed.held[name].patch(
                 comparison.resource, comparison.ref.name, patch, namespace=comparison.ref.namespace
             )
-    if is_changed or comparison.running != comparison.recorded:
-        await _retried(
-            lambda: _start_from_running(federation, comparison, template, is_changed=is_changed), NotFound, Conflict
-        )
+    is_same = template is comparison.template and comparison.running == comparison.recorded
+    if is_same and not _has_revisions(comparison.placement):
+        return
+    placement = await _retried(partial(_placement_of, federation, comparison, metadata["uid"]), NotFound)
+    if not _has_revisions(placement):
+        placement = await _request(federation, comparison, template, None)
+    if _has_revisions(placement):
+        versions = Versions(comparison, template)
+        await _keep_snapshots(federation, comparison, template, versions)
+        await _request(federation, comparison, template, versions)
+        await _keep_snapshots(federation, comparison, template, versions)  # any that were pruned as unused meanwhile
 
 
-async def _start_from_running(
-    federation: ApiClient, comparison: Comparison, template: Object, *, is_changed: bool
-) -> None:
-    """Rewrite the Placement. The placement controller then plans from it, and moves only what the policy requires."""
-    resource, key = placement_resource(comparison.ref), placement_key(comparison.ref)
-    placement = await federation.get(resource, key.name, namespace=key.namespace)
-    spec, metadata = placement["spec"], template["metadata"]
-    planned = spec["template"]
-    if planned.get("uid") != metadata["uid"] or (planned.get("generation") or 0) < (metadata.get("generation") or 0):
-        raise Conflict(
-            f"{comparison.ref} has not been placed; check that the federation's controller manager is running"
-        )
-    held, now = comparison.surroundings.held, format_time(utc_now())
-    evicting = [entry for entry in spec.get("evicting") or () if entry["name"] not in {*held, *comparison.running}]
-    tombstones = [entry for entry in spec.get("tombstones") or () if entry["cluster"] not in held]
-    # Since the survey, the controller may have assigned the object to a member that is not held.
-    others = (
-        clusters_of(placement)
-        - {*held, *comparison.running}
-        - clusters_of({"spec": {"evicting": evicting, "tombstones": tombstones}})
+def _has_revisions(placement: Object | None) -> bool:
+    return placement is not None and bool((placement["spec"].get("rollout") or {}).get("target"))
+
+
+async def _placement_of(federation: ApiClient, comparison: Comparison, uid: str) -> Object:
+    """Return the Placement of the template with this UID. Raises NotFound until the controller has written it."""
+    key = placement_key(comparison.ref)
+    with contextlib.suppress(NotFound):
+        placement = await federation.get(placement_resource(comparison.ref), key.name, namespace=key.namespace)
+        if placement["spec"]["template"].get("uid") == uid and not request_text(placement):
+            return placement
+    raise NotFound(f"{comparison.ref} has not been placed; check that the federation's controller manager is running")
+
+
+async def _request(
+    federation: ApiClient, comparison: Comparison, template: Object, versions: Versions | None
+) -> Object:
+    """Tell the placement controller what runs, and return the Placement once the controller has decided from that."""
+    metadata, key = template["metadata"], placement_key(comparison.ref)
+    request = Request(
+        template_uid=metadata["uid"],
+        template_version=int(metadata["resourceVersion"]),
+        held=sorted(comparison.surroundings.held),
+        clusters=[comparison.running[name] for name in sorted(comparison.running)],
+        evicting=comparison.evicting,
+        revisions=versions.revisions if versions is not None else None,
     )
-    tombstones += [
-        {"cluster": name, "uid": metadata["uid"], "why": NOT_SELECTED, "since": now} for name in sorted(others)
-    ]
-    lists = {
-        "clusters": [comparison.running[name] for name in sorted(comparison.running)],
-        "evicting": evicting,
-        "tombstones": tombstones,
-    }
-    # The members already run the adopted revision, so there is nothing to roll out.
-    dropped = {"where", "displaced", *lists, *(["rollout"] if is_changed else [])}
-    wanted = {name: value for name, value in spec.items() if name not in dropped}
-    await federation.update(
-        resource, {**placement, "spec": wanted | {name: entries for name, entries in lists.items() if entries}}
-    )
+    patch = {"metadata": {"annotations": {RECOVER: request.text()}}}
+    await federation.patch(placement_resource(comparison.ref), key.name, patch, namespace=key.namespace)
+    return await _retried(partial(_placement_of, federation, comparison, metadata["uid"]), NotFound)
+
+
+async def _keep_snapshots(federation: ApiClient, comparison: Comparison, template: Object, versions: Versions) -> None:
+    """Store the revisions of a ConfigMap or Secret that members run, which a Placement may only name."""
+    for content in versions.contents.values() if comparison.ref[:2] in SNAPSHOT_KINDS else ():
+        with contextlib.suppress(AlreadyExists):
+            await federation.create(comparison.resource, snapshot_of(with_content(template, content)))
 
 
 async def _end_hold(federation: ApiClient, surveyed: Survey) -> None:
@@ -249,6 +254,5 @@ async def _end_hold(federation: ApiClient, surveyed: Survey) -> None:
         mark, cluster = await read_mark(surveyed.held[name]), await federation.get(CLUSTERS, name)
         await set_sequence(federation, cluster, max(mark.sequence if mark else 0, sequence_of(cluster)) + 1)
 
-    await asyncio.sleep(SETTLE_SECONDS if surveyed.held else 0)
     for name in surveyed.held:
         await _retried(partial(end, name), Conflict)

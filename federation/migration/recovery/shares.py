@@ -1,6 +1,6 @@
 """The fields of a copy that hold its member's share of the template, and the totals that they add up to. Pure."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from functools import reduce
 from operator import add
 
@@ -10,17 +10,11 @@ from federation.placement.kind_rules import KindPaths, Path, value_at, with_valu
 from federation.placement.policies import DIVIDED, PropagationPolicy
 from federation.placement.rendering import limits
 from federation.placement.rendering.render import replicas_path
-from federation.placement.tenancy.quota_shares import is_federation_wide
+from federation.placement.tenancy.quota_shares import is_federation_wide, is_shared
 from federation.placement.v1_preferences import with_annotations
 from federation.placement.workloads import AUTOSCALER, JOB, QUOTA, STATEFUL_SET, group_kind
 
 ORDINALS, HARD = ("spec", "ordinals"), ("spec", "hard")
-_BUDGETS: Mapping[str, tuple[Path, ...]] = {
-    "Deployment": (("spec", "strategy", "rollingUpdate"),),
-    "StatefulSet": (("spec", "updateStrategy", "rollingUpdate"),),
-    "DaemonSet": (("spec", "updateStrategy", "rollingUpdate"),),
-    "PodDisruptionBudget": (("spec", "minAvailable"), ("spec", "maxUnavailable")),
-}
 
 
 def counted_paths(template: Object, paths: KindPaths) -> dict[str, Path]:
@@ -43,11 +37,6 @@ def is_summed(template: Object, paths: KindPaths, policy: PropagationPolicy) -> 
     return bool(counted_paths(template, paths)) and with_annotations(policy, template).division.mode == DIVIDED
 
 
-def budget_paths(template: Object) -> tuple[Path, ...]:
-    """Return the fields that the federation computes for each member, and that cannot be added up."""
-    return _BUDGETS.get(template["kind"], ())
-
-
 def entry_of(cluster: str, applied: Object, live: Object, paths: KindPaths, *, summed: bool) -> Object:
     """Return the entry of a Placement's `spec.clusters` that assigns to the member what it runs."""
     entry: Object = {"name": cluster}
@@ -68,26 +57,73 @@ def counts_of(entry: Object) -> Object:
     return counts | ({"replicas": counts["replicas"] + (entry.get("surge") or 0)} if "replicas" in counts else {})
 
 
+def with_estimated_counts(
+    running: Mapping[str, Object], recorded: Mapping[str, Object], hidden: Mapping[str, Collection[str]]
+) -> tuple[dict[str, Object], set[str]]:
+    """
+    Replace the counts that overrides set, which `hidden` names for each member, by the members' probable shares.
+
+    Return the entries, and the counts that are estimated because the store does not explain them.
+    """
+    entries, estimated = {name: dict(entry) for name, entry in running.items()}, set()
+    for name, field in ((name, field) for name, fields in hidden.items() for field in fields if field in running[name]):
+        others = [other for other in running if field in running[other] and field not in hidden.get(other, ())]
+        before = recorded.get(name, {}).get(field)
+        if before is not None and all(counts_of(recorded.get(o, {})).get(field) == running[o][field] for o in others):
+            entries[name][field] = counts_of(recorded[name])[field]
+            continue
+        estimated.add(field)
+        if others and field != "hard":
+            total, total_before = (sum(side.get(o, {}).get(field, 0) for o in others) for side in (running, recorded))
+            entries[name][field] = round(
+                before * total / total_before if before and total_before else total / len(others)
+            )
+    return entries, estimated
+
+
 def with_totals(template: Object, paths: KindPaths, entries: Iterable[Object]) -> Object:
     """Return the template with the sum of each count that the entries have."""
-    if is_federation_wide(template):
-        return template  # its shares follow demand, and each member has the full object counts
     listed = list(entries)
     for field, path in counted_paths(template, paths).items():
-        counts = [entry[field] for entry in listed if field in entry]
-        if counts:
-            template = with_value(template, path, _sum_limits(counts) if path == HARD else sum(counts))
+        if not (counts := [entry[field] for entry in listed if field in entry]):
+            continue
+        if path == HARD:
+            template = with_value(template, path, _total_limits(template, counts))
+        elif field != "minReplicas" or not has_least_minimums(listed):
+            template = with_value(template, path, sum(counts))
+        elif not 1 <= (value_at(template, path) or 0) <= len(counts):
+            template = with_value(template, path, len(counts))
     if starts := [entry["ordinalStart"] for entry in listed if "ordinalStart" in entry and entry.get("replicas")]:
         spec = {name: value for name, value in template["spec"].items() if name != "ordinals"}
         template = {**template, "spec": spec | ({"ordinals": {"start": min(starts)}} if min(starts) else {})}
     return template
 
 
-def _sum_limits(quotas: list[Object]) -> Object:
-    names = {name: None for quota in quotas for name in quota}
-    return {
-        name: str(reduce(add, (Quantity.parse(quota[name]) for quota in quotas if name in quota))) for name in names
-    }
+def has_least_minimums(entries: Collection[Object]) -> bool:
+    """Return whether each autoscaler has the one replica that it gets however low the template's minimum is."""
+    return len(entries) > 1 and all(entry.get("minReplicas") == 1 for entry in entries)
+
+
+def _total_limits(template: Object, quotas: list[Object]) -> Object:
+    """Add up a quota's shares. Each member of a federation-wide quota has the full counts of templates."""
+    totals, before = {}, value_at(template, HARD) or {}
+    for name in {name: None for quota in quotas for name in quota}:
+        amounts = [Quantity.parse(quota[name]) for quota in quotas if name in quota]
+        total = reduce(add, amounts) if is_shared(name) or not is_federation_wide(template) else max(amounts)
+        totals[name] = before[name] if name in before and Quantity.parse(before[name]) == total else str(total)
+    return totals
+
+
+def without_lowered_limits(template: Object, stored: Object) -> tuple[Object, list[Path]]:
+    """Keep the stored limits of a federation-wide quota that its shares fall short of, as they do while they move."""
+    hard, before = value_at(template, HARD) or {}, value_at(stored, HARD) or {}
+    lowered = [
+        name
+        for name in sorted(hard.keys() & before.keys())
+        if is_shared(name) and Quantity.parse(hard[name]) < Quantity.parse(before[name])
+    ]
+    kept = with_value(template, HARD, hard | {name: before[name] for name in lowered})
+    return kept, [(*HARD, name) for name in lowered]
 
 
 def count_of(template: Object, paths: KindPaths) -> int | None:

@@ -15,12 +15,15 @@ from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.controllers.member_sync.copies import copy_of
 from federation.controllers.member_sync.served_kinds import NO_OBJECT_CODES
 from federation.membership.ownership.mark import federation_id, is_behind, read_mark
-from federation.migration.recovery.compare import Comparison, Difference, Surroundings
+from federation.membership.retention.marks import NAMESPACE
+from federation.migration.recovery.compare import Comparison, Surroundings
+from federation.migration.recovery.differences import Difference, differences_of
 from federation.placement.kind_rules import NO_RULE, effective_rules, kind_rule_of
-from federation.placement.members import member_of
+from federation.placement.members import Member, member_of
 from federation.placement.not_propagated import is_propagated, is_propagated_kind
 from federation.placement.policies import override_policy_of, propagation_policy_of
 from federation.placement.rendering.render import MANAGED
+from federation.placement.rollout.revisions import snapshot_source
 
 PAGE, CONCURRENCY = 500, 8
 MEMBER_SECONDS = 15.0
@@ -34,10 +37,14 @@ class Survey:
     skipped: dict[str, str] = field(default_factory=dict)
     """The members that could not be compared, with the reason. Writes to them stay held, if they are."""
     objects: list[Comparison] = field(default_factory=list)
+    members: dict[str, Member] = field(default_factory=dict)
+    """All members, held or not."""
+    namespaces: dict[str, Object] = field(default_factory=dict)
+    """The Namespaces in the store."""
 
     def differences(self) -> list[Difference]:
         return sorted(
-            (difference for obj in self.objects for difference in obj.differences()),
+            (difference for obj in self.objects for difference in differences_of(obj)),
             key=lambda difference: (difference.ref, difference.cluster),
         )
 
@@ -58,7 +65,11 @@ async def survey(federation: ApiClient, members: Mapping[str, ApiClient]) -> Sur
 
     await asyncio.gather(*(read(name, member) for name, member in members.items()))
     if surveyed.held:
-        surveyed.objects = await _compare(federation, kinds, copies)
+        stored = await _list_kinds(federation, kinds)
+        clusters = await _list_kinds(federation, [own.CLUSTERS])
+        surveyed.members = {key_of(cluster).name: member_of(cluster) for _, cluster in clusters}
+        surveyed.namespaces = {key_of(obj).name: obj for _, obj in stored if ref_of(obj)[:2] == NAMESPACE}
+        surveyed.objects = await _compare(federation, stored, {name: surveyed.members[name] for name in copies}, copies)
     return surveyed
 
 
@@ -96,22 +107,22 @@ async def _copies(member: ApiClient, kinds: list[Resource]) -> list[tuple[Resour
 
 
 async def _compare(
-    federation: ApiClient, kinds: list[Resource], copies: Mapping[str, list[tuple[Resource, Object]]]
+    federation: ApiClient,
+    stored: list[tuple[Resource, Object]],
+    held: Mapping[str, Member],
+    copies: Mapping[str, list[tuple[Resource, Object]]],
 ) -> list[Comparison]:
     async def read(*resources: Resource) -> list[Object]:
         return [obj for _, obj in await _list_kinds(federation, list(resources))]
 
     surroundings = Surroundings(
-        {
-            key_of(cluster).name: member_of(cluster)
-            for cluster in await read(own.CLUSTERS)
-            if key_of(cluster).name in copies
-        },
+        held,
         [
             propagation_policy_of(policy)
             for policy in await read(own.PROPAGATION_POLICIES, own.CLUSTER_PROPAGATION_POLICIES)
         ],
         [override_policy_of(policy) for policy in await read(own.OVERRIDE_POLICIES, own.CLUSTER_OVERRIDE_POLICIES)],
+        {ref_of(obj): obj for _, obj in stored if snapshot_source(obj)},
     )
     rules = effective_rules(map(kind_rule_of, await read(own.KIND_RULES)))
     placements = {
@@ -126,7 +137,7 @@ async def _compare(
             comparisons[ref] = Comparison(ref, resource, surroundings, placement=placements.get(ref), paths=paths)
         return comparisons[ref]
 
-    for resource, template in await _list_kinds(federation, kinds):
+    for resource, template in stored:
         if is_propagated(template):
             comparison(resource, template).template = template
     for name, member_copies in copies.items():

@@ -28,7 +28,7 @@ def change(obj: Object, path: str, form: str, operations: Sequence[Object]) -> O
     holder, key = location
     if not isinstance(holder[key], str):
         raise ValueError(f"{path} is not a string")
-    document = {"": _read(holder[key], path, form)}
+    document = {"": read(holder[key], path, form)}
     for number, operation in enumerate(operations, 1):
         description = f"{form} operation {number} ({operation.get('op')} {operation.get('path')}) at {path}"
         if operation["path"] and not operation["path"].startswith("/"):
@@ -37,7 +37,7 @@ def change(obj: Object, path: str, form: str, operations: Sequence[Object]) -> O
             document = json_patch.apply(document, [{**operation, "path": f"/{operation['path']}"}], strict=True)
         except ApiError:
             raise ValueError(f"{description} does not apply to the document") from None
-    holder[key] = _serialize(document.get(""), form)
+    holder[key] = serialize(document.get(""), form)
     return obj
 
 
@@ -50,7 +50,7 @@ def _locate(obj: Object, path: str) -> tuple[dict[str, Any], str] | None:
     return (current, last) if isinstance(current, dict) and last in current else None
 
 
-def _read(text: str, path: str, form: str) -> Any:
+def read(text: str, path: str, form: str) -> Any:
     try:
         if form == "json":
             return json.loads(text)
@@ -62,7 +62,7 @@ def _read(text: str, path: str, form: str) -> Any:
     return document
 
 
-def _serialize(document: Any, form: str) -> str:
+def serialize(document: Any, form: str) -> str:
     if form == "json":
         return json.dumps(document, ensure_ascii=False)
     return yaml_document.dump(document, sort_keys=False)

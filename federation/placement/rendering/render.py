@@ -8,6 +8,7 @@ from cluster.machinery.objects import Object, copy_object
 from federation.placement.kind_rules import NO_PATHS, KindPaths, Path, write_into
 from federation.placement.plans import Assignment
 from federation.placement.rendering import member_owned
+from federation.placement.tenancy import allowed_clusters, quota_shares
 from federation.placement.workloads import AUTOSCALER, JOB, QUOTA, STATEFUL_SET, group_kind, is_divided
 
 APPLIED = "federation.hanse.io/applied"
@@ -20,6 +21,8 @@ TEMPLATE_UID = "federation.hanse.io/template-uid"
 
 LEAST = "federation.hanse.io/least-replicas"
 """Annotation: the count that an autoscaled workload is scaled up to, once, before other copies are deleted."""
+CARRIED = {("", "Namespace"): (allowed_clusters.NAMES, allowed_clusters.SELECTOR), QUOTA: (quota_shares.SCOPE,)}
+"""Instructions for the federation that copies carry, so that a lost template can be recovered with them."""
 
 
 def render(template: Object, assignment: Assignment, paths: KindPaths = NO_PATHS) -> Object:
@@ -40,9 +43,16 @@ def render(template: Object, assignment: Assignment, paths: KindPaths = NO_PATHS
     metadata.setdefault("labels", {})[MANAGED] = "true"
     if uid:
         metadata.setdefault("annotations", {})[TEMPLATE_UID] = uid
+    if carried := carried_annotations(template):
+        metadata.setdefault("annotations", {}).update(carried)
     if assignment.least is not None:
         metadata.setdefault("annotations", {})[LEAST] = str(assignment.least)
     return rendered
+
+
+def carried_annotations(obj: Object) -> dict[str, str]:
+    annotations = (obj.get("metadata") or {}).get("annotations") or {}
+    return {key: annotations[key] for key in CARRIED.get(group_kind(obj), ()) if key in annotations}
 
 
 def with_hash(rendered: Object) -> tuple[Object, str]:

@@ -9,8 +9,10 @@ from federation.controllers.member_sync.guards.stale_store import relink_patch
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.writes import _with_last_applied
 from federation.membership.retention.stateful_sets import POLICY
+from federation.migration.recovery.adoption import adoption_of
 from federation.migration.recovery.compare import Comparison, Surroundings
 from federation.migration.recovery.content import applied_of
+from federation.migration.recovery.differences import differences_of
 from federation.placement.members import member_of
 from federation.placement.plans import Assignment
 from federation.placement.policies import override_policy_of, overrides_for, propagation_policy_of
@@ -53,39 +55,41 @@ def summary(template):
 def test_replicas_are_added_up_and_overrides_stay_out_of_the_template():
     copies = {name: copy_in(name, workload(9, "2"), count, [OVERRIDE]) for name, count in (("east", 5), ("west", 4))}
     found = compared(workload(3), {"east": 3}, copies, overrides=[OVERRIDE])
-    assert [(one.cluster, one.state) for one in found.differences()] == [
+    assert [(one.cluster, one.state) for one in differences_of(found)] == [
         ("east", "Changed"),
         ("west", "NotPlacedThere"),
     ]
-    assert summary(found.adopted()) == (9, "registry.test/web:2")
-    assert summary(compared(None, {}, copies, overrides=[OVERRIDE]).adopted()) == (9, "registry.test/web:2")
+    assert summary(adoption_of(found).template) == (9, "registry.test/web:2")
+    assert summary(adoption_of(compared(None, {}, copies, overrides=[OVERRIDE])).template) == (9, "registry.test/web:2")
 
 
 def test_unchanged_copies_have_no_differences():
     copies = {name: copy_in(name, workload(4), 2, [OVERRIDE]) for name in MEMBERS}
     found = compared(workload(4), {"east": 2, "west": 2}, copies, overrides=[OVERRIDE])
-    assert (list(found.differences()), found.adopted()) == ([], workload(4))
+    assert (list(differences_of(found)), adoption_of(found).template) == ([], workload(4))
 
 
 def test_members_that_contradict_each_other_need_a_preference():
     copies = {"east": copy_in("east", workload(2, "2"), 1), "west": copy_in("west", workload(2), 1)}
     found = compared(workload(2), {"east": 1, "west": 1}, copies)
-    assert found.adopted() is None
-    assert summary(found.adopted(["east"])) == (2, "registry.test/web:2")
+    assert not adoption_of(found).is_agreed
+    assert summary(adoption_of(found, ["east"]).template) == (2, "registry.test/web:2")
 
 
 def test_the_store_is_trusted_for_a_member_that_was_not_read():
     found = compared(
         workload(4), {"east": 2, "west": 2}, {"east": copy_in("east", workload(5), 3)}, held={"east": MEMBERS["east"]}
     )
-    assert summary(found.adopted())[0] == 5
+    assert summary(adoption_of(found).template)[0] == 5
 
 
 def test_duplicated_replicas_are_not_added_up():
     spec = {"resourceSelectors": SELECTED[1], "placement": {"replicaScheduling": {"mode": "Duplicated"}}}
     policies = [propagation_policy_of({**SELECTED[0], "spec": spec})]
     copies = {name: copy_in(name, workload(3), 3) for name in MEMBERS}
-    assert summary(compared(workload(2), {"east": 2, "west": 2}, copies, policies=policies).adopted())[0] == 3
+    assert (
+        summary(adoption_of(compared(workload(2), {"east": 2, "west": 2}, copies, policies=policies)).template)[0] == 3
+    )
 
 
 def test_a_stateful_set_gets_its_ordinals_and_its_retention_policy_back():
@@ -94,7 +98,7 @@ def test_a_stateful_set_gets_its_ordinals_and_its_retention_policy_back():
     lost = workload(4, kind="StatefulSet", persistentVolumeClaimRetentionPolicy=policy, volumeClaimTemplates=claims)
     copies = {name: copy_in(name, lost, 2, ordinal_start=start) for name, start in (("east", 2), ("west", 0))}
     found = compared(None, {}, copies)
-    assert found.adopted()["spec"] == lost["spec"]
+    assert adoption_of(found).template["spec"] == lost["spec"]
     assert found.running["east"] == {"name": "east", "replicas": 2, "ordinalStart": 2}
     assert relink_patch("c", "u")["metadata"]["annotations"][POLICY] is None
 

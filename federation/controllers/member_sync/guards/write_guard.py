@@ -9,6 +9,7 @@ annotation, which overwrites the member and leaves unknown copies there unmanage
 import asyncio
 import contextlib
 import logging
+from collections.abc import Callable
 from dataclasses import replace
 
 from cluster.client.rest import ApiClient
@@ -40,9 +41,16 @@ CHECKING = "the cluster's objects are being listed"
 
 
 class WriteGuard:
-    """The guard of one member sync. Call `run` in a task."""
+    """
+    The guard of one member sync. Call `run` in a task.
 
-    def __init__(self, context: SyncContext, member: ApiClient, reporter: Reporter) -> None:
+    `on_restore` is called with True before a restore blocks writes, and with False before they resume after a recovery.
+    """
+
+    def __init__(
+        self, context: SyncContext, member: ApiClient, reporter: Reporter, on_restore: Callable[[bool], None]
+    ) -> None:
+        self._on_restore = on_restore
         self._context, self._member, self._reporter, self._federation = context, member, reporter, reporter.client
         self.hold: Condition | None = None
         self._doubts, self._cleared = 1, 0
@@ -53,6 +61,7 @@ class WriteGuard:
         """A survey has found no newer copies; that survey covered all kinds."""
         self._old_confirmation = False
         """The Cluster's confirmation predates the hold, so it is not an answer to it."""
+        self._awaits_recovery = False
         self._has_written, self._advanced_at = False, -ADVANCE
         self._wake = asyncio.Event()
 
@@ -120,10 +129,15 @@ class WriteGuard:
             self._block(OTHER_FEDERATION, message + "Unregister it here, or join it again with --take-over", cluster)
             return
         if marks.is_behind(cluster, mark):
+            self._on_restore(True)
             self._block(STORE_IS_OLDER, hold_message(self._context.name), cluster)
-            if not await self._accept_confirmation(cluster, mark):
+            self._awaits_recovery = not await self._accept_confirmation(cluster, mark)
+            if self._awaits_recovery:
                 return
             cluster = await self._read_cluster()
+        elif self._awaits_recovery:
+            self._awaits_recovery = False
+            self._on_restore(False)
         self._mark = mark
         if self.hold is None and mark is not None and mark.is_of(cluster):
             self._allow(doubts)

@@ -1,0 +1,61 @@
+"""Predicts what `--adopt` would do beyond keeping what runs: the values that it guesses, and new copies. Pure."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from cluster.machinery.objects import Object
+from federation.api.refs import Ref, group_of
+from federation.membership.retention.marks import NAMESPACE
+from federation.migration.recovery.adoption import adoption_of
+from federation.migration.recovery.compare import Comparison
+from federation.migration.recovery.differences import differences_of
+from federation.migration.recovery.survey import Survey
+from federation.placement.dependencies import dependencies_of
+from federation.placement.members import READY, Member
+from federation.placement.plan import plan
+from federation.placement.plans import PlanInput
+from federation.placement.record import assignment_of
+from federation.placement.tenancy.allowed_clusters import restricted
+
+
+@dataclass(frozen=True, slots=True)
+class Forecast:
+    uncertain: Mapping[Ref, Sequence[str]]
+    """The fields whose values in the lost templates cannot be known."""
+    new_copies: Mapping[Ref, Sequence[str]]
+    """The members that have no copy, and would get one that the store does not assign to them."""
+
+
+def forecast(surveyed: Survey, prefer: Sequence[str] = ()) -> Forecast:
+    running = {comparison.ref: comparison for comparison in surveyed.objects if comparison.copies}
+    adoptions = {ref: adoption_of(comparison, prefer) for ref, comparison in running.items()}
+    templates = {ref: adoption.template for ref, adoption in adoptions.items()}
+    namespaces = surveyed.namespaces | {ref.name: obj for ref, obj in templates.items() if ref[:2] == NAMESPACE}
+    # A member that cannot take an object now may take it later.
+    members = {name: replace(member, phase=READY, kinds=None) for name, member in surveyed.members.items()}
+    planned: dict[Ref, set[str]] = {ref: set() for ref in running}
+    for ref, template in templates.items():
+        namespace = namespaces.get(ref.name if ref[:2] == NAMESPACE else ref.namespace)
+        clusters = _planned(running[ref], template, namespace, members)
+        needed = [
+            Ref(group_of(dependency.api_version), dependency.kind, dependency.namespace, dependency.name)
+            for dependency in dependencies_of(template)
+        ]
+        for follower in planned.keys() & {ref, Ref(*NAMESPACE, "", ref.namespace), *needed}:
+            planned[follower] |= clusters
+    new = {ref: sorted(planned[ref] - {*running[ref].copies, *running[ref].recorded}) for ref in sorted(running)}
+    return Forecast(
+        {ref: adoptions[ref].uncertain for ref in sorted(running) if adoptions[ref].uncertain},
+        {ref: clusters for ref, clusters in new.items() if clusters},
+    )
+
+
+def _planned(
+    comparison: Comparison, template: Object, namespace: Object | None, members: Mapping[str, Member]
+) -> set[str]:
+    if comparison.template is not None and not any(differences_of(comparison)):
+        return set(comparison.running)
+    held = tuple(assignment_of(comparison.running[name]) for name in sorted(comparison.running))
+    plan_input = PlanInput(held=held, autoscaled=any(assignment.initial is not None for assignment in held))
+    policy = restricted(comparison.policy, namespace, members)
+    return {assignment.cluster for assignment in plan(template, members.values(), policy, plan_input).assignments}
