@@ -15,7 +15,7 @@ from federation.migration.recovery.survey import Survey, survey
 from tests.federations.simulated.rollout_fleet import NAMES, Fleet, fleet, stage, staged, wait_for, workload
 from tests.long_runs import long_run
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [long_run, pytest.mark.asyncio(loop_scope="module")]
 STATEFUL_SETS = resources.named("statefulsets.apps")
 APPROVE = "federation.hanse.io/approve"
 CALM = 20
@@ -89,7 +89,6 @@ async def test_adoption_continues_rollouts_and_overwriting_starts_one(three: Fle
     await three.wait_images("later", "east:v1", "north:v1", "west:v1")
 
 
-@long_run
 async def test_lost_templates_and_secrets_start_from_each_members_revision(three: Fleet) -> None:
     async def words() -> list[str]:
         secrets = [await three.members[name].get(SECRETS, "word") for name in NAMES]
