@@ -1,5 +1,6 @@
 """Adoption gets back what the user wrote, whatever overrides and shares have made of it, or names what it cannot."""
 
+import datetime as dt
 import json
 
 import pytest
@@ -11,6 +12,8 @@ from federation.api.refs import ref_of
 from federation.controllers.assignments import ClusterAssignment
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.controllers.member_sync.writes import _with_last_applied
+from federation.controllers.placement.recovery.request import Request, parse_request
+from federation.controllers.placement.recovery.starting_point import starting_point
 from federation.migration.recovery.adoption import adoption_of
 from federation.migration.recovery.compare import Comparison, Surroundings
 from federation.migration.recovery.content import changes
@@ -18,10 +21,13 @@ from federation.migration.recovery.differences import differences_of
 from federation.migration.recovery.forecast import forecast
 from federation.migration.recovery.preferences import parse_preference
 from federation.migration.recovery.survey import Survey
+from federation.migration.recovery.versions import Versions
 from federation.placement.members import member_of
 from federation.placement.policies import override_policy_of, overrides_for
-from federation.placement.record import assignment_of
+from federation.placement.record import Record, assignment_of
 from federation.placement.rollout.release import Release
+from federation.placement.rollout.revisions import content_of, revision_name
+from federation.placement.rollout.state import Rollout
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED
 from federation.placement.tenancy.quota_shares import SCOPE
 
@@ -223,3 +229,16 @@ def test_a_version_is_preferred_for_one_object():
     assert adoption_of(comparison, ["east", "other/deployment/web=west", "secret/web=west"]).template == web()
     with pytest.raises(ValueError, match="KIND/NAME=CLUSTER"):
         parse_preference("web=west")
+
+
+def test_a_placement_starts_from_the_revision_of_each_member():
+    comparison, canary = compared(web(), EVEN, web(), EVEN), web(tag="2")
+    comparison.copies["west"] = compared(None, [], canary, EVEN).copies["west"]
+    revisions = Versions(comparison, canary).revisions
+    old, new = (revision_name("u", content_of(template)) for template in (web(), canary))
+    text = Request("u", 1, list(NAMES), EVEN, [], revisions).text()
+    stale = Record("apps/v1", "u", rollout=Rollout(target=new, stable=new, cause="known", number=4))
+
+    rollout = starting_point(stale, parse_request(text), dt.datetime(2027, 1, 1, tzinfo=dt.UTC)).rollout
+    assert [(entry.runs.revision, entry.good.revision) for entry in rollout.clusters] == [(old, old)] * 2 + [(new, old)]
+    assert (rollout.stable, rollout.cause, rollout.number, rollout.contents.keys()) == (old, "", 4, {old, new})
