@@ -30,6 +30,7 @@ from cluster.cli_support.options import (
     PROVIDER as PROVIDER,
     SKIP as SKIP,
 )
+from cluster.machinery.status_errors import ApiError
 from inventory.errors import InvalidInventoryError
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
 from provisioner.actions.host_names import with_addresses
@@ -247,6 +248,11 @@ def reported(as_json: bool) -> Iterator[Progress]:
         for error in failures:
             _print_failure(error, as_json)
         code = max(_exit_code(error) for error in failures)
+    except* ApiError as rejections:
+        next_step = "Follow the advice of `provision status`, then run the same command again."
+        for why in dict.fromkeys(map(str, _leaves(rejections))):
+            _print_failure(ProvisionError("a request to the API failed", why=why, next_step=next_step), as_json)
+        code = max(code, 1)
     except* OSError as found:
         closed = is_output_closed()
         refusals = [describe_local_error(error) for error in _leaves(found) if isinstance(error, OSError)]

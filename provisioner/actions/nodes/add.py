@@ -65,6 +65,8 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord, co
         await connect_hosts(run, new, booting=False)
         await check_existing_hosts(run, new)
     async with expecting_files(run), admin_client(run) as client, contextlib.AsyncExitStack() as locks:
+        with contextlib.suppress(NotFound):  # no host can join unless the API responds
+            await client.get(resources.NODES, new[0].name)
         bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
         if command:
             operation_record.record_operation(

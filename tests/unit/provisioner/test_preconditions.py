@@ -5,6 +5,7 @@ import time
 import pytest
 
 from cluster.clock import utc_now
+from cluster.machinery.status_errors import ServiceUnavailable
 from provisioner.actions.certs import rotate
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.nodes.add import add_nodes
@@ -93,6 +94,23 @@ def test_unfit_host_does_not_enter_the_state(site, monkeypatch, command):
         done = stubbed_site.run(f"provision nodes {command.format(state.parents[1])}")
 
     assert (done.code, "too little memory" in done.out) == (3, True), done.out
+    assert (files_in(state), stubbed_site.did()) == (before, [])
+
+
+def test_no_worker_is_added_while_the_api_is_down(site, monkeypatch):
+    stubbed_site, state = site
+
+    async def unavailable(*_, **__):
+        raise ServiceUnavailable("connection refused")
+
+    monkeypatch.setattr(stubbed._Client, "get", unavailable)
+    stubbed_site.renew()
+    before = files_in(state)
+
+    with stubbed_site.stubbed():
+        done = stubbed_site.run(f"provision nodes add c --inventory={state.parents[1]}/w2.yaml")
+
+    assert (done.code, "a request to the API failed: connection refused" in done.out) == (1, True), done.out
     assert (files_in(state), stubbed_site.did()) == (before, [])
 
 
