@@ -19,6 +19,8 @@ class ReleaseFeature(StrEnum):
     """The kubelet sets the limits of Pods with the systemd cgroup driver."""
     HARDENING = "hardening"
     """The services accept the flags and the unit directives of the hardening profiles."""
+    CLUSTER_DEFAULTS = "cluster-defaults"
+    """The services have feature gates and verify pulled images, which the defaults of older clusters turn off."""
     MONITORING = "monitoring"
     BGP = "bgp"
     LOCAL_IMPORT = "local-import"

@@ -4,9 +4,11 @@ import functools
 import hashlib
 import json
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from inventory.defaults import CURRENT, ON_MASTERS
 from inventory.hardening.export import hardening_variable
 from inventory.hardening.policy import hardened_cluster, hardened_host, policy_of
 from inventory.hardening_model import Profile
@@ -38,8 +40,14 @@ def settings_of_hosts(
 ) -> dict[str, dict[str, Any]]:
     """Return `hanse_settings` by host name. `name` maps a stored file to the value that stands for it."""
     folder = run.staged_files or run.home.files
-    policy = policy_of(run.spec, is_old_release=ReleaseFeature.HARDENING in missing_features(run, release))
+    missing = missing_features(run, release)
+    policy = policy_of(run.spec, is_old_release=ReleaseFeature.HARDENING in missing)
     spec = hardened_cluster(run.spec, policy)
+    # Such a release has nothing to turn off, so the hosts of an older cluster get its defaults only with the upgrade.
+    omits_defaults = ReleaseFeature.CLUSTER_DEFAULTS in missing and not spec.defaults.feature_gates
+    if omits_defaults:
+        without_flags = replace(spec.defaults, feature_gates=True, image_verification=CURRENT.image_verification)
+        spec = replace(spec, defaults=without_flags)
 
     def of(host: HostSpec) -> dict[str, Any]:
         facts = run.facts_of(host)
@@ -50,6 +58,9 @@ def settings_of_hosts(
             containerd_version=facts.releases.get(release, UNKNOWN_VERSIONS).containerd,
             cgroup_driver=cgroup_driver(facts, release),
         )
+        if omits_defaults:
+            role = variable["control_plane"]
+            role["files"] = [file for file in role["files"] if file["path"] != ON_MASTERS]
         return {**variable, "hardening": hardening_variable(host, policy)}
 
     return {host.name: of(host) for host in hosts}

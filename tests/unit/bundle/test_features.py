@@ -24,6 +24,7 @@ from provisioner.transports.login import SshAccess
 
 SERVICES = {"prometheus": "2.42.0+ds-5", "bird2": "2.0.12-7"}
 SELF_CONTAINED = {**SERVICES, "python3.13-minimal": "3.13.5-2"}
+NEVER_IMPLIED = {"local-import", "cluster-defaults"}
 
 
 def host_with(release, packages):
@@ -46,10 +47,10 @@ def test_a_new_release_declares_every_feature_whatever_its_packages():
         ({}, set(ReleaseFeature), ["LD_LIBRARY_PATH=/opt/hanse/current/lib"]),
         (
             SERVICES,
-            {"runtime", "systemd-cgroups", "hardening", "local-import"},
+            {"runtime", "systemd-cgroups", "hardening", *NEVER_IMPLIED},
             ["LD_LIBRARY_PATH=/opt/hanse/current/lib"],
         ),
-        (SELF_CONTAINED, {"local-import"}, []),
+        (SELF_CONTAINED, NEVER_IMPLIED, []),
     ],
 )
 def test_a_release_without_a_list_has_the_features_of_its_packages(packages, missing, environment):

@@ -1,0 +1,29 @@
+"""The hosts of an older cluster get its defaults with the upgrade, so that a new version of Hanse plans no change."""
+
+import dataclasses
+import json
+
+import pytest
+
+from inventory.defaults import CURRENT, OLDEST, ON_MASTERS
+from provisioner.bundle.features import ReleaseFeature
+from provisioner.bundle.versions import UNKNOWN_VERSIONS
+from provisioner.facts.host_facts import HostFacts
+from provisioner.phases.settings.variables import settings_of_hosts
+from tests.unit.provisioner.counted_work import run_of
+
+NAMES = (ON_MASTERS, "--feature-gates", "imagePullCredentialsVerificationPolicy")
+
+
+@pytest.mark.parametrize(
+    ("defaults", "features", "written"),
+    [(OLDEST, None, ()), (OLDEST, list(ReleaseFeature), NAMES), (CURRENT, None, (ON_MASTERS,))],
+)
+def test_defaults_are_written_unless_cluster_and_release_are_old(tmp_path, defaults, features, written):
+    run = run_of(tmp_path, 1)
+    run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, defaults=defaults))
+    run.facts["dev-1"] = HostFacts(releases={"digest": UNKNOWN_VERSIONS}, declared_features={"digest": features})
+
+    settings = json.dumps(settings_of_hosts(run, run.spec.hosts, "digest", str))
+
+    assert tuple(name for name in NAMES if name in settings) == written
