@@ -72,12 +72,14 @@ async def plan_settings(
         uninspected: Hosts that are reachable only after earlier actions, so their settings may differ.
 
     Raises:
-        ProvisionError: etcd is out of space and would stay so.
+        ProvisionError: etcd is out of space and would stay so, or its settings change while a member is down.
     """
     planned = _RollOut(*current())
     names = [host.name for host in planned.before.spec.hosts if host.name in {*planned.hosts, *uninspected}]
     if not names or not (uninspected or await api_is_ready(planned.before)):
         return
+    if planned.before.spec.etcd != planned.after.spec.etcd:
+        _require_members(planned.before, uninspected)
     is_full = etcd.NOSPACE in await read_alarms(planned.before)
     if is_full:
         await _require_room(planned.after)
@@ -110,6 +112,17 @@ async def roll_out_settings(run: Run, previous: ClusterSpec) -> None:
     if names := {action.host for action in builder.plan}:
         async with locked_hosts(run, [host for host in run.spec.hosts if host.name in names]):
             await builder.execute(f"change the settings of {run.spec.name}", save_state(run.home))
+
+
+def _require_members(run: Run, uninspected: Collection[str]) -> None:
+    """Raise ProvisionError if the machine of an etcd member is not running, because each member must restart."""
+    names = [host.name for host in run.spec.with_role(Role.ETCD)]
+    if down := [name for name in names if name not in run.transports and name not in uninspected]:
+        raise ProvisionError(
+            "etcd's settings cannot be changed while a member is down",
+            why=f"the machine of {', '.join(down)} is not running",
+            next_step=f"Run `{run.home.reconcile_command}` without --inventory to start it, then run again.",
+        )
 
 
 async def _require_room(run: Run) -> None:

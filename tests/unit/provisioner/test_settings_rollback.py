@@ -96,6 +96,15 @@ async def test_change_that_leaves_etcd_full_is_rejected_before_it_begins(cluster
     assert cluster.quotas == {QUOTA}
 
 
+async def test_change_of_etcd_is_rejected_while_a_machine_of_a_member_is_stopped(cluster):
+    del cluster.run.transports["dev-2"], cluster.run.facts["dev-2"]
+
+    with pytest.raises(ProvisionError, match=r"a member is down: the machine of dev-2 is not running"):
+        await cluster.set_quota(2 * QUOTA)
+
+    assert cluster.quotas == {QUOTA}
+
+
 async def test_check_that_failed_before_does_not_undo_the_change(cluster):
     cluster.broken = {("dev-2", Check.NODE)}
 
