@@ -146,13 +146,16 @@ def make_plan(spec: ClusterSpec, observed: Observed) -> tuple[Change, ...]:
     ]
     for host in needing_files(spec, observed):
         known = observed.file_changes.get(host.name)
-        texts = (
-            [f"change {path}" for path in known.paths] or ["compare the roles' files; none differs"]
-            if known
-            else ["install the roles' files"]
-        )
-        diffs = {f"change {path}": diff for path, diff in known.diffs.items()} if known else {}
-        changes += [Change(Phase.CONFIGURE_HOSTS, text, host.name, diffs.get(text, "")) for text in texts]
+        if known is None:
+            changes.append(Change(Phase.CONFIGURE_HOSTS, "install the roles' files", host.name))
+        elif known.paths:
+            changes += [
+                Change(Phase.CONFIGURE_HOSTS, f"change {path}", host.name, known.diffs.get(path, ""))
+                for path in known.paths
+            ]
+        else:
+            what = "compare the roles' files; none differs"
+            changes.append(Change(Phase.CONFIGURE_HOSTS, what, host.name, is_routine=True))
     changes += [Change(Phase.START_RUNTIME, text, name) for name, texts in observed.images.items() for text in texts]
     for phase in PHASES:
         for host in hosts_of(phase, spec):

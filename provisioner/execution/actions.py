@@ -33,7 +33,7 @@ class Change:
     diff: str = ""
     """The lines that a changed file loses and gains, each starting with - or +."""
     is_routine: bool = False
-    """Whether every run does this, so that it does not show a difference from the desired state."""
+    """Whether this is done although nothing differs from the desired state, as a hook is."""
 
     def __str__(self) -> str:
         return f"{self.host}: {self.what}" if self.host else self.what
