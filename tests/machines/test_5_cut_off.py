@@ -180,7 +180,7 @@ def test_dry_run_matches_the_real_run_and_changes_nothing(story: Story) -> None:
     assert edited.read_text().endswith("# by hand\n")
     assert unit.read_text() != original
     [digest] = re.findall(r"--plan (\w+)", plan.out)
-    other = story.person.provision("cluster", NAME, "--nodes", "3", "--plan", digest)
+    other = story.person.provision("cluster", NAME, "--plan", digest)
     assert (other.code, "is out of date" in other.err) == (2, True), other.err
     done = story.person.provision(*command, "--plan", digest)
     assert done.code == 0, done.err
