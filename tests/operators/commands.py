@@ -195,6 +195,8 @@ def share_state(team: Team) -> Sequence[str]:
 
 @command(Ability.EXISTING_HOSTS, failpoints=70, causes_fault=True)
 def adopt(team: Team) -> Sequence[str]:
+    # `adopt` rejects pending changes, such as the taints in a master's unit after the last worker was removed.
+    team.succeed("cluster", team.cluster)
     inventory = team.inventory()
     team.note("the state is lost")
     team.operator, team.colleague, team.snapshot = next(team.numbers), None, None

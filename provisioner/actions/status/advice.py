@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from cluster.wording import are
 from inventory.model import Role
 from provisioner.actions.status.model import ClusterStatus, HostStatus
+from provisioner.actions.status.unfinished import Unfinished
 from provisioner.machines.base import MachineState
 from provisioner.operations.clock import describe_skew, is_skewed
 from provisioner.operations.etcd import CORRUPT, NOSPACE
@@ -31,7 +32,7 @@ def advise(status: ClusterStatus) -> list[Advice]:
     """Return the advice, with each command once. It is empty if there is nothing to do."""
     if blocking := _lock(status) or _clocks(status):
         return blocking
-    if exclusive := [Advice(work.command, work.summary) for work in status.unfinished if work.is_exclusive]:
+    if exclusive := [_resumption(status, work) for work in status.unfinished if work.is_exclusive]:
         return [*_alarms(status), *exclusive]
     lost_members = list(_lost_members(status))
     advice = [
@@ -67,6 +68,16 @@ def _clocks(status: ClusterStatus) -> list[Advice]:
     reason = f"{skewed[0].name}: {describe_skew(skewed[0].clock_skew)}."
     manual_step = f"Compare `date -u` here and on {_names(skewed)}, and correct the clock that is wrong."
     return [Advice(status.command("status"), reason, manual_step)]
+
+
+def _resumption(status: ClusterStatus, work: Unfinished) -> Advice:
+    """A removal cleans its hosts, so it needs them unless they were declared dead."""
+    words = work.command.split()
+    is_cleaning = words[1:3] in (["nodes", "remove"], ["nodes", "replace"]) and "--dead" not in words
+    if is_cleaning and (unknown := [host for host in status.hosts if host.is_unknown and host.name in words[4:]]):
+        check = f"Check the power, the network and the SSH access of {_names(unknown)}."
+        return Advice(work.command, work.summary, f"{check} If the loss is permanent, add --dead.")
+    return Advice(work.command, work.summary)
 
 
 def _resumptions(status: ClusterStatus) -> Iterator[Advice]:

@@ -44,6 +44,16 @@ def test_a_colleague_without_the_release_is_advised_to_roll_an_upgrade_back(tmp_
     assert any(line.endswith("provision upgrade sim --back: exit 0") for line in team.log)
 
 
+def test_the_removal_of_an_unreachable_worker_is_resumed_once_it_is_back(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [], size=(1, 1))
+        site.power_off("host-2")
+        assert team.run(["nodes", "remove", "sim", "host-2"]).exit_code == 4
+        follow_advice(team)
+
+    assert team.hosts() == ["host-1"]
+
+
 SAFEGUARDS = {
     "a replaced encryption key is kept": (
         [Step("rotate_secret_key")],
