@@ -12,6 +12,7 @@ from inventory.load_pools import as_declared, pool_from_options
 from inventory.model import Provider
 from inventory.pools.model import NodePool
 from provisioner.actions.action_log import save_state
+from provisioner.actions.nodes.add import require_clock_of_a_master
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.actions.pools.plan import pool_summary
 from provisioner.cli.frame import JSON, YES, CommandContext, ConnectionOptions, print_json, run_to_end, working_on
@@ -210,6 +211,8 @@ def _change(
         before, requested = work.cluster.record, wanted(work)
         record = with_requested_pool(before, requested, newest_image=newest_image)
         pool = record.pools.pool(requested.name) or requested
+        run = work.run()
+        work.finish(run, require_clock_of_a_master(run))
         updater = PoolUpdater(work.home, work.run, **run_options)
         builder = PlanBuilder(name, Ledger(work.home.ledger, "pools"), work.progress)
         run_to_end(updater.plan_pool(builder, record, pool))

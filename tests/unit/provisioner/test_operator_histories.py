@@ -27,6 +27,13 @@ def test_replacing_the_only_master_resumes_after_its_member_was_removed(tmp_path
     assert team.hosts() == ["sim-2"]
 
 
+def test_a_wrong_clock_rejects_a_pool_before_it_is_stored(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [Step("change_pool", Fault.OPERATOR_CLOCK)], size=(1, 0))
+
+    assert any("pools add" in line and "the clocks do not match" in line for line in team.log)
+
+
 def test_the_only_master_with_a_wrong_clock_is_not_replaced_halfway(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=False) as site:
         team = run_history(site, 1, [Step("replace_host", Fault.HOST_CLOCK)], size=(1, 0))
