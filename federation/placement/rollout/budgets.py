@@ -65,6 +65,9 @@ def grants_for(
         down -= _unavailable(holder, old)
         surging -= old.surge if old else 0
         unavailable = max(0, min(wish.unavailable, workload.budget.unavailable - down))
+        if holder.doubted and grants.keys() - {holder.cluster}:
+            # The others give up their part because this cluster counts as down, and may have used it already.
+            unavailable = min(unavailable, old.unavailable if old else 0)
         surge = min(wish.surge, max(workload.budget.surge - surging, old.surge if old else 0))
         if not unavailable and workload.budget.unavailable and holder.pods.missing:
             others = [(copy, grants[copy.cluster]) for copy in counted if copy.cluster in grants and copy is not holder]

@@ -39,6 +39,7 @@ def take_turns(
     running = [copy for copy in moving if not _is_empty(workload, copy)]
     returning = {name for name, entry in updated.items() if goals[name].same_content(entry.good)}
     if workload.strategy == ROLLING and len(copies) > 1 and any(copy.pods.existing for copy in copies):
+        updated = {copy.cluster: _with_grant_in_use(workload, copy, updated[copy.cluster]) for copy in copies}
         grants = grants_for(workload, copies, updated, {copy.cluster for copy in running}, returning)
         updated = {name: replace(entry, grant=grants.get(name, entry.grant)) for name, entry in updated.items()}
         running = [copy for copy in running if copy.cluster in grants]
@@ -73,6 +74,14 @@ def _without_stale_turn(entry: ClusterRollout, goal: Version) -> ClusterRollout:
     if entry.state == State.STOPPING:
         return replace(entry, state=State.UPDATING, step=entry.step + 1)
     return replace(entry, state=State.WAITING, grant=None, since="") if entry.state == State.DRAINING else entry
+
+
+def _with_grant_in_use(workload: Workload, copy: Copy, entry: ClusterRollout) -> ClusterRollout:
+    """A cluster that began its update while it was the only one has the whole budget, which it must now share."""
+    replacing = copy.pods.existing > copy.pods.updated or (copy.pods.existing and not copy.confirms(entry))
+    if entry.grant is None and entry.state in (State.UPDATING, State.REVERTING) and replacing and not copy.skipped:
+        return replace(entry, grant=workload.budget)
+    return entry
 
 
 def _is_empty(workload: Workload, copy: Copy) -> bool:

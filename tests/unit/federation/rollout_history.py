@@ -6,10 +6,11 @@ properties are checked against what the user did, each second.
 """
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from cluster.api.resources import CONFIG_MAPS
 from cluster.machinery.objects import Key, Object
+from federation.controllers.placement.fleet import RECOVERY_DISTRUST
 from federation.placement.rollout.requests import APPROVE
 from tests.unit.federation.rollout_simulation import (
     APPROVED,
@@ -43,11 +44,18 @@ class History:
         self.lacking: Counter[str] = Counter()
         self.story = [f"{self.kind} of {self.replicas}, calm: {self.calm}, onFailure: {self.on_failure}"]
 
-    async def run(self) -> None:
+    async def run(self, script: Sequence[str] = ()) -> None:
+        """Run random events, or those that `script` names with ample time and no approvals."""
         self.put_policy()
         self.put_config_map()
         self.put_workload()
         await self.world.settle(6 * self.replicas)
+        for name in script:
+            self.serial += 1
+            await getattr(self, name)()
+            await self.operate(35, approves=False)
+        if script:
+            return
         events: list[Callable] = [self.good_image, self.bad_image, self.configure, self.prune, self.move]
         events += [self.override, self.lose_policy, *(() if self.calm else (self.outage, self.outage, self.scale))]
         for event in self.chance.choices(events, k=8):
@@ -57,7 +65,7 @@ class History:
             await self.operate(self.chance.choice((2, 12, 30)), approves=self.chance.random() < 0.6)
         for name in NAMES:
             self.world.set_phase(name, "Ready")
-        await self.operate(30)
+        await self.operate(int(RECOVERY_DISTRUST.total_seconds()) if not self.calm else 10)
         self.serial += 1
         await self.good_image()
         for _ in range(60):
@@ -172,6 +180,16 @@ class History:
     async def scale(self) -> None:
         self.replicas = self.chance.randint(3, 5)
         self.put_workload()
+
+    async def approval(self) -> None:
+        await self.operate(10)
+
+    async def move_to_canary(self) -> None:
+        self.clusters = ["west"]
+        self.put_policy()
+
+    async def lose_canary(self) -> None:
+        self.world.set_phase("west", "Unreachable")
 
     async def outage(self) -> None:
         """End an outage, or lose a member until its replicas have failed over."""

@@ -164,6 +164,9 @@ def test_status_formats_ages_and_counts_for_humans() -> None:
     ]
     assert "Placements: 1 object; 1 applied" in shown[4]
     assert "2 records of 1 Service;" in shown[5]
+    hold = {"kind": "Secret", "namespace": "shop", "name": "db", "phase": "Halted", "message": "stage canary failed"}
+    shown = list(format_status(found | {"rollouts": [hold]}, dt.datetime(2026, 12, 1, 10, 4, 30, tzinfo=dt.UTC)))
+    assert shown[5] == "  Secret shop/db: Halted: stage canary failed"
 
 
 def test_interactive_destroy_requires_typing_the_name() -> None:

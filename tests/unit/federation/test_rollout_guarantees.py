@@ -3,6 +3,7 @@
 import pytest
 
 from federation.api.resources import PLACEMENTS
+from federation.controllers.placement.fleet import RECOVERY_DISTRUST
 from federation.placement.rollout.phases import FAILED_PHASES, TRANSITIONS, Phase, Trigger, next_phase
 from federation.placement.rollout.requests import APPROVE, FAST_ROLLBACK, RETRY
 from federation.placement.status.events import event_entries
@@ -11,6 +12,7 @@ from tests.unit.federation.rollout_simulation import (
     APPROVED,
     CANARY,
     NAMES,
+    ONE_AT_A_TIME,
     SET,
     Simulation,
     approve,
@@ -67,6 +69,23 @@ def test_a_stage_waits_for_a_cluster_that_lost_its_replicas_by_failover(outcome:
         await world.settle(50)
         assert (set(world.images()), world.rollout()["phase"]) == ({"v2"}, "Complete")
         assert ("StageSkipped" in reasons(world)) == (outcome == "is skipped")
+
+    simulate(story)
+
+
+def test_a_cluster_that_updates_alone_shares_the_budget_when_another_returns() -> None:
+    async def story(world: Simulation) -> None:
+        place_in(world, "north", "west", kind="Deployment")
+        await deploy(world, 4, strategy=ONE_AT_A_TIME)
+        world.set_phase("west", "Unreachable")
+        await world.settle(45)
+        world.set_image("v2")
+        await world.settle(1)
+        world.set_phase("west", "Ready")
+        await world.settle(1)
+        assert "grant" in world.rollout()["clusters"][0]
+        await world.settle(int(RECOVERY_DISTRUST.total_seconds()) + 30)
+        assert (world.images(), world.fewest_available()) == (["", "v2", "v2"], 3)
 
     simulate(story)
 

@@ -10,6 +10,8 @@ from cluster.api import resources
 from cluster.api.resources import DAEMON_SETS, DEPLOYMENTS, NODES, PODS, SECRETS
 from cluster.controller_manager.pods import is_ready
 from federation.api.resources import DNS_RECORD_SETS, PLACEMENTS
+from federation.placement.rollout.requests import APPROVE, PAUSE
+from federation.placement.status.holds import holds_of
 from tests.federations.simulated.rollout_fleet import NAMES, Fleet, fleet, stage, staged, wait_for, workload
 from tests.kubectl import needs_kubectl
 from tests.long_runs import long_run
@@ -122,7 +124,8 @@ async def test_stages_hold_a_secret_and_its_workload_until_approval(three: Fleet
     await three.api.put(policy, secret("old"), workload("Deployment", "shop", pod, replicas=3))
     await three.kubectl_rollout("status", "deployment/shop")
     await three.wait_phase("secret-shop", "Complete")
-    await three.api.put(secret("new"))
+    changed = await three.stack.try_kubectl("patch", "secret/shop", "-p", '{"stringData": {"password": "new"}}')
+    assert "Secret shop follows the stages of policy default/shop (canary, production)" in changed.stderr
     await three.set_image(DEPLOYMENTS, "shop", "v2")
     await three.wait_phase("secret-shop", "AwaitingApproval")
     waiting = await three.wait_phase("deployment.apps-shop", "AwaitingApproval")
@@ -135,11 +138,44 @@ async def test_stages_hold_a_secret_and_its_workload_until_approval(three: Fleet
     await wait_for(passwords, ["old", "old", "new"])
 
     assert waiting["message"] in await three.stack.kubectl("describe", "deployment/shop")
-    await three.stack.kubectl("annotate", "deployment/shop", waiting["message"].split()[-1])
+    stale = await three.stack.try_kubectl("annotate", "deployment/shop", f"{APPROVE}=production/0")
+    assert f"is not for this rollout; use {waiting['message'].rpartition('=')[2]}" in stale.stderr
+    deleted = await three.stack.try_kubectl("delete", "propagationpolicy/shop", "--dry-run=server")
+    assert "the rollout of Deployment shop has not passed stage production" in deleted.stderr
+    await three.stack.kubectl("annotate", "--overwrite", "deployment/shop", waiting["message"].split()[-1])
     await three.kubectl_rollout("status", "deployment/shop")
     assert (await passwords(), await three.images("shop", ready=True)) == (["new"] * 3, everywhere("v2"))
     await three.api.delete(SECRETS, "shop")
     await wait_for(snapshots, [])
+
+
+async def test_a_pruned_secret_stays_and_a_stateful_set_moves_pod_by_pod(three: Fleet) -> None:
+    def uses(name: str) -> dict[str, object]:
+        return {"volumes": [{"name": "password", "secret": {"secretName": name}}]}
+
+    async def copies() -> list[bool]:
+        return ["first" in await member.names(SECRETS) for member in three.members.values()]
+
+    async def holds(placement: str) -> list[str]:
+        return [hold["phase"] for hold in holds_of(await three.api.get(PLACEMENTS, placement))]
+
+    secrets = ({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}} for name in ("first", "second"))
+    await three.api.put(*secrets, workload("StatefulSet", "queue", uses("first"), replicas=3))
+    await three.wait_images("queue", *everywhere("v1"))
+    change = {"metadata": {"annotations": {PAUSE: "true"}}, "spec": {"template": {"spec": uses("second")}}}
+    await three.api.patch(STATEFUL_SETS, "queue", change)
+    await three.api.delete(SECRETS, "first")
+    await wait_for(lambda: holds("secret-first"), ["DeletionHeld"])
+
+    selectors = [{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "queue"}]
+    spec = {"resourceSelectors": selectors, "placement": {"clusterAffinity": {"clusterNames": ["east"]}}}
+    await three.api.put(staged("queue") | {"spec": spec})
+    await three.wait_images("queue", *["east:v1"] * 3)
+    await wait_for(lambda: holds("statefulset.apps-queue"), ["Paused"])
+    assert await copies() == [True] * 3
+
+    await three.api.patch(STATEFUL_SETS, "queue", {"metadata": {"annotations": {PAUSE: None}}})
+    await wait_for(copies, [False] * 3)
 
 
 @long_run
