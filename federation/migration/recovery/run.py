@@ -1,7 +1,7 @@
 """
 Ends the hold on writes after a restore, by adopting what the members run or by overwriting it with the store.
 
-Either way, the placement controller is told what runs and decides from there, with its stages and budgets. The hold
+Either way, the placement controller learns what runs and decides from there, with its stages and budgets. The hold
 ends last, so an interrupted run has changed no workload and can be repeated.
 """
 
