@@ -1,7 +1,7 @@
 """
 Moves the running Pods of a StatefulSet one at a time, and only while all others are available. Pure.
 
-The Placement's clusters are the current step, and its `move` keeps the plan. Pods that do not run move at once.
+The Placement's clusters are the current step, and its `move` keeps the plan. Pods that do not run do not wait.
 """
 
 from collections.abc import Collection, Mapping
