@@ -24,4 +24,6 @@ def role_variables(facts: HostFacts, release: str) -> dict[str, str | bool]:
         "cgroup_driver": cgroup_driver(facts, release),
         "resolv_conf": facts.resolv_conf,
         "network_manager": facts.network_manager,
+        "large_requests": ReleaseFeature.LARGE_REQUESTS not in facts.missing_features(release),
+        "pod_metrics": ReleaseFeature.POD_METRICS not in facts.missing_features(release),
     }

@@ -126,6 +126,8 @@ def test_cluster_of_the_last_release_is_upgraded_without_restarting_a_pod(operat
     with created_by(LAST_RELEASE, operator, tmp_path, "--nodes=1") as cluster:
         containers = cluster.containers()
 
+        plan = json.loads(cluster.must("cluster", OLD, "--dry-run", "--json").splitlines()[-1])
+        assert [change for change in plan["changes"] if "none differs" not in change["what"]] == []
         assert "Nothing to do" not in cluster.must("upgrade", OLD)
 
         assert "Nothing to do" in cluster.must("cluster", OLD, "--no-merge")
