@@ -144,7 +144,7 @@ def _converted(value: Any, annotation: Any) -> Any:
     return build(annotation, value) if isinstance(annotation, type) and is_dataclass(annotation) else value
 
 
-def _fields_of_value(section: object) -> Mapping[str, Field]:
+def fields_of_value(section: object) -> Mapping[str, Field]:
     section_type: type = type(section)
     return fields_of(section_type)
 
@@ -152,7 +152,7 @@ def _fields_of_value(section: object) -> Mapping[str, Field]:
 def flags_of(section: Any) -> dict[str, str]:
     """Return the flags for the values of a dataclass, without empty ones. Lists and mappings are joined by commas."""
     flags = {}
-    for name, field in _fields_of_value(section).items():
+    for name, field in fields_of_value(section).items():
         value = getattr(section, name)
         if not field.flag or value is None:
             continue
@@ -166,7 +166,7 @@ def flags_of(section: Any) -> dict[str, str]:
 def variables_of(section: Any) -> dict[str, Any]:
     """Return the template variables of a dataclass and of the sections in it. A value that is None has none."""
     variables: dict[str, Any] = {}
-    for name, field in _fields_of_value(section).items():
+    for name, field in fields_of_value(section).items():
         value = getattr(section, name)
         if field.variable and value is not None:
             variables[field.variable] = _plain(value)

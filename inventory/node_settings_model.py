@@ -6,8 +6,8 @@ from typing import Annotated, Any
 
 from inventory.field import Change, Field, setting
 from inventory.patterns import FILE_NAME, HOST_PATH, LABEL_PATTERN
-from inventory.settings.kubelet_fields import KUBELET
-from inventory.settings.service_flags import NODE_FLAGS, extra_args_setting
+from inventory.service_options.flags import NODE_FLAGS, extra_args_setting
+from inventory.service_options.kubelet import KUBELET
 from inventory.settings_model import Flags
 
 _DATA_DIRECTORIES = {

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from inventory.field import Change, Field, setting
 from inventory.patterns import ENDPOINT, FILE_NAME, LABEL_PATTERN
-from inventory.settings.service_flags import (
+from inventory.service_options.flags import (
     CONTROL_PLANE_FLAGS,
     DEFAULT_ADMISSION_PLUGINS,
     FEATURE_GATES,

@@ -6,9 +6,9 @@ import yaml
 
 from inventory.field import flags_of
 from inventory.model import ClusterSpec
+from inventory.service_options.flags import FEATURE_GATES
 from inventory.settings.host_file import HEADER, HostFile, stored_name
 from inventory.settings.service_accounts import service_account_flags
-from inventory.settings.service_flags import FEATURE_GATES
 from inventory.settings_model import Audit, ClusterSettings, Oidc, PodSecurity
 
 AUDIT_LOG = "/var/log/hanse/audit/audit.log"

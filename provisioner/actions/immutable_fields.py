@@ -5,7 +5,7 @@ from operator import attrgetter
 from typing import Any
 
 from cluster.wording import pluralize
-from inventory.field import Change, fields_of
+from inventory.field import Change, fields_of_value
 from inventory.model import ClusterSpec, Role
 from inventory.settings.export import bind_mounts
 from provisioner.errors import InventoryError
@@ -23,7 +23,7 @@ def reject_immutable_changes(home: ClusterHome, current: ClusterSpec, wanted: Cl
 
 def _reject_changed_settings(home: ClusterHome, current: Any, wanted: Any, prefix: str = "") -> None:
     """Compare two sections, and those within them, by the definitions of their settings."""
-    for name, field in fields_of(type(current)).items():
+    for name, field in fields_of_value(current).items():
         old, new = getattr(current, name), getattr(wanted, name)
         fixed_value = field.fixed_value or (attrgetter(name) if field.change is Change.FIXED else None)
         if fixed_value and fixed_value(current) != fixed_value(wanted):

@@ -24,9 +24,10 @@ from inventory.errors import InvalidInventoryError
 from inventory.json_schema import inventory_schema
 from inventory.load import load_cluster
 from inventory.model import ClusterSpec, FederationSettings
-from inventory.settings import containerd, control_plane, service_flags
+from inventory.service_options import flags as service_flags
+from inventory.service_options.kubelet import KUBELET
+from inventory.settings import containerd, control_plane
 from inventory.settings.export import settings_variable
-from inventory.settings.kubelet_fields import KUBELET
 from inventory.settings.node_labels import kubelet_labels
 from inventory.settings.quoting import systemd_word, toml_string
 
