@@ -13,6 +13,8 @@ from collections.abc import Coroutine
 from typing import Any, TypeVar
 from unittest import mock
 
+from cryptography import x509
+
 from cluster.machinery.timestamps import format_time
 
 T = TypeVar("T")
@@ -91,8 +93,15 @@ class _VirtualDatetime(datetime.datetime):
         return cls.fromtimestamp(time.time(), tz)
 
 
+def _bind_cryptography_to_real_datetime() -> None:
+    """cryptography keeps the class that it first finds as `datetime.datetime`, and rejects dates of any other."""
+    builder = x509.RevokedCertificateBuilder(1, datetime.datetime(2000, 1, 1, tzinfo=datetime.UTC))
+    assert builder.build().revocation_date_utc.year == 2000
+
+
 def run(main: Coroutine[Any, Any, T], start: float | None = None) -> T:
     """`start` is the Unix time at which the wall clock starts. The default is the current time."""
+    _bind_cryptography_to_real_datetime()
     with (
         asyncio.Runner(loop_factory=lambda: VirtualTimeLoop(start)) as runner,
         mock.patch.object(datetime, "datetime", _VirtualDatetime),
