@@ -51,5 +51,10 @@ class Run:
     def transport(self, host: HostSpec) -> Transport:
         return self.transports[host.name]
 
+    def waited_on(self, *hosts: HostSpec) -> list[Transport]:
+        """Return the open connections to these hosts and to the API's hosts, whose speed a wait for them depends on."""
+        names = {host.name for host in hosts} | {host.name for host in self.spec.hosts if host.serves_api}
+        return [self.transports[name] for name in sorted(names) if name in self.transports]
+
     def facts_of(self, host: HostSpec) -> HostFacts:
         return self.facts.get(host.name, FRESH)

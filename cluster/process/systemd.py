@@ -8,6 +8,7 @@ import asyncio
 import logging
 import os
 import socket
+import threading
 
 from cluster.clock import monotonic
 
@@ -16,6 +17,8 @@ log = logging.getLogger(__name__)
 KEEP_ALIVES_PER_TIMEOUT = 4
 FAILING = "failing: "
 """The status prefix of a service that is running but cannot do its work. `provision` checks for it."""
+READY = threading.Event()
+"""Set once this process has reported readiness."""
 
 
 def notify(state: str) -> bool:
@@ -36,6 +39,7 @@ def notify_ready() -> bool:
 
     A service without an event loop calls `Watchdog.keep_alive` from its own main loop.
     """
+    READY.set()
     _WATCHDOG.attach_to_running_loop()
     return notify("READY=1")
 

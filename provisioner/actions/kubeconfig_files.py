@@ -7,7 +7,7 @@ from cluster.process.atomic_file import write_atomically
 from inventory.model import ClusterSpec
 from provisioner import kubeconfig
 from provisioner.actions import user_kubeconfigs
-from provisioner.operations.api_probe import operator_tls, readiness
+from provisioner.operations.api_probe import PATIENT_REQUEST_TIMEOUT, operator_tls, readiness
 from provisioner.polling import still_pending
 from provisioner.run import Run
 
@@ -61,7 +61,9 @@ async def first_ready_server(servers: Sequence[str], pki: Path) -> str:
 
 async def _wait_ready(run: Run, url: str) -> str:
     tls = operator_tls(run.home.pki)
-    return await still_pending(lambda: readiness(url, tls), SHARED_ADDRESS_TIMEOUT)
+    return await still_pending(
+        lambda: readiness(url, tls, PATIENT_REQUEST_TIMEOUT), SHARED_ADDRESS_TIMEOUT, hosts=run.waited_on()
+    )
 
 
 def refresh_kubeconfig(run: Run) -> None:

@@ -46,6 +46,8 @@ import os, runpy, sys
 os.umask(0o022)
 os.environ.setdefault("SSL_CERT_FILE", next(filter(os.path.exists, {ca_files!r})))
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.realpath(__file__))), "site-packages"))
+from cluster.process.slow_start import report_start_progress
+report_start_progress()
 runpy.run_module({module!r}, run_name="__main__", alter_sys=True)
 """
 

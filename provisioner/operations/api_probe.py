@@ -1,6 +1,7 @@
 """Check the readiness of one apiserver, using the operator's certificate. Read-only."""
 
 import ssl
+from collections.abc import Collection
 from pathlib import Path
 
 import aiohttp
@@ -9,9 +10,10 @@ from cluster.net.connection_errors import why
 from cluster.net.server_verification import verifying_context
 from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
+from provisioner.transports.base import Transport
 
 READY_TIMEOUT = 120.0  # seconds; startup takes a few, even when all services start on shared CPUs
-_REQUEST_TIMEOUT = aiohttp.ClientTimeout(total=3)
+PATIENT_REQUEST_TIMEOUT = 15.0  # seconds for one request while waiting for a server that may be slow
 
 
 def operator_tls(pki: Path) -> ssl.SSLContext:
@@ -21,11 +23,11 @@ def operator_tls(pki: Path) -> ssl.SSLContext:
     return context
 
 
-async def readiness(url: str, tls: ssl.SSLContext) -> str:
+async def readiness(url: str, tls: ssl.SSLContext, seconds: float = 3.0) -> str:
     """Return "" if `url`/readyz succeeds, otherwise the error."""
     try:
         async with (
-            aiohttp.ClientSession(timeout=_REQUEST_TIMEOUT) as session,
+            aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=seconds)) as session,
             session.get(f"{url}/readyz?verbose", ssl=tls) as response,
         ):
             text = await response.text()
@@ -36,9 +38,9 @@ async def readiness(url: str, tls: ssl.SSLContext) -> str:
         return why(error)
 
 
-async def wait_ready(url: str, tls: ssl.SSLContext, host: str) -> None:
+async def wait_ready(url: str, tls: ssl.SSLContext, host: str, hosts: Collection[Transport]) -> None:
     """Wait until the apiserver is ready. On timeout, raises ProvisionError with the last response."""
-    if message := await still_pending(lambda: readiness(url, tls), READY_TIMEOUT):
+    if message := await still_pending(lambda: readiness(url, tls, PATIENT_REQUEST_TIMEOUT), READY_TIMEOUT, hosts=hosts):
         raise ProvisionError(
             f"the API server is not ready after {READY_TIMEOUT:g} s",
             why=message,

@@ -53,7 +53,7 @@ async def wait_healthy(transport: Transport) -> None:
         message = (result.stderr or result.stdout).strip()[-300:]
         return "" if result.exit_code == 0 else message or f"exit code {result.exit_code}"
 
-    if why := await still_pending(health_error, HEALTH_TIMEOUT):
+    if why := await still_pending(health_error, HEALTH_TIMEOUT, hosts=[transport]):
         raise ProvisionError(
             f"etcd is not healthy after {HEALTH_TIMEOUT:g} s",
             why=why,

@@ -2,6 +2,7 @@
 
 import contextlib
 import secrets
+from collections.abc import Collection
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
@@ -9,13 +10,14 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
+from provisioner.transports.base import Transport
 
 NAMESPACE = "kube-system"
 START_TIMEOUT = 60.0  # seconds; it takes one or two
 _IMAGE = "hanse.local/web:1"
 
 
-async def run_pod(client: ApiClient, node: str) -> None:
+async def run_pod(client: ApiClient, node: str, hosts: Collection[Transport] = ()) -> None:
     """Run a Pod on the node, wait until it is Running, and delete it. Raises ProvisionError."""
     name = f"hanse-smoke-{secrets.token_hex(3)}-{node}"
 
@@ -27,7 +29,7 @@ async def run_pod(client: ApiClient, node: str) -> None:
         return "" if _has_passed(pod) else _pending_reason(pod)
 
     try:
-        if why := await still_pending(pending_reason, START_TIMEOUT):
+        if why := await still_pending(pending_reason, START_TIMEOUT, hosts=hosts):
             raise ProvisionError(
                 f"node {node} cannot run a Pod",
                 why=f"after {START_TIMEOUT:g} s: {why}",
@@ -68,7 +70,7 @@ def _pod(name: str, node: str) -> Object:
         "metadata": {"name": name, "namespace": NAMESPACE, "labels": {"app": "hanse-smoke"}},
         "spec": {
             "nodeName": node,
-            "activeDeadlineSeconds": 120,
+            "activeDeadlineSeconds": 1200,
             "terminationGracePeriodSeconds": 0,
             "tolerations": [{"operator": "Exists"}],
             "containers": [{"name": "web", "image": _IMAGE, "imagePullPolicy": "Never"}],

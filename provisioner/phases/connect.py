@@ -16,7 +16,7 @@ from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.reconnecting import ReconnectingTransport
 from provisioner.transports.ssh import SshTransport, connect
 
-BOOT_TIMEOUT = 60.0  # seconds for a local machine to accept SSH connections
+BOOT_TIMEOUT = 120.0  # seconds for a local machine to accept SSH connections
 CLOUD_BOOT_TIMEOUT = 300.0  # seconds for a cloud instance
 CLOUD_USER_TIMEOUT = 60.0  # seconds from a cloud instance's first response until its user exists
 PROBE_TIMEOUT = 8.0  # seconds for a host that may be down

@@ -58,7 +58,7 @@ async def wait_passing(run: Run, client: ApiClient, host: HostSpec, check: Check
     elif check is Check.NODE:
         await _wait_node(run, client, host)
     elif not await _awaits_cni_plugin(run, client, host):
-        await smoke.run_pod(client, host.name)
+        await smoke.run_pod(client, host.name, run.waited_on(host))
 
 
 async def failing_checks(run: Run, client: ApiClient, host: HostSpec) -> set[Check]:
@@ -101,7 +101,7 @@ async def _awaits_cni_plugin(run: Run, client: ApiClient, host: HostSpec) -> boo
 async def wait_api(run: Run, host: HostSpec) -> None:
     """Wait until the host's apiserver, if it has one, is ready, which requires etcd. Raises ProvisionError."""
     if host.serves_api:
-        await wait_ready(host.api_url, operator_tls(run.home.pki), host.name)
+        await wait_ready(host.api_url, operator_tls(run.home.pki), host.name, run.waited_on(host))
 
 
 async def _wait_federation(run: Run, host: HostSpec) -> None:
@@ -111,7 +111,7 @@ async def _wait_federation(run: Run, host: HostSpec) -> None:
         message = await federation_probe.controller_manager_error(run.transport(host))
         return message or await federation_probe.name_server_error(host.address, zone)
 
-    if why := await still_pending(pending_reason, READY_TIMEOUT):
+    if why := await still_pending(pending_reason, READY_TIMEOUT, hosts=run.waited_on(host)):
         raise ProvisionError(
             f"the federation's services on this host are not ready after {READY_TIMEOUT:g} s",
             why=why,
@@ -129,7 +129,7 @@ async def _wait_node(run: Run, client: ApiClient, host: HostSpec) -> None:
         except ApiError as error:
             return str(error)
 
-    if why := await still_pending(pending_reason, READY_TIMEOUT):
+    if why := await still_pending(pending_reason, READY_TIMEOUT, hosts=run.waited_on(host)):
         raise ProvisionError(
             f"node {host.name} is not Ready after {READY_TIMEOUT:g} s",
             why=why,

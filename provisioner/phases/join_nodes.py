@@ -4,7 +4,7 @@ the API is up, then wait until every Node is Ready.
 """
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
@@ -109,7 +109,7 @@ async def delete_replaced_nodes(client: ApiClient, provider_ids: Mapping[str, st
     return gone
 
 
-async def wait_nodes_ready(client: ApiClient, spec: ClusterSpec) -> None:
+async def wait_nodes_ready(client: ApiClient, spec: ClusterSpec, hosts: Collection[Transport] = ()) -> None:
     """Wait until all Nodes are Ready. On timeout, raises ProvisionError listing the others with their reasons."""
 
     async def pending_reasons() -> str:
@@ -119,7 +119,7 @@ async def wait_nodes_ready(client: ApiClient, spec: ClusterSpec) -> None:
             return f"API error: {error}"
         return "; ".join(f"{name}: {reason}" for name, reason in not_ready(spec, nodes).items())
 
-    if why := await still_pending(pending_reasons, READY_TIMEOUT):
+    if why := await still_pending(pending_reasons, READY_TIMEOUT, hosts=hosts):
         raise ProvisionError(
             f"not every node is Ready after {READY_TIMEOUT:g} s",
             why=why,

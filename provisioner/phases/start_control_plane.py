@@ -29,13 +29,13 @@ async def start_control_plane(run: Run) -> None:
             # It is not serving, and only the restart can fix that, so do not wait for its turn.
             await restart(host, stale)
         else:
-            await wait_ready(_url(host), tls, host.name)
+            await wait_ready(_url(host), tls, host.name, run.waited_on(host))
 
     async def restart(host: HostSpec, units: Sequence[str]) -> None:
         run.progress.line(f"restart {', '.join(units)}", host.name)
         restarted.add(host.name)
         await restart_units(run.transport(host), units)
-        await wait_ready(_url(host), tls, host.name)
+        await wait_ready(_url(host), tls, host.name, run.waited_on(host))
 
     restarted: set[str] = set()
     await for_each(masters, start)

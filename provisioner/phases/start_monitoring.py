@@ -63,7 +63,7 @@ async def start_monitoring(run: Run) -> None:
 
 async def _wait_ready(run: Run, host: HostSpec) -> None:
     tls = operator_tls(run.home.pki)
-    if why := await still_pending(lambda: readiness(host.api_url, tls), READY_TIMEOUT):
+    if why := await still_pending(lambda: readiness(host.api_url, tls), READY_TIMEOUT, hosts=run.waited_on(host)):
         raise ProvisionError(
             f"Prometheus does not respond after {READY_TIMEOUT:g} s",
             why=why,

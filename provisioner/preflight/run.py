@@ -20,6 +20,7 @@ from provisioner.preflight.check_network import PORTS
 from provisioner.preflight.model import Examined, Fleet, Reach, Result, Subject
 from provisioner.run import Run
 from provisioner.transports.base import Transport
+from provisioner.transports.host_speed import slowdown
 
 PROBE_SECONDS = 3.0
 """How long a host tries to connect to another host's ports before it reports them as closed."""
@@ -48,7 +49,10 @@ async def preflight(run: Run, only: Sequence[HostSpec] = ()) -> list[Result]:
     hosts = [host for host in only or run.spec.hosts if host.name in run.facts and host.name in run.transports]
     examined = await for_each(hosts, lambda host: _examine(run, host))
     subjects = tuple(Subject(run.spec, host, run.facts_of(host), examined[host.name]) for host in hosts)
-    return checks.run_checks(Fleet(run.spec, subjects, await _probe_each_other(run, subjects)), run.skipped_checks)
+    reach = await _probe_each_other(run, subjects, 1.0)
+    if any(probe.closed for probe in reach) and (factor := await slowdown(map(run.transport, hosts))) > 1:
+        reach = await _probe_each_other(run, subjects, 2 * factor)  # a slow host may not have been listening yet
+    return checks.run_checks(Fleet(run.spec, subjects, reach), run.skipped_checks)
 
 
 async def _examine(run: Run, host: HostSpec) -> Examined:
@@ -78,14 +82,15 @@ async def _run_script(transport: Transport, source: bytes, *arguments: str) -> A
     return json.loads(result.stdout)
 
 
-async def _probe_each_other(run: Run, subjects: Sequence[Subject]) -> tuple[Reach, ...]:
+async def _probe_each_other(run: Run, subjects: Sequence[Subject], time_factor: float) -> tuple[Reach, ...]:
     if len(subjects) < 2:
         return ()
     targets = _targets(subjects)
-    listeners = [asyncio.create_task(_listen(run, subject)) for subject in subjects]
+    listeners = [asyncio.create_task(_listen(run, subject, time_factor * LISTEN_SECONDS)) for subject in subjects]
     try:
         probed = await for_each(
-            [subject.host for subject in subjects], lambda host: _probe(run, host, targets[host.name])
+            [subject.host for subject in subjects],
+            lambda host: _probe(run, host, targets[host.name], time_factor * PROBE_SECONDS),
         )
     finally:
         for listener in listeners:
@@ -108,17 +113,17 @@ def _ports(subject: Subject) -> list[int]:
     return sorted(port for role in subject.host.roles for port in PORTS[role] if port not in _LOCAL_PORTS)
 
 
-async def _listen(run: Run, subject: Subject) -> None:
+async def _listen(run: Run, subject: Subject, seconds: float) -> None:
     free = [port for port in _ports(subject) if port not in subject.facts.listening]
-    request = {"ports": free, "address": subject.host.address, "seconds": LISTEN_SECONDS}
+    request = {"ports": free, "address": subject.host.address, "seconds": seconds}
     argv = ["python3", "-I", "-", "listen", json.dumps(request)]
     await run.transport(subject.host).run(argv, stdin=_PROBE)
 
 
-async def _probe(run: Run, host: HostSpec, targets: Sequence[Subject]) -> list[Reach]:
+async def _probe(run: Run, host: HostSpec, targets: Sequence[Subject], seconds: float) -> list[Reach]:
     size = _mtu(run, host)
     peers = [{"address": target.host.address, "ports": _ports(target), "size": size} for target in targets]
-    request = json.dumps({"targets": peers, "seconds": PROBE_SECONDS})
+    request = json.dumps({"targets": peers, "seconds": seconds})
     results = await _run_script(run.transport(host), _PROBE, "call", request)
     return [
         Reach(

@@ -29,8 +29,9 @@ from provisioner.transports.host_keys import is_pinned, with_pin
 from provisioner.transports.host_python import RuntimeArchives
 from provisioner.transports.key_file import KeyFileError, is_encrypted, public_key, require_usable
 
-CONNECT_TIMEOUT = 10  # seconds each for the TCP connection, the banner and authentication
-SUDO_TIMEOUT = 30.0  # seconds; sudo may query a directory service
+CONNECT_TIMEOUT = 10  # seconds each for the TCP connection and the banner
+AUTHENTICATION_TIMEOUT = 60  # seconds; the host has responded by then, and may only be slow
+SUDO_TIMEOUT = 90.0  # seconds; sudo may query a directory service
 _IDLE_WAKEUP_INTERVAL = 2.0
 """Seconds. paramiko's default wakes each connection's thread ten times a second, which adds up with many hosts."""
 # `ip route get` only reads the routing table.
@@ -186,7 +187,7 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
         if "timeout" in str(error).lower():  # an overloaded host, not a rejected key
             raise NoLoginError(
                 f"{subject} does not respond",
-                why=f"{endpoint} did not complete the login within {CONNECT_TIMEOUT} s",
+                why=f"{endpoint} did not complete the login within {AUTHENTICATION_TIMEOUT} s",
                 next_step="Check the host's load, then run again.",
                 host=spec.name,
             ) from error
@@ -256,7 +257,7 @@ def _pinned_as(connection: Any) -> str:
 def _connection(
     access: SshAccess, user: str, address: str, port: int, *, key: str, gateway: Any = None, password: str = ""
 ) -> Any:
-    options: dict[str, Any] = {"banner_timeout": CONNECT_TIMEOUT, "auth_timeout": CONNECT_TIMEOUT}
+    options: dict[str, Any] = {"banner_timeout": CONNECT_TIMEOUT, "auth_timeout": AUTHENTICATION_TIMEOUT}
     if password:
         options["password"] = password
     if key and is_encrypted(key):

@@ -35,7 +35,7 @@ HEARTBEAT_INTERVAL = 10.0
 """Seconds between heartbeats. The helper responds to each, and exits after a minute without one."""
 MAX_MISSED_HEARTBEATS = 4
 """The number of missed heartbeats after which the connection is considered dead. TCP would take about 15 minutes."""
-OPEN_TIMEOUT = 30.0  # seconds to open a channel and start Python on the host
+OPEN_TIMEOUT = 90.0  # seconds to open a channel and start Python on the host
 
 _ResultT = TypeVar("_ResultT")
 

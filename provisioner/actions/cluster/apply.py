@@ -386,15 +386,14 @@ async def _apply_addons(run: Run) -> None:
 async def _join_nodes(run: Run, previous: ClusterSpec | None) -> None:
     async with admin_client(run) as client:
         await delete_replaced_nodes(client, run.provider.provider_ids)
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(start_node_services(run))
-            tasks.create_task(_wait_nodes(run, client))
+        await start_node_services(run)  # this includes importing the images, which must not count against the wait
+        await _wait_nodes(run, client)
         await label_nodes(client, run.spec, previous)
 
 
 async def _wait_nodes(run: Run, client: ApiClient) -> None:
     try:
-        await wait_nodes_ready(client, run.spec)
+        await wait_nodes_ready(client, run.spec, run.waited_on(*run.spec.hosts))
     except ProvisionError as error:
         # A Node rarely reports that it is waiting for a controller, so list the stopped units too.
         await gather_facts(run, run.spec.hosts)

@@ -227,7 +227,7 @@ class Joining:
 
     async def _wait_ready(self) -> None:
         await start_log_shippers(self._only)  # needed if an earlier run was interrupted before starting them
-        await wait_nodes_ready(self._client, self._only.spec)
+        await wait_nodes_ready(self._client, self._only.spec, self._run.waited_on(self._host))
         await label_nodes(self._client, self._only.spec)
 
     async def _is_ready(self) -> bool:

@@ -104,6 +104,11 @@ async def _pod_credentials(call: Call) -> Output:
     return "[]"
 
 
+@_handles(_SCRIPTS, "print(rounds)")
+async def _speed(call: Call) -> Output:
+    return "500\n"
+
+
 @_handles(_PROGRAMS, "date")
 async def _date(call: Call) -> Output:
     return f"{int(call.world.time_on(call.host))}\n"

@@ -1,13 +1,17 @@
 """Watchdog keep-alives for systemd, and the restart of failed background loops."""
 
 import asyncio
+import importlib.util
 import os
 import socket
+import sys
+import threading
 import uuid
 from collections.abc import Iterator
 
 import pytest
 
+from cluster.process import slow_start
 from cluster.process.supervision import restart_on_error
 from cluster.process.systemd import Watchdog, notify_ready
 
@@ -62,3 +66,24 @@ async def test_failed_loop_is_logged_and_restarted(caplog: pytest.LogCaptureFixt
     await restart_on_error("cleanup", work, delay=0)
     assert not errors
     assert "too deep" in caplog.text
+
+
+def test_slow_imports_extend_the_start_timeout_until_the_service_is_ready(systemd, monkeypatch) -> None:
+    def import_at(seconds: float) -> None:
+        now[0] = seconds
+        assert importlib.util.find_spec("missing_module") is None
+
+    now = [0.0]
+    monkeypatch.setattr(slow_start, "monotonic", lambda: now[0])
+    monkeypatch.setattr(slow_start.systemd, "READY", threading.Event())
+    monkeypatch.setattr(sys, "meta_path", list(sys.meta_path))
+    slow_start.report_start_progress()
+    for seconds in (1, 6, 7, 50, 500):
+        import_at(seconds)
+    notify_ready()
+    import_at(600)
+
+    extensions = [b"EXTEND_TIMEOUT_USEC=%d000000" % seconds for seconds in (120, 500, 1200)]
+    assert [systemd.recv(100) for _ in range(4)] == [*extensions, b"READY=1"]
+    with pytest.raises(BlockingIOError):
+        systemd.recv(100)

@@ -5,6 +5,10 @@ import asyncio
 import pytest
 
 from provisioner.polling import still_pending
+from provisioner.transports.base import CommandResult
+from provisioner.transports.host_speed import EXPECTED_ROUNDS, MAX_SLOWDOWN
+from tests.fakes import virtual_time
+from tests.fakes.fake_transport import FakeTransport
 
 
 async def test_returns_empty_as_soon_as_the_condition_holds() -> None:
@@ -40,3 +44,28 @@ async def test_exception_from_the_check_propagates() -> None:
 
     with pytest.raises(TimeoutError, match="own"):
         await still_pending(query, 5.0)
+
+
+@pytest.mark.parametrize(
+    ("rounds", "seconds"),
+    [
+        ([10 * EXPECTED_ROUNDS], 60),
+        ([EXPECTED_ROUNDS // 4], 240),
+        ([EXPECTED_ROUNDS // 2, EXPECTED_ROUNDS // 2, EXPECTED_ROUNDS], 90),
+        ([1], 60 * MAX_SLOWDOWN),
+        ([""], 60),
+    ],
+    ids=["fast", "slow", "recovering", "limit", "unmeasurable"],
+)
+def test_timeout_passes_at_the_speed_of_the_slowest_host(rounds: list[object], seconds: float) -> None:
+    host, measurements = FakeTransport(), iter(rounds)
+    host.answers["python3"] = lambda *_: CommandResult(0, f"{next(measurements, rounds[-1])}\n", "")
+
+    async def wait() -> float:
+        began = asyncio.get_running_loop().time()
+        assert (
+            await still_pending(lambda: asyncio.sleep(7, "starting"), 60, hosts=[FakeTransport(), host]) == "starting"
+        )
+        return asyncio.get_running_loop().time() - began
+
+    assert virtual_time.run(wait()) == pytest.approx(seconds, abs=1)
