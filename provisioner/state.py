@@ -5,6 +5,7 @@ The state on the operator's machine: `$HANSE_HOME`, with one directory per clust
     cache/                       bundles and the local machines' base image; safe to delete
     clusters/NAME/cluster.json   the inventory and the machines, so that status, verify and destroy need no arguments
     clusters/NAME/changing.json  the record of unfinished operations
+    clusters/NAME/untested       exists until a new cluster has passed the traffic test
     clusters/NAME/pki/           CA keys and certificates, 0600 in a 0700 directory
     clusters/NAME/files/         the last read copy of the operator's files for the hosts
     clusters/NAME/known_hosts    pinned host keys
@@ -123,6 +124,7 @@ class ClusterHome:
         self.machines = self.path / "machines"
         self.releases = self.path / "releases"
         self.operations = self.path / "changing.json"
+        self.untested = self.path / "untested"
         self.checkpoint: Callable[[], None] = lambda: None
         """Uploads a shared state. Actions and phases do it; call it also before a new key leaves this machine."""
         self._record = self.path / "cluster.json"

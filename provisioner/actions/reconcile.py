@@ -15,6 +15,7 @@ from provisioner.actions import user_kubeconfigs
 from provisioner.actions.cluster.apply import Convergence, RunFactory, converging
 from provisioner.actions.cluster.cloud import planned_network
 from provisioner.actions.cluster.disks import CLOUD_DISKS, disks_action, prepare_disks
+from provisioner.actions.cluster.traffic import TEST_TRAFFIC, require_traffic, traffic_action
 from provisioner.actions.describe import DescribedCluster, describe_record
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.bundle.build import expected_digest
@@ -81,11 +82,11 @@ async def reconciling(
         async with converging(run, record, new_run, network=network, dry=dry, compare_files=exact) as work:
             if work.has_changes or exact:
                 await work.check()
-            builder, keys = work.builder, _keys_action(run)
+            builder, keys, traffic = work.builder, _keys_action(run), traffic_action(run)
             pool_steps = await pools.remaining_steps(record)
             pools.plan_discarding(builder, abandoned)
             await work.plan_phases()
-            if len(builder.plan) or run.spec.hooks.get("after_provision") or keys or disks or pool_steps:
+            if len(builder.plan) or run.spec.hooks.get("after_provision") or keys or disks or traffic or pool_steps:
                 builder.add(Action("kubeconfig", "store the release and the kubeconfig"), self_checking(finish))
             work.plan_hook("after_provision")
             if keys:
@@ -93,6 +94,8 @@ async def reconciling(
                 builder.add(keys, step, phase=HOST_KEYS)
             if disks:
                 builder.add(disks, self_checking(lambda: prepare_disks(work.run, work.record)), phase=CLOUD_DISKS)
+            if traffic:
+                builder.add(traffic, self_checking(lambda: require_traffic(work.run)), phase=TEST_TRAFFIC)
             if pool_steps:
                 builder.add(Action("unlock", "unlock the hosts"), self_checking(work.let_go))
             for action, step in pool_steps:  # a new cluster's members are listed with its other machines

@@ -2,34 +2,36 @@
 
 import contextlib
 import secrets
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from cluster.api import resources
+from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.settings import WEB_DEMO_IMAGE
 from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
 from provisioner.transports.base import Transport
 
 NAMESPACE = "kube-system"
 START_TIMEOUT = 60.0  # seconds; it takes one or two
-_IMAGE = "hanse.local/web:1"
+PORT = 8080
 
 
 async def run_pod(client: ApiClient, node: str, hosts: Collection[Transport] = ()) -> None:
     """Run a Pod on the node, wait until it is Running, and delete it. Raises ProvisionError."""
     name = f"hanse-smoke-{secrets.token_hex(3)}-{node}"
 
-    async def pending_reason() -> str:
+    async def failure() -> str:
         try:
-            pod = await _created(client, name, node)
+            pod = await get_or_create(client, resources.PODS, web_pod(name, node, {"app": "hanse-smoke"}))
         except ApiError as error:  # this apiserver may be the one that is restarting
             return str(error)
-        return "" if _has_passed(pod) else _pending_reason(pod)
+        return "" if is_running(pod) or cannot_run(pod) else pending_reason(pod)
 
     try:
-        if why := await still_pending(pending_reason, START_TIMEOUT, hosts=hosts):
+        if why := await still_pending(failure, START_TIMEOUT, hosts=hosts):
             raise ProvisionError(
                 f"node {node} cannot run a Pod",
                 why=f"after {START_TIMEOUT:g} s: {why}",
@@ -41,47 +43,63 @@ async def run_pod(client: ApiClient, node: str, hosts: Collection[Transport] = (
             await client.delete(resources.PODS, name, namespace=NAMESPACE, options={"gracePeriodSeconds": 0})
 
 
-def _has_passed(pod: Object) -> bool:
+def is_running(pod: Object) -> bool:
+    return (pod.get("status") or {}).get("phase") == "Running"
+
+
+def cannot_run(pod: Object) -> bool:
     """
-    Return whether the Pod got as far as a healthy node can take it.
+    Return whether even a healthy node cannot run the Pod.
 
     A node at its Pod limit rejects it. If a webhook or an older release sets the pull policy Always, it gets a sandbox
     but no image, because no registry has that image.
     """
-    status = pod.get("status") or {}
     must_pull = any(
         container.get("imagePullPolicy") == "Always" for container in pod.get("spec", {}).get("containers", ())
     )
-    cannot_pull = must_pull and _pending_reason(pod).startswith(("ErrImagePull", "ImagePullBackOff"))
-    return status.get("phase") == "Running" or status.get("reason") == "OutOfpods" or cannot_pull
+    cannot_pull = must_pull and pending_reason(pod).startswith(("ErrImagePull", "ImagePullBackOff"))
+    return (pod.get("status") or {}).get("reason") == "OutOfpods" or cannot_pull
 
 
-async def _created(client: ApiClient, name: str, node: str) -> Object:
+async def get_or_create(client: ApiClient, resource: Resource, wanted: Object) -> Object:
     try:
-        return await client.get(resources.PODS, name, namespace=NAMESPACE)
+        return await client.get(resource, wanted["metadata"]["name"], namespace=NAMESPACE)
     except NotFound:
-        return await client.create(resources.PODS, _pod(name, node))
+        return await client.create(resource, wanted)
 
 
-def _pod(name: str, node: str) -> Object:
+def web_pod(name: str, node: str, labels: Mapping[str, str]) -> Object:
+    """Return a web server that runs despite taints and meets the restricted Pod Security Standard."""
+    container = {
+        "name": "web",
+        "image": WEB_DEMO_IMAGE,
+        "imagePullPolicy": "Never",
+        "command": ["/bin/catatonit", "--", "/bin/busybox", "httpd", "-f", "-p", str(PORT), "-h", "/www"],
+        "ports": [{"containerPort": PORT}],
+        "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+    }
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {"name": name, "namespace": NAMESPACE, "labels": {"app": "hanse-smoke"}},
+        "metadata": {"name": name, "namespace": NAMESPACE, "labels": dict(labels)},
         "spec": {
             "nodeName": node,
-            "activeDeadlineSeconds": 1200,
-            "terminationGracePeriodSeconds": 0,
+            "activeDeadlineSeconds": 1800,
+            "terminationGracePeriodSeconds": 1,
             "tolerations": [{"operator": "Exists"}],
-            "containers": [{"name": "web", "image": _IMAGE, "imagePullPolicy": "Never"}],
+            "securityContext": {"runAsNonRoot": True, "runAsUser": 65534, "seccompProfile": {"type": "RuntimeDefault"}},
+            "containers": [container],
         },
     }
 
 
-def _pending_reason(pod: Object) -> str:
+def pending_reason(pod: Object) -> str:
     status = pod.get("status") or {}
     for container in status.get("containerStatuses") or ():
         waiting = (container.get("state") or {}).get("waiting")
         if waiting:
             return f"{waiting.get('reason')}: {waiting.get('message') or ''}".rstrip(": ")
-    return f"it is {status.get('phase') or 'unknown'}"
+    for condition in status.get("conditions") or ():
+        if condition["status"] != "True" and condition.get("message"):
+            return str(condition["message"])
+    return status.get("message") or f"it is {status.get('phase') or 'unknown'}"

@@ -25,6 +25,9 @@ CHECKS: tuple[Check, ...] = (
 RETIRED = frozenset({"os.python", "os.glibc"})
 """Checks that no longer exist. `--skip-check` still accepts them, so that existing scripts keep working."""
 
+TRAFFIC_TEST = "net.traffic"
+"""The ID with which `--skip-check` skips the test that ends the creation of a cluster."""
+
 FOR_PODS = frozenset(
     {
         "cgroup.controllers", "cgroup.cpuset", "disk.containerd", "disk.containerd-filesystem", "kernel.bridge",
@@ -39,7 +42,7 @@ FOR_PODS = frozenset(
 
 def unknown(ids: Iterable[str]) -> list[str]:
     """Return the ids that belong to no check."""
-    known = {check.id for check in CHECKS} | RETIRED
+    known = {check.id for check in CHECKS} | RETIRED | {TRAFFIC_TEST}
     return [check_id for check_id in ids if check_id not in known]
 
 

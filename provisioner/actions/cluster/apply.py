@@ -18,6 +18,7 @@ from inventory.model import ClusterSpec, HostSpec
 from provisioner.actions.action_log import admin_client, save_state
 from provisioner.actions.cluster.cloud import NETWORK, TRYING_FALLBACK, ensure_endpoints, with_fallback_placement
 from provisioner.actions.cluster.observe import build_bundle, observe, with_file_changes
+from provisioner.actions.cluster.traffic import mark_untested
 from provisioner.actions.describe import DescribedCluster, describe_record, with_applied_settings
 from provisioner.actions.hooks import hook_action, run_hook
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
@@ -352,6 +353,7 @@ class Convergence:
 
     async def _store(self) -> None:
         self.run.home.write_record(self.record)
+        mark_untested(self.run)
         keep_operator_files(self.run.operator_files, self.run.home.files)
         if needing_files(self.run.spec, dataclasses.replace(self.observed, recorded=read_recorded(self.run.home))):
             await self.held.enter_async_context(expecting_files(self.run))

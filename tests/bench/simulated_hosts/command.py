@@ -21,8 +21,10 @@ from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from provisioner.cli import provision
-from provisioner.operations import api_probe
+from provisioner.operations import api_probe, pod_requests
 from tests.fakes.memory_api import MemoryApi, MemoryClient
+
+_RUNNING = {"phase": "Running", "podIPs": [{"ip": "127.0.0.1"}]}
 
 
 class _Client(MemoryClient):
@@ -34,7 +36,10 @@ class _Client(MemoryClient):
 
     async def create(self, resource: Resource, obj: Object, **options: Any) -> Object:
         created = await super().create(resource, obj, **options)
-        return {**created, "status": {"phase": "Running"}} if resource == resources.PODS else created
+        return {**created, "status": _RUNNING} if resource == resources.PODS else created
+
+    async def delete(self, resource: Resource, name: str, **options: Any) -> Object:
+        return await super().delete(resource, name, **options | {"options": {"gracePeriodSeconds": 0}})
 
 
 async def _api(count: int) -> MemoryApi:
@@ -49,11 +54,16 @@ async def _ready(*_: object) -> str:
     return ""
 
 
+async def _passed(*_: object) -> pod_requests.Check:
+    return pod_requests.Check("", True, "")
+
+
 def main() -> None:
     api = asyncio.run(_api(int(sys.argv[1])))
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(ApiClient, "from_kubeconfig", lambda *_, **__: _Client(api))
         patched.setattr(api_probe, "readiness", _ready)  # before the commands import it
+        patched.setattr(pod_requests.PodRequests, "_fetch", _passed)
         for module in ("provisioner.cli.cluster", "provisioner.cli.upgrade", "ansible_runner"):
             importlib.import_module(module)
         began = time.process_time()

@@ -75,6 +75,7 @@ def _object(master: Host, etcd: Etcd, method: str, path: str, body: Any) -> Resp
         body = {**body, "metadata": {**body["metadata"], "uid": f"uid-{etcd.revision}"}}
         if "/pods/" in path:
             body["status"] = {"phase": "Running" if _is_ready(etcd, body["spec"]["nodeName"]) else "Pending"}
+            body["status"]["podIPs"] = [{"ip": "127.0.0.1"}]
     elif stored is None:
         return _failure(404, "NotFound", f"{path} not found")
     elif not _can_open(master, stored):

@@ -181,6 +181,16 @@ async def _request(world: World, method: str, url: str, *, ssl: ClientTls, **opt
     return _Response(*response)
 
 
+async def _exec_in_pod(
+    world: World, server: str, tls: ClientTls, namespace: str, pod: str, argv: Sequence[str]
+) -> CommandResult:
+    """Only curl is run in Pods, and every running Pod of the namespace responds to it."""
+    response = await _request(world, "GET", f"{server}/api/v1/namespaces/{namespace}/pods", ssl=tls)
+    pods = json.loads(await response.text()).get("items", ())
+    names = [other["metadata"]["name"] for other in pods if other["status"]["phase"] == "Running"]
+    return CommandResult(int(pod not in names), "".join(f"hello from {name}\n" for name in names), "")
+
+
 class Bucket:
     """Takes the place of boto3's client, which is too slow for an upload after each action."""
 
@@ -223,6 +233,7 @@ def _replacements(world: World, bucket: Bucket, installed: Bundle) -> Mapping[st
         "provisioner.machines.programs:require_programs": lambda: None,
         "provisioner.machines.programs:require_ssh": lambda: None,
         "provisioner.operations.api_probe:verifying_context": ClientTls,
+        "provisioner.operations.pod_exec:exec_in_pod": functools.partial(_exec_in_pod, world),
         "provisioner.snapshots.s3:s3_client": lambda endpoint: bucket,
         "provisioner.bundle.build:ensure_bundle": lambda *_: installed,
         "provisioner.bundle.build:built_bundle": lambda *_: installed,

@@ -10,13 +10,11 @@ from collections.abc import AsyncIterator
 import pytest
 from aiohttp import web
 
-from cluster.client.kubeconfig import ClientConfig
-from cluster.client.rest import ApiClient
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner import kubeconfig
 from provisioner.actions import kubeconfig_files
-from provisioner.actions.cluster import verify
 from provisioner.machines.existing import ExistingMachines
+from provisioner.operations import pod_requests
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.progress import JsonProgress
 from provisioner.run import Run
@@ -95,12 +93,9 @@ async def test_verify_fails_over_to_another_master_for_exec(
         requested.append(server)
         if "192.0.2.1" in server:
             raise ConnectionRefusedError
-        return CommandResult(0, "hello", "")
+        return CommandResult(0, "gitVersion", "")
 
-    monkeypatch.setattr(verify, "exec_in_pod", run_there)
-    monkeypatch.setattr(verify, "_POLL_INTERVAL", 0.0)
-    async with ApiClient(ClientConfig(servers=run.spec.api_servers)) as client:
-        checks = verify._Checks(run, client, "default", lambda _: None)
-        await checks._shell("Service", "web", "curl", "hello")
-    assert [check.ok for check in checks.done] == [True]
+    monkeypatch.setattr(pod_requests, "exec_in_pod", run_there)
+    requests = pod_requests.PodRequests(run.spec.api_urls, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    assert (await requests.to_api({"metadata": {"namespace": "default", "name": "web"}})).ok
     assert requested == ["https://192.0.2.1:6443", "https://192.0.2.2:6443"]
