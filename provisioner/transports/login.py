@@ -37,6 +37,20 @@ _IDLE_WAKEUP_INTERVAL = 2.0
 # `ip route get` only reads the routing table.
 _ADDRESSES = 'set -- $SSH_CONNECTION; echo "src $3"; PATH=$PATH:/usr/sbin:/sbin; ip -4 route get 192.0.2.1'
 _NO_CONNECTION = 2  # SSH_OPEN_CONNECT_FAILED in RFC 4254; code 1 means that forwarding is prohibited
+_SUDO_PROBLEMS = (
+    (
+        "must have a tty",
+        "sudo requires a terminal",
+        "Add the line `Defaults:{user} !requiretty` to the host's sudoers with `visudo`.",
+    ),
+    (r"env: .*sudo.*No such file", "sudo is not installed", "Install sudo on the host, or log in as root."),
+    (
+        "not in the sudoers file|is not allowed to|may not run sudo|I'm afraid I can't do that",
+        "the user may not use sudo",
+        "Add the line `{user} ALL=(ALL) ALL` to the host's sudoers with `visudo`, or log in as root.",
+    ),
+)
+"""Messages of sudo and sudo-rs that no password resolves, each with its error and its advice."""
 
 # Without a handler, Python prints paramiko's log records, which repeat the errors that are raised here.
 logging.getLogger("paramiko").addHandler(logging.NullHandler())
@@ -327,17 +341,18 @@ def find_become(connection: Any, spec: HostSpec, access: SshAccess) -> list[str]
     Return the command prefix for becoming root. If it contains `-S`, sudo reads the password from standard input.
 
     Raises:
-        AuthenticationFailedError: sudo needs a password, and it is missing or wrong.
+        AuthenticationFailedError: sudo cannot be used, or its password is missing or wrong.
         EOFError, OSError, paramiko.SSHException: The connection was lost.
     """
     if not spec.ssh.become:
         return []
-    if _command_error(connection, "sudo -n true") == "":
+    if not (stderr := _command_error(connection, "sudo -n true")):
         return ["sudo", "-n", "--"]
+    _raise_unless_about_the_password(spec, stderr)
     if not access.become_password:
         raise AuthenticationFailedError(
             "sudo asks for a password",
-            why=f"user {spec.ssh.user} may not use sudo without one",
+            why=f"user {spec.ssh.user} may not use sudo without one: {stderr}",
             next_step="Run with --ask-become-pass, name a file that has it in $HANSE_BECOME_PASSWORD_FILE, or allow "
             "the user NOPASSWD in sudoers.",
             host=spec.name,
@@ -346,6 +361,7 @@ def find_become(connection: Any, spec: HostSpec, access: SshAccess) -> list[str]
     # longer input as further attempts, and three failures lock the user out.
     words = ["sudo", "-k", "-S", "-p", "", "--"]
     if stderr := _command_error(connection, shlex.join([*words, "true"]), f"{access.become_password}\n"):
+        _raise_unless_about_the_password(spec, stderr)
         raise AuthenticationFailedError(
             "sudo rejected the password",
             why=f"user {spec.ssh.user}: {stderr}",
@@ -353,6 +369,14 @@ def find_become(connection: Any, spec: HostSpec, access: SshAccess) -> list[str]
             host=spec.name,
         )
     return words
+
+
+def _raise_unless_about_the_password(spec: HostSpec, stderr: str) -> None:
+    for pattern, what, next_step in _SUDO_PROBLEMS:
+        if re.search(pattern, stderr):
+            raise AuthenticationFailedError(
+                what, why=stderr, next_step=next_step.format(user=spec.ssh.user), host=spec.name
+            )
 
 
 def local_address(spec: HostSpec, access: SshAccess) -> str:
@@ -387,10 +411,10 @@ def local_address(spec: HostSpec, access: SshAccess) -> str:
 
 
 def _command_error(connection: Any, command: str, stdin: str = "") -> str:
-    """Run a command. Return an empty string if it succeeds, otherwise its first line of error output."""
+    """Run a command. Return an empty string if it succeeds, otherwise its error output in English."""
     channel = connection.transport.open_session(timeout=SUDO_TIMEOUT)
     channel.settimeout(SUDO_TIMEOUT)
-    channel.exec_command(command)
+    channel.exec_command(f"env LC_ALL=C {command}")
     with contextlib.suppress(OSError):  # the command exited without reading; its exit code is checked below
         channel.sendall(stdin.encode())
     channel.shutdown_write()
@@ -399,4 +423,4 @@ def _command_error(connection: Any, command: str, stdin: str = "") -> str:
         raise TimeoutError(f"`{command}` timed out")
     code = channel.recv_exit_status()
     channel.close()
-    return "" if code == 0 else stderr.partition("\n")[0] or f"exit code {code}"
+    return "" if code == 0 else " ".join(stderr.split())[-300:] or f"exit code {code}"

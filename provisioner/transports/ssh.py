@@ -36,6 +36,7 @@ HEARTBEAT_INTERVAL = 10.0
 MAX_MISSED_HEARTBEATS = 4
 """The number of missed heartbeats after which the connection is considered dead. TCP would take about 15 minutes."""
 OPEN_TIMEOUT = 90.0  # seconds to open a channel and start Python on the host
+_STARTED = "hanse-command-started"
 
 _ResultT = TypeVar("_ResultT")
 
@@ -198,7 +199,7 @@ class SshTransport:
             raise HostUnfitError(
                 "cannot start Python on the host",
                 why=stderr or f"python3 ended with exit code {code}",
-                next_step="Check that the host runs Linux 4.18 or later on x86-64 or arm64.",
+                next_step="Check that the host runs Linux 5.6 or later on x86-64 or arm64.",
                 host=self.host,
             ) from error
         self.helper = {"process": hello["process"], "started": hello["started"]}
@@ -207,9 +208,11 @@ class SshTransport:
 
     def _open(self, argv: Sequence[str]) -> Any:
         channel = self._open_session()
-        channel.exec_command(shlex.join([*self._become, *remote_command(argv, self._runtime)]))
-        if self._become and "-S" in self._become:
-            channel.sendall(f"{self._password}\n".encode())
+        needs_password = "-S" in self._become
+        announce = ["sh", "-c", f'printf {_STARTED} >&2; exec "$@"', "sh"] if needs_password else []
+        channel.exec_command(shlex.join([*self._become, *announce, *remote_command(argv, self._runtime)]))
+        if needs_password:
+            _enter_password(channel, self._password)
         return channel
 
     def _open_session(self) -> Any:
@@ -346,6 +349,18 @@ def remote_command(argv: Sequence[str], runtime: HostRuntime | None) -> list[str
     """Put the runtime on the PATH and set the umask. A login's may be 077, but services must read what is created."""
     path = f'PATH={shlex.quote(runtime.programs)}:"$PATH"; ' if runtime else ""
     return ["sh", "-c", f'umask 022; {path}exec "$@"', "sh", *argv]
+
+
+def _enter_password(channel: Any, password: str) -> None:
+    """Wait until the command runs, because some versions of sudo-rs discard the input that follows the password."""
+    channel.settimeout(OPEN_TIMEOUT)
+    channel.sendall(f"{password}\n".encode())
+    stderr = b""
+    while not stderr.endswith(_STARTED.encode()):
+        if not (byte := channel.recv_stderr(1)):
+            raise EOFError(stderr.decode(errors="replace").strip() or "the connection ended")
+        stderr += byte
+    channel.settimeout(None)
 
 
 def _exit_code(channel: Any) -> int:

@@ -51,6 +51,14 @@ def unpack_sudo(folder: pathlib.Path) -> pathlib.Path:
     return folder / "sudo"
 
 
+def unpack_sudo_rs(folder: pathlib.Path) -> pathlib.Path:
+    """Like `unpack_sudo`, for Debian 13, with sudo-rs as `sudo`. It uses the configuration files of sudo."""
+    root = folder / "sudo"
+    unpack_packages({"trixie": ("sudo", "sudo-rs")}, folder / "apt", root)
+    (root / "usr/bin/sudo").write_bytes((root / "usr/bin/sudo-rs").read_bytes())
+    return root
+
+
 def create_sudo_user(ssh: list[str], sudo: pathlib.Path, password: Password) -> None:
     """Create the user on a host. `ssh` is the command prefix that runs commands there as root."""
     packed = subprocess.run(["tar", "-C", str(sudo), "-c", "usr", "etc"], capture_output=True, check=True)

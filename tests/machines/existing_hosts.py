@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from inventory.sources.nspawn import local_cluster
+from provisioner.machines.base_image import DEFAULT_IMAGE, BaseImage
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
@@ -43,10 +44,16 @@ def remove_remains(person: Operator) -> None:
 
 @pytest.fixture(scope="module")
 def hosts(person: Operator) -> Iterator[Hosts]:
+    with plain_machines(person, DEFAULT_IMAGE) as machines:
+        yield machines
+
+
+@contextlib.contextmanager
+def plain_machines(person: Operator, image: BaseImage) -> Iterator[Hosts]:
     home = ClusterHome(person.home, "plain")
     subnet = choose_subnet(("10.96.0.0/16", "10.244.0.0/16"))
     spec = local_cluster("plain", 2, subnet, str(home.ssh_key))
-    machines = NspawnMachines(home, subnet, share_releases=False)
+    machines = NspawnMachines(home, subnet, share_releases=False, image=image)
     try:
         asyncio.run(machines.create(spec.hosts, print))
         plain_hosts = Hosts(spec, machines, home)

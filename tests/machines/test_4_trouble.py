@@ -183,6 +183,16 @@ def test_wrong_sudo_password_is_reported_and_tried_once(
     assert int(hosts.sh(0, tries)) == before + 1, "three failures often lock the account"
 
 
+def test_requiretty_is_reported_with_the_line_that_lifts_it(person: Operator, hosts: Hosts, roundabout: str) -> None:
+    """The later tests create the cluster with both lines in place."""
+    hosts.sh(0, "echo 'Defaults requiretty' >> /etc/sudoers")
+    done = static(person, roundabout, "--accept-new-host-keys")
+    exception = f"Defaults:{USER} !requiretty"
+    hosts.sh(0, f"echo '{exception}' >> /etc/sudoers")
+
+    assert_error(done, 4, "plain-1: sudo requires a terminal", "you must have a tty", f"`{exception}`")
+
+
 def test_bastion_without_forwarding_is_reported(person: Operator, hosts: Hosts, roundabout: str) -> None:
     setting = "/etc/ssh/sshd_config.d/refuse.conf"
     hosts.sh(1, f"echo 'AllowTcpForwarding no' > {setting}; systemctl reload ssh")
@@ -265,6 +275,8 @@ def test_existing_hosts_become_a_cluster_despite_lost_connections(
 
     kubectl = [person.kubectl_binary, f"--kubeconfig={person.home}/clusters/{OTHER}/kubeconfig"]
     assert run([*kubectl, "get", "nodes"]).out.count(" Ready ") == 2
+    assert "Test traffic (" in "".join(message)
+    assert run([*kubectl, "get", "pods", "--all-namespaces"]).err == "No resources found\n"
 
     again = person.provision("cluster", OTHER, "--provider", "static")
     assert (again.code, again.out) == (0, f"Nothing to do: cluster {OTHER} is up to date.\n"), again.err

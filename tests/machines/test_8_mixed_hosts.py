@@ -11,6 +11,7 @@ from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
 from tests.long_runs import LONG
+from tests.machines.bastion_hosts import USER, create_sudo_user, password_in, unpack_sudo_rs
 from tests.machines.cdi_plugin import RESOURCE, SPECIFICATION, cdi_plugin
 from tests.machines.conftest import WEB, Kubectl, run
 from tests.machines.plain_hosts import Hosts
@@ -60,12 +61,18 @@ def hosts(operator):
 
 @pytest.fixture(scope="module")
 def inventory(hosts, tmp_path_factory):
+    """The minimal host is reached as a user who needs a password for sudo-rs."""
     path = tmp_path_factory.mktemp("mixed") / "hosts.yaml"
-    return hosts.write_inventory(path, more=f"name: {MIXED}\nmonitoring: true\nnetwork: {{ingress: true}}")
+    hosts.write_inventory(path, more=f"name: {MIXED}\nmonitoring: true\nnetwork: {{ingress: true}}")
+    name = f"name: {hosts.spec.hosts[MINIMAL].name},"
+    path.write_text(path.read_text().replace(name, f"{name} ssh: {{user: {USER}, become: true}},"))
+    with password_in(path.parent) as password:
+        create_sudo_user(hosts.ssh(MINIMAL), unpack_sudo_rs(path.parent), password)
+        yield str(path)
 
 
 @pytest.fixture(scope="module")
-def original_files(hosts):
+def original_files(hosts, inventory):
     return hosts.sh(MINIMAL, FILES)
 
 
