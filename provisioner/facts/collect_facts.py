@@ -283,6 +283,11 @@ def pod_resolv_conf(root: str = "") -> str:
     return RESOLVED_UPSTREAMS if uses_stub and os.path.exists(f"{root}{RESOLVED_UPSTREAMS}") else "/etc/resolv.conf"
 
 
+def has_apparmor_drop_ins(root: str = "") -> bool:
+    is_enabled = read_text(f"{root}/sys/module/apparmor/parameters/enabled").startswith("Y")
+    return is_enabled and "<abstractions/base.d>" in read_text(f"{root}/etc/apparmor.d/abstractions/base")
+
+
 def main() -> None:
     request = json.loads(sys.argv[1])
     search_path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
@@ -299,6 +304,7 @@ def main() -> None:
         "cgroup_driver": cgroup_driver(),
         "resolv_conf": pod_resolv_conf(),
         "network_manager": os.path.isdir("/etc/NetworkManager/conf.d"),
+        "apparmor": has_apparmor_drop_ins(),
         "systemd": has_systemd,
         "memory": total,
         "swap": swap,

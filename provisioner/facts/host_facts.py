@@ -106,6 +106,8 @@ class HostFacts:
     """The file that lists name servers that Pods can reach."""
     network_manager: bool = False
     """NetworkManager is installed."""
+    apparmor: bool = False
+    """AppArmor is enabled, and its profiles include the files in abstractions/base.d."""
     systemd: bool = False
     memory: int = 0
     """Total memory in bytes."""
@@ -202,6 +204,7 @@ def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFac
         cgroup_driver=data.get("cgroup_driver", ""),
         resolv_conf=data.get("resolv_conf", FRESH.resolv_conf),
         network_manager=data.get("network_manager", False),
+        apparmor=data.get("apparmor", False),
         systemd=data["systemd"],
         memory=data["memory"],
         free=data["free"],

@@ -60,3 +60,15 @@ def test_pods_get_the_upstream_servers_of_systemd_resolved(
     tmp_path: Path, files: dict[str, str], expected: str
 ) -> None:
     assert collect_facts.pod_resolv_conf(root_with(tmp_path, files)) == expected
+
+
+@pytest.mark.parametrize(
+    ("enabled", "base", "expected"),
+    [("Y", "include if exists <abstractions/base.d>", True), ("N", "<abstractions/base.d>", False), ("Y", "", False)],
+)
+def test_apparmor_rules_are_added_only_where_they_are_read(
+    tmp_path: Path, enabled: str, base: str, expected: bool
+) -> None:
+    files = {"sys/module/apparmor/parameters/enabled": f"{enabled}\n", "etc/apparmor.d/abstractions/base": base}
+
+    assert collect_facts.has_apparmor_drop_ins(root_with(tmp_path, files)) == expected

@@ -4,8 +4,12 @@
 container_runtime_declaration:
   role: container_runtime
   release: "{{ hanse_release }}"
-  directories: "{{ container_runtime_directories + hanse_settings.container_runtime.directories }}"
-  files: "{{ container_runtime_files + hanse_settings.container_runtime.files }}"
+  directories: >-
+    {{ container_runtime_directories + hanse_settings.container_runtime.directories
+    + (container_runtime_apparmor_directories if hanse_host.apparmor | default(false) else []) }}
+  files: >-
+    {{ container_runtime_files + hanse_settings.container_runtime.files
+    + (container_runtime_apparmor_files if hanse_host.apparmor | default(false) else []) }}
   units:
     - name: containerd.service
       content: "{{ lookup('hanse_template', 'containerd.service.j2') }}"
@@ -29,3 +33,8 @@ container_runtime_files:
     content: "{{ lookup('hanse_template', 'ctr.j2') }}"
     mode: "0755"
     optional: true
+container_runtime_apparmor_directories:
+  - {path: /etc/apparmor.d/abstractions/base.d}
+container_runtime_apparmor_files:
+  - path: /etc/apparmor.d/abstractions/base.d/hanse
+    content: "{{ lookup('hanse_template', 'apparmor-rules.j2') }}"
