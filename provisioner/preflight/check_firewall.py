@@ -1,14 +1,15 @@
 """
 Checks of a host's firewall. Pure.
 
-Hanse does not change ufw or firewalld. It prints the commands for the rules that a host still lacks.
+Hanse does not change it. It prints the commands for the rules that a host still lacks.
 """
 
 import functools
 import ipaddress
 from collections.abc import Iterable, Iterator, Sequence
 
-from inventory.model import ClusterSpec, HostSpec, Network, Role
+from inventory.model import ClusterSpec, HostSpec, Network, PodNetwork, Role
+from provisioner.preflight.forward_rules import iptables_blockers, nftables_blockers
 from provisioner.preflight.model import Check, Finding, Fleet, Severity, Subject
 
 _PUBLIC_PORTS = {
@@ -123,6 +124,18 @@ def _forwarding(fleet: Fleet) -> Iterator[Finding]:
             yield Finding("ufw drops forwarded packets, so Pods would be unreachable", fix, subject.host.name)
 
 
+def _foreign_forward_rules(subject: Subject) -> Iterator[Finding]:
+    """Other CNI plugins add their own rules to these chains. ufw and firewalld have their own checks."""
+    examined, network = subject.examined, subject.spec.network
+    if not subject.host.has(Role.NODE) or network.pod_network is PodNetwork.NONE:
+        return
+    saved = {} if examined["ufw"] else examined["iptables"]
+    for pods in network.pod_networks:
+        for chain, commands in (*iptables_blockers(saved, pods), *nftables_blockers(examined["nftables"], pods)):
+            fix = f"{_run_on_host(list(commands))} Also add these rules to those that the host loads at boot."
+            yield Finding(f"{chain} drops forwarded packets, so Pods would be unreachable", fix)
+
+
 CHECKS: tuple[Check, ...] = (
     Check(
         "net.firewall",
@@ -132,4 +145,10 @@ CHECKS: tuple[Check, ...] = (
         fleet=_missing_rules,
     ),
     Check("net.firewall-forward", "ufw forwards Pod traffic", "Add `ufw route allow` rules.", fleet=_forwarding),
+    Check(
+        "net.forward-rules",
+        "iptables and nftables forward Pod traffic",
+        "Accept forwarded packets from and to the Pod network.",
+        host=_foreign_forward_rules,
+    ),
 )

@@ -1,8 +1,11 @@
 """Checks of the operating system, the kernel and cgroups. Pure."""
 
+import itertools
 import re
+import shlex
 from collections.abc import Iterator
 
+from inventory.model import Role
 from provisioner.preflight.model import Check, Finding, Severity, Subject, unless
 
 MAX_CLOCK_SKEW = 2.0  # seconds; certificates are backdated by five minutes, but Leases and etcd need better
@@ -16,6 +19,15 @@ CONTAINER_TYPES = ("systemd-nspawn", "lxc", "docker", "podman")
 _DEBIAN_PACKAGES = {"useradd": "passwd", "systemctl": "systemd"}
 _RHEL_PACKAGES = {"useradd": "shadow-utils", "systemctl": "systemd", "mount": "util-linux"}
 _MIN_KERNEL = (5, 4)
+_MIN_PROXY_KERNEL = (5, 6)
+"""kube-proxy's nftables sets combine concatenations and intervals."""
+_PROGRAM_DIRECTORIES = ("/opt/hanse/", "/opt/cni/", "/run/containerd/", "/var/lib/containerd/", "/var/lib/kubelet/")
+FAPOLICYD_RULES = (
+    *(f"allow perm=any all : dir={directory}" for directory in _PROGRAM_DIRECTORIES),
+    "allow perm=open dir=/opt/hanse/ : all",  # a program that is started through the loader may otherwise open nothing
+)
+_FAPOLICYD_FILE = "/etc/fapolicyd/rules.d/25-hanse.rules"
+"""It must sort before 30-patterns.rules, which denies starting a program through the loader."""
 _NAMESPACES = ("cgroup", "ipc", "mnt", "net", "pid", "user", "uts")
 _REQUIRED_CONTROLLERS = ("cpu", "memory", "pids")
 _TIME_DAEMONS = frozenset({"chrony", "chronyd", "ntp", "ntpsec", "systemd-timesyncd", "openntpd"})
@@ -86,9 +98,18 @@ def _selinux_pods(subject: Subject) -> Iterator[str]:
         yield "SELinux is enforcing, but Pods will run unconfined and their seLinuxOptions will have no effect"
 
 
+def _fapolicyd(subject: Subject) -> Iterator[str]:
+    """The first rule that matches decides."""
+    rules = subject.examined["fapolicyd"]
+    allowing = list(itertools.takewhile(lambda rule: rule.startswith("allow"), rules))
+    if allowing != rules and not subject.is_installed and not any("dir=/opt/hanse" in rule for rule in allowing):
+        yield "fapolicyd is running and would deny the programs in /opt/hanse"
+
+
 def _kernel(subject: Subject) -> Iterator[str]:
     match = re.match(r"(\d+)\.(\d+)", subject.examined["kernel"])
-    if not match or (int(match[1]), int(match[2])) < _MIN_KERNEL:
+    runs_proxy = subject.host.has(Role.NODE) and subject.host.runs_kube_proxy
+    if not match or (int(match[1]), int(match[2])) < (_MIN_PROXY_KERNEL if runs_proxy else _MIN_KERNEL):
         yield f"kernel {subject.examined['kernel']} is too old"
 
 
@@ -240,6 +261,13 @@ CHECKS: tuple[Check, ...] = (
         host=_selinux_pods,
     ),
     Check(
+        "os.fapolicyd",
+        "fapolicyd lets the services run",
+        f"Run `printf '%s\\n' {shlex.join(FAPOLICYD_RULES)} > {_FAPOLICYD_FILE} && fagenrules --load && "
+        "systemctl restart fapolicyd` on the host.",
+        host=_fapolicyd,
+    ),
+    Check(
         "access.root",
         "commands run as root",
         "Log in as root, or set `become: true` in the inventory.",
@@ -263,7 +291,7 @@ CHECKS: tuple[Check, ...] = (
         ),
     ),
     Check("clock.synchronised", "the clock is synchronized", _SYNCHRONIZE, Severity.WARNING, host=_check_time_sync),
-    Check("kernel.version", "the kernel is recent enough", "Use Linux 5.4 or later.", host=_kernel),
+    Check("kernel.version", "the kernel is recent enough", "Use Linux 5.6 or later.", host=_kernel),
     Check(
         "kernel.overlay",
         "the kernel supports overlayfs",

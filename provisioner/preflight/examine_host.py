@@ -55,6 +55,7 @@ FOREIGN_UNITS = (
     "crio",
     "etcd",
     "firewalld",
+    "fapolicyd",
     "chrony",
     "chronyd",
     "ntp",
@@ -96,7 +97,7 @@ def text(path: str) -> str:
 
 def command(*argv: str) -> str:
     try:
-        done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
+        done = subprocess.run(argv, capture_output=True, text=True, errors="replace", timeout=60, check=False)
     except (OSError, subprocess.TimeoutExpired):
         return ""
     return done.stdout
@@ -310,6 +311,47 @@ def firewalld(interface: str) -> "dict[str, Any]":
     }
 
 
+def iptables() -> "dict[str, str]":
+    """Return the saved rules, by program. The kernel applies those of both the nft and the legacy variant."""
+    saved = {}
+    for program in ("iptables", "ip6tables"):
+        other = "legacy" if "nf_tables" in command(program, "--version") else "nft"
+        saved.update({name: command(f"{name}-save") for name in (program, f"{program}-{other}")})
+    return {name: rules for name, rules in saved.items() if "*filter" in rules}
+
+
+def nft_list(*what: str) -> "list[dict[str, Any]]":
+    try:
+        return list(json.loads(command("nft", "--json", "--terse", "list", *what))["nftables"])
+    except ValueError:  # nft is not installed, or was built without JSON
+        return []
+
+
+def forwarding_tables(saved: "dict[str, str]") -> "list[list[dict[str, Any]]]":
+    """Return the nftables tables that filter forwarded packets, except those of Hanse, firewalld and `saved`."""
+    known = {("ip6" if program.startswith("ip6") else "ip", "filter", "FORWARD") for program in saved}
+    tables = {
+        (chain["family"], chain["table"])
+        for chain in (entry.get("chain", {}) for entry in nft_list("chains"))
+        if chain.get("hook") == "forward"
+        and not chain["table"].startswith(("hanse-", "firewalld"))
+        and (chain["family"], chain["table"], chain["name"]) not in known
+    }
+    # Some versions of nft print wrong table flags in JSON.
+    active = [
+        name for name in sorted(tables) if "flags dormant" not in command("nft", "--terse", "list", "table", *name)
+    ]
+    return [nft_list("table", *name) for name in active]
+
+
+def fapolicyd_rules(folder: str = "/etc/fapolicyd") -> "list[str]":
+    """Return the rules that a running fapolicyd enforces, in order."""
+    if "permissive=1" in ("".join(words) for words in table(f"{folder}/fapolicyd.conf")):
+        return []
+    rules = table(f"{folder}/fapolicyd.rules") or table(f"{folder}/compiled.rules")
+    return [" ".join(words) for words in rules if words and words[0].startswith(("allow", "deny"))]
+
+
 def selinux_has_unconfined_services() -> bool:
     """Return whether the policy has the domain in which Red Hat's policy runs services that it does not know."""
     try:
@@ -356,7 +398,7 @@ def main() -> None:
         "/tmp",  # noqa: S108 - only inspected
     )
     places = {folder: request.get("data_directories", {}).get(folder, folder) for folder in folders}
-    units = active_units()
+    units, saved_rules = active_units(), iptables()
     result = {
         "kernel": os.uname().release,
         "hostname": socket.gethostname(),
@@ -397,6 +439,9 @@ def main() -> None:
         "units": units,
         "ufw": ufw(),
         "firewalld": firewalld(request["interface"]) if "firewalld" in units else None,
+        "iptables": saved_rules,
+        "nftables": forwarding_tables(saved_rules),
+        "fapolicyd": fapolicyd_rules() if "fapolicyd" in units else [],
         "system_state": command("systemctl", "is-system-running").strip(),
         "failed_units": [
             line.split()[0]

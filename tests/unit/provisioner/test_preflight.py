@@ -17,7 +17,7 @@ from inventory.model import ClusterSpec
 from inventory.sources.nspawn import local_cluster
 from provisioner.facts import collect_facts
 from provisioner.facts.host_facts import HostFacts
-from provisioner.preflight import check_network, examine_host, probe_peers
+from provisioner.preflight import check_network, check_system, examine_host, probe_peers
 from provisioner.preflight.checks import CHECKS, run_checks, unknown
 from provisioner.preflight.model import Examined, Fleet, Reach, Result, Severity, Subject
 from tests.fakes.fit_host import FIT, GIB
@@ -77,7 +77,8 @@ SEEDED: list[tuple[str, dict[str, Any], str]] = [
     ("os.selinux-pods", {"selinux": "1", "selinux_unconfined_services": True}, "Pods will run unconfined"),
     ("access.root", {"uid": 1000}, "user 1000"),
     ("clock.synchronised", {"clock_synchronized": False, "units": []}, "no time synchronization service"),
-    ("kernel.version", {"kernel": "4.18.0-305.el8"}, "4.18.0"),
+    ("kernel.version", {"kernel": "5.4.0-216-generic"}, "5.4.0"),
+    ("net.forward-rules", {"iptables": {"iptables": "*filter\n:FORWARD DROP [0:0]\nCOMMIT"}}, "FORWARD chain"),
     ("kernel.overlay", {"filesystems": ["ext4"]}, "no overlay filesystem"),
     ("kernel.nf-tables", {"nf_tables": False}, "no nf_tables"),
     ("kernel.conntrack", {"nf_tables": False, "settings": {}}, "no connection tracking"),
@@ -401,3 +402,18 @@ def test_the_network_is_read_without_the_ip_program() -> None:
     assert links == {"veth": True, "bridge": True, "vxlan": True}
     assert mtus["one"] == 1400
     assert not [name for name in mtus if name.startswith(("veth", "bridge", "vxlan"))], "test interfaces are removed"
+
+
+@pytest.mark.parametrize(
+    ("permissive", "position", "reported"), [(0, None, True), (0, 2, True), (0, 1, False), (1, None, False)]
+)
+def test_fapolicyd_needs_the_printed_rules_before_its_first_denial(spec, tmp_path, permissive, position, reported):
+    rules = ["allow perm=any uid=0 trust=1 : all", "deny_audit perm=any pattern=ld_so : all"]
+    if position:
+        rules[position:position] = check_system.FAPOLICYD_RULES
+    (tmp_path / "compiled.rules").write_text("\n".join(["## generated", "%languages=text/x-python", "", *rules]))
+    (tmp_path / "fapolicyd.conf").write_text(f"permissive = {permissive}\n")
+
+    findings = results(spec, fapolicyd=examine_host.fapolicyd_rules(str(tmp_path)))
+
+    assert [finding.check for finding in findings] == ["os.fapolicyd"] * reported

@@ -122,7 +122,12 @@ def firewall_results(run: Run, trusted: list[list[str]]) -> list[Result]:
     """Check hosts that run firewalld. `trusted` has each host's trusted sources."""
     state = {"zone": "public", "ports": ["6443/tcp", "80/tcp", "443/tcp"]}
     subjects = tuple(
-        Subject(run.spec, host, run.facts_of(host), Examined({"ufw": None, "firewalld": {**state, "trusted": sources}}))
+        Subject(
+            run.spec,
+            host,
+            run.facts_of(host),
+            Examined({"ufw": None, "iptables": {}, "nftables": [], "firewalld": {**state, "trusted": sources}}),
+        )
         for host, sources in zip(run.spec.hosts, trusted, strict=True)
     )
     return checks._run_all(check_firewall.CHECKS, Fleet(run.spec, subjects), ())
