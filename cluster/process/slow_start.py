@@ -11,6 +11,8 @@ import sys
 from cluster.clock import monotonic
 from cluster.process import systemd
 
+__all__ = ["report_start_progress"]  # the launchers of a release call it
+
 INTERVAL = 5.0  # seconds between requests; a start on ordinary hardware needs none
 MIN_EXTENSION, MAX_EXTENSION = 120.0, 1200.0  # seconds
 _REMAINING_WORK = 10
