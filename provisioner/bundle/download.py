@@ -19,16 +19,17 @@ _MISSING = (http.HTTPStatus.NOT_FOUND, http.HTTPStatus.GONE)
 _CHECK_SERVER = "Check that the server is reachable from this machine, then run the command again."
 
 
-def download(url: str, sha256: str, target: Path, *, proxy: str = "") -> Path:
-    """Download a file to `target`, unless it is already there with this checksum. Raise DownloadError."""
-    if target.exists() and file_sha256(target) == sha256:
+def download(url: str, checksum: str, target: Path, *, proxy: str = "") -> Path:
+    """Download a file to `target`, unless it is already there with this SHA-256 or SHA-512. Raise DownloadError."""
+    algorithm = _algorithm(checksum)
+    if target.exists() and _file_digest(target, algorithm) == checksum:
         return target
     target.parent.mkdir(parents=True, exist_ok=True)
     partial = target.with_name(f".{target.name}.partial")
     try:
         with partial.open("wb") as out:
             _copy(url, out, proxy)
-        require_sha256(url, file_sha256(partial), sha256)
+        require_sha256(url, _file_digest(partial, algorithm), checksum)
         return partial.replace(target)
     finally:
         partial.unlink(missing_ok=True)
@@ -45,14 +46,22 @@ def require_sha256(url: str, actual: str, expected: str) -> None:
     if actual != expected:
         raise DownloadError(
             f"checksum mismatch for {redacted(url)}",
-            why=f"expected sha256 {expected}, got {actual}",
+            why=f"expected {_algorithm(expected)} {expected}, got {actual}",
             next_step="The file was not used. Check the server and any proxy in between, or use another source.",
         )
 
 
 def file_sha256(path: Path) -> str:
+    return _file_digest(path, "sha256")
+
+
+def _algorithm(checksum: str) -> str:
+    return "sha512" if len(checksum) == 128 else "sha256"
+
+
+def _file_digest(path: Path, algorithm: str) -> str:
     with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
+        return hashlib.file_digest(file, algorithm).hexdigest()
 
 
 def redacted(url: str) -> str:
