@@ -46,6 +46,8 @@ def load_machines(
     edits: Edits,
     machines: Callable[[NetworkSettings], ClusterSpec],
     roles: Mapping[str, Collection[str]],
+    *,
+    on_hypervisor: bool = False,
 ) -> ClusterSpec:
     """
     Return the provider's cluster with the settings of the inventory. Raises InvalidInventoryError.
@@ -54,6 +56,7 @@ def load_machines(
         text: The inventory; empty if the cluster has only options.
         machines: Builds the provider's cluster for these networks.
         roles: Host name -> its roles, if they have changed since its creation.
+        on_hypervisor: Whether the machines share a network segment that, unlike a cloud's, carries any address.
     """
     document, values = _checked(text, source, edits)
     wanted = build_spec(values, "")
@@ -64,7 +67,7 @@ def load_machines(
             _raise(error.faults, source, document)
         raise
     errors = [
-        *_unsupported(provided, values),
+        *_unsupported(provided, values, on_hypervisor),
         *settings.reference_errors(values, is_federation=bool(provided.federation)),
     ]
     hosts = []
@@ -141,7 +144,7 @@ def _without_host(error: FieldError) -> FieldError:
     return dataclasses.replace(error, path=error.path[2:]) if is_of_host else error
 
 
-def _unsupported(provided: ClusterSpec, values: Mapping[str, Any]) -> Iterator[FieldError]:
+def _unsupported(provided: ClusterSpec, values: Mapping[str, Any], on_hypervisor: bool) -> Iterator[FieldError]:
     """Report the settings that the provider determines, and those that a cloud's network cannot carry."""
     plane, network = values.get("control_plane", {}), values.get("network", {})
     if "ssh" in values:
@@ -150,7 +153,7 @@ def _unsupported(provided: ClusterSpec, values: Mapping[str, Any]) -> Iterator[F
         yield FieldError(
             ("control_plane", "virtual_address"), "the provider assigns the API's address; remove this key"
         )
-    if not provided.provider.is_cloud:
+    if on_hypervisor or not provided.provider.is_cloud:
         return
     if plane.get("load_balancer"):
         yield FieldError(("control_plane", "load_balancer"), "the cloud provides it; use `extra_names` for other names")

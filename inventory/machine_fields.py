@@ -6,6 +6,8 @@ from inventory.field import Field
 from inventory.model import Provider
 from inventory.pool_fields import POOL, POOLS
 
+_PROVIDERS = f"{', '.join(provider for provider in Provider if provider.makes_machines)} or the name of a plug-in"
+
 MACHINES: Final = Field(
     kind="section",
     description="The machines that Hanse creates, instead of `hosts`. An omitted key keeps its current value.",
@@ -13,9 +15,11 @@ MACHINES: Final = Field(
         "provider": Field(
             kind="string",
             default="local",
-            choices=tuple(provider.value for provider in Provider if provider.makes_machines),
+            pattern=rf"(?!{Provider.STATIC}$)[a-z][-a-z0-9]*",
+            pattern_help=_PROVIDERS,
             description="Where the machines run.",
         ),
+        "provider_options": Field(kind="values", description="The settings that only this provider has."),
         "count": Field(
             kind="integer", default=1, minimum=1, maximum=5000, description="Number of machines, without pools."
         ),
@@ -31,7 +35,10 @@ MACHINES: Final = Field(
             pattern_help=POOL["instance_type"].pattern_help,
             description="Cloud: instance type, optionally followed by comma-separated fallbacks.",
         ),
-        "image": Field(kind="string", description="Cloud: debian-VERSION, ubuntu-VERSION or an image ID."),
+        "image": Field(
+            kind="string",
+            description="Cloud: debian-VERSION, ubuntu-VERSION, an image ID or, on a hypervisor, a qcow2 file.",
+        ),
         "network": Field(kind="string", description="Cloud: CIDR of the host network."),
         "admin_cidrs": Field(kind="words", description="Cloud: CIDRs allowed to reach SSH and the API."),
         "ssh_via": Field(

@@ -49,6 +49,21 @@ class Provider(StrEnum):
     """AWS EC2 instances."""
     HETZNER = "hetzner"
     """Hetzner Cloud servers."""
+    LIBVIRT = "libvirt"
+    """Virtual machines on a libvirt hypervisor."""
+    PROXMOX = "proxmox"
+    """Virtual machines on Proxmox VE."""
+
+    @classmethod
+    def _missing_(cls, value: object) -> "Provider":
+        """Any other name stands for a plug-in. The provisioner's registry knows whether it is installed."""
+        plugin = str.__new__(cls, value)
+        plugin._name_, plugin._value_ = str(value).upper(), str(value)
+        return plugin
+
+    def __reduce_ex__(self, protocol: object) -> tuple[type["Provider"], tuple[str]]:
+        """Copy by value. Early versions of Python 3.11 look up the member's name, which a plug-in does not have."""
+        return Provider, (self.value,)
 
     @property
     def makes_machines(self) -> bool:
@@ -62,8 +77,8 @@ class Provider(StrEnum):
 
     @property
     def is_cloud(self) -> bool:
-        """Whether the provider is a public cloud."""
-        return self in (Provider.AWS, Provider.HETZNER)
+        """Whether the provider boots cloud images through an API, as clouds, hypervisors and all plug-ins do."""
+        return self.makes_machines and not self.is_local
 
 
 class PodNetwork(StrEnum):

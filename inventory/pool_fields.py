@@ -21,9 +21,9 @@ POOL: Final[Mapping[str, Field]] = {
     ),
     "image": Field(
         kind="string",
-        pattern=r"[A-Za-z0-9][-A-Za-z0-9._]*",
-        pattern_help="an image name or ID, such as debian-13",
-        description="Name or ID of the operating system image. Defaults to the cluster's.",
+        pattern=r"[A-Za-z0-9][-A-Za-z0-9._]*|/.+",
+        pattern_help="an image name or ID, such as debian-13, or an absolute path",
+        description="Name, ID or file of the operating system image. Defaults to the cluster's.",
     ),
     "zones": Field(
         kind="words",
@@ -32,7 +32,9 @@ POOL: Final[Mapping[str, Field]] = {
         description="Zones to spread the nodes over. Defaults to the cluster's zones.",
     ),
     "spot": Field(kind="boolean", default=False, description="Whether to use spot instances. AWS only."),
-    "disk_gib": Field(kind="integer", minimum=20, maximum=16384, description="Size of the root disk in GiB. AWS only."),
+    "disk_gib": Field(
+        kind="integer", minimum=20, maximum=16384, description="Size of the root disk in GiB. AWS and hypervisors only."
+    ),
     **LABELS_AND_TAINTS,
 }
 

@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from cluster.cli_support.cloud_defaults import DEFAULT_AWS_TYPES, DEFAULT_IMAGE, DEFAULT_NETWORK
+from cluster.cli_support.provider_plugins import ProviderChoice
 
 Command = Callable[..., None]
 Decorator = Callable[[Command], Command]
@@ -27,11 +28,18 @@ ACCEPT_NEW_HOST_KEYS = click.option(
 SKIP = click.option("--skip-check", "skipped", multiple=True, metavar="ID", help="Skip a preflight check.")
 PROVIDER = click.option(
     "--provider",
-    type=click.Choice(["local", "static", "aws", "hetzner"]),
+    type=ProviderChoice(["local", "static", "aws", "hetzner", "libvirt", "proxmox"]),
     default=None,
-    help="Provider of the machines.",
+    help="Provider of the machines. Plug-ins add others.",
 )
 CLOUD_OPTIONS = (
+    click.option(
+        "--provider-option",
+        "provider_options",
+        multiple=True,
+        metavar="KEY=VALUE",
+        help="Cloud: a setting of a hypervisor or plug-in, such as bridge=br0; may be repeated.",
+    ),
     click.option(
         "--zones", default="", help="Cloud: comma-separated zones (default: three that offer the instance type)."
     ),
@@ -40,11 +48,14 @@ CLOUD_OPTIONS = (
         default="",
         help="Cloud: instance type, optionally followed by comma-separated fallbacks (default on AWS: "
         + ",".join(DEFAULT_AWS_TYPES)
-        + ").",
+        + "). On a hypervisor, a size such as 2cpu-4gb.",
     ),
     click.option("--spot-workers", is_flag=True, help="AWS: run workers on Spot Instances, which AWS may reclaim."),
     click.option(
-        "--image", default="", help=f"Cloud: debian-VERSION, ubuntu-VERSION or an image ID (default: {DEFAULT_IMAGE})."
+        "--image",
+        default="",
+        help="Cloud: debian-VERSION, ubuntu-VERSION, an image ID or, on a hypervisor, a qcow2 file "
+        f"(default: {DEFAULT_IMAGE}).",
     ),
     click.option("--aws-profile", default="", help="AWS: credentials profile."),
     click.option("--network", default="", help=f"Cloud: CIDR of the host network (default: {DEFAULT_NETWORK})."),

@@ -25,6 +25,7 @@ from inventory.model import (
 )
 from inventory.pools.hosts import with_pool_hosts
 from inventory.pools.model import NO_POOLS, MachineSettings, NodePools
+from inventory.sources.address_range import AddressRange
 from inventory.validate import validate
 
 MAX_ZONES = 4
@@ -125,6 +126,10 @@ class CloudSettings:
     """Whether all resources that the machines depend on exist and match these settings."""
     generation: int = 0
     """How many times all machines were lost and re-created."""
+    provider_options: Mapping[str, str] = field(default_factory=dict)
+    """The settings that only this provider has, with defaults filled in."""
+    address_range: str = ""
+    """On a hypervisor: the part of `network` that the cluster may use, as FIRST-LAST. All zones share it."""
 
 
 def machine_of(settings: CloudSettings, host: str) -> MachineSettings:
@@ -141,6 +146,8 @@ def machine_of(settings: CloudSettings, host: str) -> MachineSettings:
 
 def pool_slots(settings: CloudSettings) -> int:
     """Return the number of addresses for pool members, which is the upper half of the smallest subnet."""
+    if settings.address_range:
+        return AddressRange.parse(settings.address_range).pool_slots
     return min(ipaddress.ip_network(text).num_addresses for text in zone_networks(settings).values()) // 2 - 1
 
 
@@ -215,14 +222,17 @@ def cloud_cluster(
     ]
     if errors:
         raise InvalidInventoryError("command line", errors)
-    first = settings.given.first_host if settings.given else FIRST_HOST
-    hosts = tuple(_host(f"{name}-{number + 1}", first + number, settings, key) for number in range(machines))
+    network = network or NetworkSettings()
+    can_hold_address = machines > 1 if federation else network.kube_proxy
+    has_virtual_address = bool(settings.address_range) and can_hold_address
+    hosts = tuple(_host(f"{name}-{number + 1}", number, settings, key) for number in range(machines))
     spec = ClusterSpec(
         name=name,
         hosts=hosts,
         provider=provider,
-        network=network or NetworkSettings(),
+        network=network,
         control_plane=ControlPlaneSettings(
+            virtual_address=str(AddressRange.parse(settings.address_range).first) if has_virtual_address else "",
             load_balancer=settings.dns_name or settings.load_balancer,
             extra_names=tuple(filter(None, [settings.load_balancer])) if settings.dns_name else (),
         ),
@@ -233,8 +243,7 @@ def cloud_cluster(
         spec = topology.with_federation_roles(spec)
     else:
         spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
-        # The last address of a subnet is reserved.
-        spec = with_pool_hosts(spec, pools, lambda member: _host(member.name, -2 - member.slot, settings, key))
+        spec = with_pool_hosts(spec, pools, lambda member: _host(member.name, -1 - member.slot, settings, key))
     if errors := validate(spec):
         raise InvalidInventoryError("command line", errors)
     return spec
@@ -245,12 +254,20 @@ def is_control(host: HostSpec) -> bool:
     return host.serves_api or host.has(Role.ETCD)
 
 
+def _address(settings: CloudSettings, zone: str, index: int) -> str:
+    """Return one of the zone's addresses for hosts. A negative index counts from the end."""
+    if settings.address_range:
+        return AddressRange.parse(settings.address_range).host(index)
+    first = settings.given.first_host if settings.given else FIRST_HOST
+    # The last address of a subnet is reserved.
+    return str(ipaddress.ip_network(zone_networks(settings)[zone])[index - 1 if index < 0 else first + index])
+
+
 def _host(name: str, index: int, settings: CloudSettings, key: str) -> HostSpec:
-    """Return a host whose address has this index in the subnet of its zone."""
     zone = settings.zone_of_host.get(name) or home_zone(settings, name)
     return HostSpec(
         name=name,
-        address=settings.address_of_host.get(name) or str(ipaddress.ip_network(zone_networks(settings)[zone])[index]),
+        address=settings.address_of_host.get(name) or _address(settings, zone, index),
         ssh=_ssh(name, settings, key),
         labels={
             REGION_LABEL: settings.region,
@@ -270,6 +287,10 @@ def _ssh(host: str, settings: CloudSettings, key: str) -> SshSettings:
 
 
 def _validate_network(machines: int, settings: CloudSettings) -> list[FieldError]:
+    if settings.address_range:
+        capacity = AddressRange.parse(settings.address_range).host_slots
+        message = f"{settings.address_range} has {capacity} addresses for {machines} hosts; its upper half is for pools"
+        return [FieldError(("network",), message)] if machines > capacity else []
     if len(settings.zones) > MAX_ZONES:
         return [FieldError(("zones",), f"at most {MAX_ZONES} zones are supported, got {len(settings.zones)}")]
     if settings.way_out == InternetAccess.NAT and len(settings.zones) == MAX_ZONES:

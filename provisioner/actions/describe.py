@@ -50,7 +50,7 @@ from provisioner.errors import InventoryError
 from provisioner.machines.base import MachineProvider
 from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.programs import require_programs
-from provisioner.machines.registry import descriptor_of
+from provisioner.machines.registry import cloud_of, descriptor_of
 from provisioner.machines.subnets import choose_subnet
 from provisioner.operation_record import Adoption, require_may_start
 from provisioner.pools.declare import with_declared_pools
@@ -275,7 +275,7 @@ def _release(home: ClusterHome, known: ClusterRecord | None, options: ClusterOpt
 
 
 def _cloud_disks(provider: Provider, known: ClusterRecord | None, options: ClusterOptions) -> bool:
-    if options.cloud_disks and not provider.is_cloud:
+    if options.cloud_disks and not (provider.is_cloud and cloud_of(provider).csi_driver):
         raise InventoryError(
             "--cloud-disks requires a cloud provider",
             why=f"provider {provider} has no disk service",
@@ -434,7 +434,10 @@ def _spec_of(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
     source = _source(record.inventory_name)
     if Provider(record.provider).makes_machines:
         machines = functools.partial(_provided_machines, home, record, federation)
-        spec = load_machines(record.inventory, source, record.edits, machines, record.roles)
+        on_hypervisor = bool(record.cloud and record.cloud.address_range)
+        spec = load_machines(
+            record.inventory, source, record.edits, machines, record.roles, on_hypervisor=on_hypervisor
+        )
         _reject_second_etcd_disk(spec, record)
     else:
         spec = load_cluster(

@@ -13,7 +13,8 @@ from provisioner.journal import Journal
 from provisioner.machines.cloud.descriptor import CloudDescriptor
 from provisioner.machines.cloud.images import image_name
 from provisioner.machines.cloud.machines import MACHINE
-from provisioner.machines.cloud.options import CloudOptions, admin_networks
+from provisioner.machines.cloud.options import CloudOptions, admin_networks, options_at
+from provisioner.machines.cloud.provider_options import changed_options, check_options, with_defaults
 from provisioner.machines.descriptor import Feature
 from provisioner.machines.registry import cloud_of, supporters
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
@@ -37,10 +38,15 @@ def cloud_record(
     """
     cloud = cloud_of(provider)
     _reject_unsupported_options(cloud, options)
+    check_options(provider, cloud.options, options.provider_options)
     _require_networks([*options.admin_cidrs, *filter(None, [options.network])])
     options = dataclasses.replace(options, admin_cidrs=admin_networks(options.admin_cidrs))
     if known is not None and known.cloud is not None:
-        settings = dataclasses.replace(known.cloud, profile=options.profile or known.cloud.profile)
+        settings = dataclasses.replace(
+            known.cloud,
+            profile=options.profile or known.cloud.profile,
+            provider_options=changed_options(cloud.options, known.cloud.provider_options, options.provider_options),
+        )
         if options.control_role == NONE and settings.control_role == MADE and not _has_role(home):
             settings = dataclasses.replace(settings, control_role="")
         settings = _with_admins(home, cloud, settings, options)
@@ -75,7 +81,7 @@ def _new_settings(cloud: CloudDescriptor, options: CloudOptions) -> CloudSetting
             why="machines without public addresses are reachable only through a VPN",
             next_step="Remove one of them.",
         )
-    is_public = options.ssh_via != "private" and not options.private
+    is_public = options.ssh_via != "private" and not options.private and not cloud.is_hypervisor
     if is_public and not options.admin_cidrs:
         raise InventoryError(
             "--admin-cidr is required",
@@ -89,13 +95,16 @@ def _new_settings(cloud: CloudDescriptor, options: CloudOptions) -> CloudSetting
             why="existing subnets already define their addresses, zones and Internet access",
             next_step="Remove the other options.",
         )
+    options = dataclasses.replace(options, provider_options=with_defaults(cloud.options, options.provider_options))
     chosen = cloud.choose(options)
     kind, *others = chosen.instance_types
     return CloudSettings(
         cluster_id=str(uuid.uuid4()),
         region=chosen.region,
         zones=chosen.zones,
-        network=chosen.given.network if chosen.given else options.network or DEFAULT_NETWORK,
+        network=chosen.given.network if chosen.given else chosen.network or options.network or DEFAULT_NETWORK,
+        address_range=chosen.address_range,
+        provider_options={**options.provider_options, **chosen.provider_options},
         given=chosen.given,
         dns_name=options.dns_name,
         instance_type=kind,
@@ -147,6 +156,12 @@ def _with_admins(
 
 
 def _reject_unsupported_options(cloud: CloudDescriptor, options: CloudOptions) -> None:
+    if cloud.is_hypervisor and (options.admin_cidrs or options.ssh_via == "public"):
+        raise InventoryError(
+            f"{'--admin-cidr' if options.admin_cidrs else '--ssh-via public'} cannot be used with {cloud.provider}",
+            why="Hanse creates no firewall and no public addresses on a hypervisor",
+            next_step="Remove it.",
+        )
     flags = {
         Feature.PROFILE: ("--aws-profile", options.profile),
         Feature.SUBNETS: ("--subnets", options.subnets),
@@ -186,9 +201,8 @@ def _with_other_machines(cloud: CloudDescriptor, current: CloudSettings, options
         return current
     image = options.image or current.image_name or current.image
     chosen = cloud.choose(
-        CloudOptions(
-            region=current.region,
-            profile=current.profile,
+        dataclasses.replace(
+            options_at(current),
             zones=current.zones,
             instance_types=options.instance_types or types,
             image=image,
@@ -209,9 +223,7 @@ def _with_other_machines(cloud: CloudDescriptor, current: CloudSettings, options
 
 def _with_successor_image(cloud: CloudDescriptor, current: CloudSettings, image: str) -> CloudSettings:
     """Use another image for future machines, because the cloud has withdrawn the recorded one."""
-    options = CloudOptions(
-        region=current.region, profile=current.profile, architecture=current.architecture, image=image
-    )
+    options = dataclasses.replace(options_at(current), architecture=current.architecture, image=image)
     chosen = cloud.choose(dataclasses.replace(options, instance_types=(current.instance_type,)))
     if chosen.user != current.user:
         raise InventoryError(

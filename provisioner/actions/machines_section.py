@@ -38,7 +38,13 @@ def cloud_options_of(section: Mapping[str, Any], given: CloudOptions, current: C
         ssh_via=section.get("ssh_via", ""),
         control_role="" if is_still_without_role else section.get("control_role", ""),
     )
-    return dataclasses.replace(declared, **{name: value for name, value in dataclasses.asdict(given).items() if value})
+    overrides = {name: value for name, value in dataclasses.asdict(given).items() if value}
+    provider_options = {
+        key: str(value).lower() if isinstance(value, bool) else str(value)
+        for key, value in section.get("provider_options", {}).items()
+    }
+    overrides["provider_options"] = {**provider_options, **given.provider_options}
+    return dataclasses.replace(declared, **overrides)
 
 
 def machines_section(record: ClusterRecord, spec: ClusterSpec) -> dict[str, Any]:
@@ -76,4 +82,5 @@ def _cloud_section(cloud: CloudSettings) -> dict[str, Any]:
         "aws_profile": cloud.profile,
         "dns_name": cloud.dns_name,
         "control_role": cloud.control_role or _NO_ROLE,
+        "provider_options": dict(cloud.provider_options),
     }

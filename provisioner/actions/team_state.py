@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from inventory.fields import CLUSTER_NAME_PATTERN
-from inventory.model import Provider
 from provisioner.actions import user_kubeconfigs
 from provisioner.errors import InventoryError, ProvisionError
+from provisioner.machines.registry import descriptor_of
 from provisioner.progress import Progress
 from provisioner.releases import record_contents
 from provisioner.sharing import archive
@@ -172,11 +172,11 @@ def _lock_timeout() -> int:
 
 def _require_portable(home: ClusterHome) -> None:
     record = home.read_record()
-    if record is not None and Provider(record.provider).is_local:
+    if record is not None and not descriptor_of(record.provider).is_portable(record):
         raise InventoryError(
             f"{home.kind} {home.name} cannot be managed from another machine",
             why="its hosts are local machines that run on this one",
-            next_step="Use existing hosts or a cloud provider.",
+            next_step="Use existing hosts, a remote hypervisor or a cloud provider.",
         )
 
 

@@ -1,7 +1,10 @@
 """Options of `provision cluster` that select the location and type of cloud machines."""
 
+import os
 from collections.abc import Mapping
 from typing import Any
+
+import click
 
 from cluster.cli_support.options import CLOUD_OPTIONS, combined
 from provisioner.machines.cloud.options import CloudOptions
@@ -15,7 +18,7 @@ def read_cloud_options(options: Mapping[str, Any]) -> CloudOptions:
         zones=tuple(filter(None, (zone.strip() for zone in options["zones"].split(",")))),
         instance_types=tuple(filter(None, (kind.strip() for kind in options["instance_type"].split(",")))),
         spot_workers=options["spot_workers"],
-        image=options["image"],
+        image=_image(options["image"]),
         profile=options["aws_profile"],
         network=options["network"],
         private=options["private"] or "",
@@ -24,4 +27,19 @@ def read_cloud_options(options: Mapping[str, Any]) -> CloudOptions:
         admin_cidrs=tuple(options["admin_cidrs"]),
         ssh_via=options["ssh_via"] or "",
         control_role=options["control_role"],
+        provider_options=dict(map(_key_and_value, options["provider_options"])),
     )
+
+
+def _image(text: str) -> str:
+    """Make the path of an image file absolute, because it is recorded."""
+    return (
+        os.path.abspath(os.path.expanduser(text)) if text.endswith((".qcow2", ".img")) and "://" not in text else text
+    )
+
+
+def _key_and_value(text: str) -> tuple[str, str]:
+    key, _, value = text.partition("=")
+    if not key or not value:
+        raise click.BadParameter(f"expected KEY=VALUE, got {text!r}", param_hint="--provider-option")
+    return key, value

@@ -46,6 +46,8 @@ def check_credentials(home: ClusterHome, provider: Provider, settings: CloudSett
 
 async def revoke_credentials(home: ClusterHome, provider: Provider, settings: CloudSettings, report: Report) -> None:
     """Delete what was created in the cloud to give the driver access, if anything. Raises CloudError."""
+    if not cloud_of(provider).csi_driver:
+        return
     credentials = _credentials(home, provider, settings)
     if created := credentials.created():
         report(f"remove {created}")

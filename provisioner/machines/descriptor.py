@@ -35,6 +35,12 @@ class ProviderDescriptor(ABC):
     title: ClassVar[str]
     """The provider's name in messages."""
     features: ClassVar[frozenset[Feature]] = frozenset()
+    boot_timeout: ClassVar[float] = 120.0
+    """Seconds for a new machine to accept SSH connections."""
+
+    def is_portable(self, record: ClusterRecord) -> bool:
+        """Return whether the record leads to the same machines when it is used on another operator's machine."""
+        return not self.provider.is_local
 
     @abstractmethod
     def machines(self, home: ClusterHome, record: ClusterRecord, spec: ClusterSpec) -> MachineProvider:

@@ -38,6 +38,10 @@ def require_ssh() -> None:
     _require("cannot manage hosts from this machine", ALWAYS)
 
 
+def require_virsh() -> None:
+    _require("cannot use libvirt", {"virsh": "libvirt-clients"})
+
+
 def _require(what: str, packages_of: Mapping[str, str]) -> None:
     missing = [program for program in packages_of if shutil.which(program) is None]
     if missing:

@@ -1,20 +1,26 @@
-"""The providers. This is the only module that imports their packages."""
+"""The built-in providers and those of plug-ins. This is the only module that imports their packages."""
 
 from collections.abc import Collection
 
+from cluster.cli_support.provider_plugins import installed_plugins
 from provisioner.errors import InventoryError
 from provisioner.machines.aws.descriptor import AwsDescriptor
 from provisioner.machines.cloud.descriptor import CloudDescriptor
 from provisioner.machines.descriptor import Feature, ProviderDescriptor
 from provisioner.machines.existing import StaticDescriptor
 from provisioner.machines.hetzner.descriptor import HetznerDescriptor
+from provisioner.machines.libvirt.descriptor import LibvirtDescriptor
 from provisioner.machines.local import LocalDescriptor
+from provisioner.machines.plugins import load_plugin
+from provisioner.machines.proxmox.descriptor import ProxmoxDescriptor
 
 DESCRIPTORS: tuple[ProviderDescriptor, ...] = (
     LocalDescriptor(),
     StaticDescriptor(),
     AwsDescriptor(),
     HetznerDescriptor(),
+    LibvirtDescriptor(),
+    ProxmoxDescriptor(),
 )
 CLOUDS = tuple(descriptor for descriptor in DESCRIPTORS if isinstance(descriptor, CloudDescriptor))
 
@@ -24,10 +30,13 @@ def descriptor_of(provider: str) -> ProviderDescriptor:
     for descriptor in DESCRIPTORS:
         if descriptor.provider == provider:
             return descriptor
+    if plugin := load_plugin(provider):
+        return plugin
+    names = dict.fromkeys([*(descriptor.provider for descriptor in DESCRIPTORS), *sorted(installed_plugins().names)])
     raise InventoryError(
         f"there is no provider {provider}",
-        why=f"the providers are {', '.join(descriptor.provider for descriptor in DESCRIPTORS)}",
-        next_step="Specify one of these.",
+        why=f"the providers are {', '.join(names)}",
+        next_step="Specify one of these, or install the provider's plug-in in the same environment as Hanse.",
     )
 
 
@@ -48,4 +57,5 @@ def supporters(features: Collection[Feature]) -> str:
     titles = [descriptor.title for descriptor in DESCRIPTORS if descriptor.features.issuperset(features)]
     if not titles:
         return "no provider supports this"
-    return f"only {' and '.join(titles)} {'supports' if len(titles) == 1 else 'support'} this"
+    listed = " and ".join(filter(None, (", ".join(titles[:-1]), titles[-1])))
+    return f"only {listed} {'supports' if len(titles) == 1 else 'support'} this"

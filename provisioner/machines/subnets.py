@@ -18,13 +18,13 @@ from provisioner.errors import ProvisionError
 from provisioner.file_lock import file_lock
 from provisioner.machines.programs import run_program
 
-POOL = ipaddress.ip_network("10.89.0.0/16")
+POOL = ipaddress.IPv4Network("10.89.0.0/16")
 """The pool from which each cluster gets a /24."""
 CHOSEN = Path("/run/hanse-subnets.json")
 """Reservations: subnet -> the PID and start time of the process that chose it."""
 
 
-def choose_subnet(avoid: Iterable[str], chosen: Path = CHOSEN) -> str:
+def choose_subnet(avoid: Iterable[str], chosen: Path = CHOSEN, pool: ipaddress.IPv4Network = POOL) -> str:
     """
     Reserve the first /24 of the pool that overlaps no local route, no subnet in `avoid` and no other reservation.
 
@@ -32,13 +32,13 @@ def choose_subnet(avoid: Iterable[str], chosen: Path = CHOSEN) -> str:
     """
     with _reservations(chosen) as others:
         taken = [ipaddress.ip_network(text) for text in (*avoid, *_routed(), *others)]
-        for subnet in POOL.subnets(new_prefix=24):
+        for subnet in pool.subnets(new_prefix=24):
             if not any(subnet.version == other.version and subnet.overlaps(other) for other in taken):
                 others[str(subnet)] = (os.getpid(), psutil.Process().create_time())
                 return str(subnet)
     raise ProvisionError(
         "no subnet is left for local machines",
-        why=f"every /24 of {POOL} overlaps a route of this machine or belongs to a cluster",
+        why=f"every /24 of {pool} overlaps a route of this machine or belongs to a cluster",
         next_step="Destroy a local cluster that is no longer needed (`provision destroy NAME`).",
     )
 

@@ -22,7 +22,7 @@ from provisioner.machines.registry import CLOUDS
 CLAIMS = resources.named("persistentvolumeclaims")
 VOLUMES = resources.named("persistentvolumes")
 HOSTNAME = "kubernetes.io/hostname"
-_CLOUD_DISKS = [cloud.csi_driver for cloud in CLOUDS]
+_CLOUD_DISKS = [cloud.csi_driver for cloud in CLOUDS if cloud.csi_driver]
 """CSI drivers whose volumes outlive the last node of their zone."""
 
 

@@ -10,14 +10,13 @@ from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import failures_in, for_each, raise_together
 from provisioner.facts.ownership import require_own_host
 from provisioner.first_boot_keys import replace_keys_before_installing
+from provisioner.machines.registry import descriptor_of
 from provisioner.operations import clock
 from provisioner.run import Run
 from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.reconnecting import ReconnectingTransport
 from provisioner.transports.ssh import SshTransport, connect
 
-BOOT_TIMEOUT = 120.0  # seconds for a local machine to accept SSH connections
-CLOUD_BOOT_TIMEOUT = 300.0  # seconds for a cloud instance
 CLOUD_USER_TIMEOUT = 60.0  # seconds from a cloud instance's first response until its user exists
 PROBE_TIMEOUT = 8.0  # seconds for a host that may be down
 _RETRY_INTERVAL = 0.1  # seconds
@@ -64,7 +63,7 @@ async def _connect_when_booted(run: Run, host: HostSpec) -> SshTransport:
     last: HostUnreachableError | None = None
     refused_since: float | None = None
     try:
-        async with asyncio.timeout(CLOUD_BOOT_TIMEOUT if run.spec.provider.is_cloud else BOOT_TIMEOUT):
+        async with asyncio.timeout(descriptor_of(run.spec.provider).boot_timeout):
             while True:
                 try:
                     return await connect(host, run.access)

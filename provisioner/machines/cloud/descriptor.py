@@ -2,6 +2,7 @@
 
 import dataclasses
 from abc import abstractmethod
+from collections.abc import Mapping
 from typing import ClassVar
 
 from inventory.model import ClusterSpec, HostSpec
@@ -13,7 +14,8 @@ from provisioner.journal import Journal
 from provisioner.machines.cloud.disks import DiskCredentials, DiskDriver
 from provisioner.machines.cloud.driver import CloudDriver, CloudResource
 from provisioner.machines.cloud.machines import CloudMachines
-from provisioner.machines.cloud.options import Choices, CloudOptions
+from provisioner.machines.cloud.options import Choices, CloudOptions, options_at
+from provisioner.machines.cloud.provider_options import ProviderOption
 from provisioner.machines.descriptor import ProviderDescriptor
 from provisioner.state import ClusterHome, ClusterRecord
 
@@ -21,8 +23,13 @@ from provisioner.state import ClusterHome, ClusterRecord
 class CloudDescriptor(ProviderDescriptor):
     """A provider whose machines and network are cloud resources."""
 
-    csi_driver: ClassVar[str]
-    """The name of the CSI driver for the cloud's disks."""
+    boot_timeout = 300.0
+    options: ClassVar[Mapping[str, ProviderOption]] = {}
+    """The keys of `--provider-option`."""
+    is_hypervisor: ClassVar[bool] = False
+    """Whether the machines run on the operator's own hardware, without a bill, a firewall or public addresses."""
+    csi_driver: ClassVar[str] = ""
+    """The name of the CSI driver for the cloud's disks. If set, override `disk_driver` and `disk_credentials`."""
     etcd_gib: ClassVar[int] = 0
     """The size of the dedicated etcd disk in new clusters; 0 for none."""
     firewalls_load_balancers: ClassVar[bool] = True
@@ -48,13 +55,13 @@ class CloudDescriptor(ProviderDescriptor):
     def machine_resources(self, host: HostSpec, settings: CloudSettings, identity: str) -> list[CloudResource]:
         """Return the resources of one host. `identity` is its private SSH host key. Pure."""
 
-    @abstractmethod
     def disk_driver(self, settings: CloudSettings) -> DiskDriver:
         """Return what the CSI driver needs, according to its Helm chart. Pure."""
+        raise NotImplementedError
 
-    @abstractmethod
     def disk_credentials(self, settings: CloudSettings, journal: Journal) -> DiskCredentials:
         """Return the source of the CSI driver's credentials, without calling the cloud."""
+        raise NotImplementedError
 
     def machines(self, home: ClusterHome, record: ClusterRecord, spec: ClusterSpec) -> CloudMachines:
         settings = _settings_of(record)
@@ -64,6 +71,7 @@ class CloudDescriptor(ProviderDescriptor):
             self.network_resources(spec, settings),
             lambda host, identity: self.machine_resources(host, settings, identity),
             reach=reach,
+            on_hypervisor=self.is_hypervisor,
         )
 
     def resolve_pool(self, record: ClusterRecord, requested: MachineSettings) -> MachineSettings:
@@ -75,9 +83,8 @@ class CloudDescriptor(ProviderDescriptor):
                 next_step="Specify some of these zones.",
             )
         inherits = requested.architecture in ("", settings.architecture)
-        options = CloudOptions(
-            region=settings.region,
-            profile=settings.profile,
+        options = dataclasses.replace(
+            options_at(settings),
             zones=requested.zones or settings.zones,
             instance_types=requested.instance_types
             or ((settings.instance_type, *settings.substitutes) if inherits else ()),

@@ -80,6 +80,7 @@ class CloudMachines:
         reach: Callable[[str], None] = lambda _: None,
         visibility_timeout: float = VISIBILITY_TIMEOUT,
         poll_interval: float = _POLL_INTERVAL,
+        on_hypervisor: bool = False,
     ) -> None:
         """
         Args:
@@ -90,7 +91,10 @@ class CloudMachines:
             reach: The failpoint hook, called before and after each API call.
             visibility_timeout: Seconds to wait for a requested resource to become visible.
             poll_interval: Seconds between polls.
+            on_hypervisor: Whether the resources cost nothing and are visible immediately.
         """
+        self._is_billed = not on_hypervisor
+        visibility_timeout = 0.0 if on_hypervisor else visibility_timeout
         self._home, self._driver, self._network, self._machine = home, driver, network, machine
         self._journal = Journal(home.journal, lambda: home.checkpoint())
         self._ids: dict[str, str] = {}
@@ -139,6 +143,8 @@ class CloudMachines:
 
     def billed(self) -> str:
         """Describe the resources that cost money, or return "". Uses the journal if the cloud does not answer."""
+        if not self._is_billed:
+            return ""
         try:
             existing = self._driver.observe()
         except ProvisionError:
@@ -146,6 +152,19 @@ class CloudMachines:
         ended = {name for name, resource in existing.items() if resource.state in TERMINATING_STATES}
         # A resource that was requested a moment ago may not be listed yet.
         return billed_resources({*existing, *self._entries()} - ended)
+
+    def remaining(self) -> list[str]:
+        """Describe everything of this cluster that the provider has. Needs no local state. Raises CloudError."""
+        existing = self._observe()
+        return [
+            *(
+                f"{name} ({resource.id})"
+                for name, resource in existing.items()
+                if resource.state not in TERMINATING_STATES and not resource.is_given
+            ),
+            *(f"{leftover.kind} {leftover.id}" for leftover in self._driver.leftovers(existing)),
+            *(f"volume {volume.id}" for volume in self._driver.volumes(())),
+        ]
 
     def missing_network(self) -> list[CloudResource]:
         """Return the missing resources that machines depend on. Changes nothing."""

@@ -1,10 +1,10 @@
 """The cloud options given by the operator, and the values chosen from them."""
 
 import ipaddress
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 
-from inventory.sources.cloud import ExistingNetwork
+from inventory.sources.cloud import CloudSettings, ExistingNetwork
 
 
 def admin_networks(texts: Iterable[str]) -> tuple[str, ...]:
@@ -36,6 +36,7 @@ class CloudOptions:
     """public or private."""
     control_role: str = ""
     """make, none, or the name of an instance profile."""
+    provider_options: Mapping[str, str] = field(default_factory=dict)
 
     def __bool__(self) -> bool:
         return self != CloudOptions()
@@ -54,3 +55,15 @@ class Choices:
     user: str
     """The SSH user."""
     given: ExistingNetwork | None = None
+    network: str = ""
+    """The CIDR of the machines, if the provider chooses it."""
+    address_range: str = ""
+    """See `CloudSettings`."""
+    provider_options: Mapping[str, str] = field(default_factory=dict)
+    """The provider options whose values the provider has determined."""
+
+
+def options_at(settings: CloudSettings) -> CloudOptions:
+    """Return the options that lead to an existing cluster's account and location, to choose other machines there."""
+    options = CloudOptions(region=settings.region, profile=settings.profile, provider_options=settings.provider_options)
+    return replace(options, network=settings.network, zones=settings.zones) if settings.address_range else options
