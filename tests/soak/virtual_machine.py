@@ -28,12 +28,15 @@ _FILES = {
     "etc/hosts": "127.0.0.1 localhost vm\n",
     "etc/machine-id": "",
     "etc/fstab": "/dev/vda / ext4 defaults 0 0\n/dev/vdb none swap sw 0 0\n",
+}
+EMULATED_FILES = {
     # Emulation is ten to twenty times slower than hardware, and start timeouts are meant for hardware.
     "etc/systemd/system/service.d/emulated.conf": "[Service]\nTimeoutStartSec=infinity\nWatchdogSec=0\n",
     "etc/systemd/system.conf.d/emulated.conf": "[Manager]\nDefaultDeviceTimeoutSec=infinity\n",
     "etc/ssh/sshd_config.d/emulated.conf": "LoginGraceTime 0\n",
 }
-_MASKED = (
+KERNEL_ARGUMENTS = "rw console=ttyS0 no_timer_check mitigations=off nowatchdog quiet"
+MASKED = (
     "apt-daily.timer",
     "apt-daily-upgrade.timer",
     "systemd-firstboot.service",
@@ -74,30 +77,25 @@ class VirtualMachine:
         return done.stdout
 
 
-def ensure_root(cache: Path) -> Path:
+def ensure_root(cache: Path, packages: tuple[str, ...] = PACKAGES) -> Path:
     """Return the guest's root file system as a directory, and build it if the cache has none."""
-    root = cache / f"vm-{hashlib.sha256(repr((SUITE, PACKAGES)).encode()).hexdigest()[:12]}"
+    root = cache / f"vm-{hashlib.sha256(repr((SUITE, packages)).encode()).hexdigest()[:12]}"
     if not root.exists():
         partial = root.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
         cache.mkdir(parents=True, exist_ok=True)
         mirror = os.environ.get("HANSE_DEBIAN_MIRROR")
-        argv = ["mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", f"--include={','.join(PACKAGES)}"]
+        argv = ["mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", f"--include={','.join(packages)}"]
         subprocess.run([*argv, SUITE, partial, *([mirror] if mirror else [])], check=True)
         partial.rename(root)
     return root
 
 
-def _write_disks(root: Path, folder: Path, address: str, gateway: str, key: Path) -> None:
-    files = {
-        **_FILES,
-        "etc/systemd/network/10-eth0.network": _NETWORK.format(
-            address=address, gateway=gateway, name_server=NAME_SERVER
-        ),
-        "root/.ssh/authorized_keys": key.with_suffix(".pub").read_text(),
-    }
+@contextlib.contextmanager
+def customized(root: Path, files: dict[str, str]) -> Iterator[Path]:
+    """Yield a temporary copy of a root file system that has these files and uses systemd-networkd."""
     links = {
-        **{f"etc/systemd/system/{unit}": "/dev/null" for unit in _MASKED},
+        **{f"etc/systemd/system/{unit}": "/dev/null" for unit in MASKED},
         "etc/systemd/system/multi-user.target.wants/systemd-networkd.service": (
             "/usr/lib/systemd/system/systemd-networkd.service"
         ),
@@ -113,6 +111,19 @@ def _write_disks(root: Path, folder: Path, address: str, gateway: str, key: Path
             (tree / name).write_text(content)
         for name, target in links.items():
             (tree / name).symlink_to(target)
+        yield tree
+
+
+def _write_disks(root: Path, folder: Path, address: str, gateway: str, key: Path) -> None:
+    files = {
+        **_FILES,
+        **EMULATED_FILES,
+        "etc/systemd/network/10-eth0.network": _NETWORK.format(
+            address=address, gateway=gateway, name_server=NAME_SERVER
+        ),
+        "root/.ssh/authorized_keys": key.with_suffix(".pub").read_text(),
+    }
+    with customized(root, files) as tree:
         subprocess.run(["mke2fs", "-q", "-F", "-t", "ext4", "-d", tree, folder / "disk", "8G"], check=True)
     with (folder / "swap").open("wb") as swap:
         swap.truncate(256 << 20)
@@ -125,7 +136,7 @@ def booted(root: Path, folder: Path, *, bridge: str, address: str, gateway: str,
     _write_disks(root, folder, address, gateway, key)
     [kernel], [initrd] = root.glob("boot/vmlinuz-*"), root.glob("boot/initrd.img-*")
     tap = f"hanse-vm{os.getpid() % 100_000}"
-    arguments = "root=/dev/vda rw console=ttyS0 net.ifnames=0 no_timer_check mitigations=off nowatchdog quiet"
+    arguments = f"root=/dev/vda net.ifnames=0 {KERNEL_ARGUMENTS}"
     argv = [
         "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Nehalem", "-smp", "1", "-m", "2048", "-nodefaults",
         "-display", "none", "-serial", f"file:{folder / 'console'}", "-device", "virtio-rng-pci",
