@@ -21,10 +21,11 @@ CLAIMED_VOLUMES:
   - .volumes.*.claim str
   - .volumes.*.is_kept bool
 CLUSTER:
-  format: 3
+  format: 4
   fields:
   - .absent[] str
   - .cloud.address_of_host.* str
+  - .cloud.address_range str
   - .cloud.addresses.* str
   - .cloud.admin_cidrs[] str
   - .cloud.architecture str
@@ -55,6 +56,7 @@ CLUSTER:
   - .cloud.machine_of_host.*.zones[] str
   - .cloud.network str
   - .cloud.profile str
+  - .cloud.provider_options.* str
   - .cloud.region str
   - .cloud.spot_workers bool
   - .cloud.substitutes[] str
@@ -194,7 +196,7 @@ LOG_POSITIONS:
   - .logs.*[0] int
   - .logs.*[1] int
 OPERATIONS:
-  format: 4
+  format: 5
   fields:
   - .adoption.command str
   - .adoption.stage start|trust|sign|drop|retire
@@ -205,6 +207,7 @@ OPERATIONS:
   - .joining.command str
   - .master_change.after.absent[] str
   - .master_change.after.cloud.address_of_host.* str
+  - .master_change.after.cloud.address_range str
   - .master_change.after.cloud.addresses.* str
   - .master_change.after.cloud.admin_cidrs[] str
   - .master_change.after.cloud.architecture str
@@ -235,6 +238,7 @@ OPERATIONS:
   - .master_change.after.cloud.machine_of_host.*.zones[] str
   - .master_change.after.cloud.network str
   - .master_change.after.cloud.profile str
+  - .master_change.after.cloud.provider_options.* str
   - .master_change.after.cloud.region str
   - .master_change.after.cloud.spot_workers bool
   - .master_change.after.cloud.substitutes[] str
@@ -308,6 +312,7 @@ OPERATIONS:
   - .master_change.going[] str
   - .move.after.absent[] str
   - .move.after.cloud.address_of_host.* str
+  - .move.after.cloud.address_range str
   - .move.after.cloud.addresses.* str
   - .move.after.cloud.admin_cidrs[] str
   - .move.after.cloud.architecture str
@@ -338,6 +343,7 @@ OPERATIONS:
   - .move.after.cloud.machine_of_host.*.zones[] str
   - .move.after.cloud.network str
   - .move.after.cloud.profile str
+  - .move.after.cloud.provider_options.* str
   - .move.after.cloud.region str
   - .move.after.cloud.spot_workers bool
   - .move.after.cloud.substitutes[] str
@@ -407,6 +413,7 @@ OPERATIONS:
   - .move.after.zone str
   - .move.before.absent[] str
   - .move.before.cloud.address_of_host.* str
+  - .move.before.cloud.address_range str
   - .move.before.cloud.addresses.* str
   - .move.before.cloud.admin_cidrs[] str
   - .move.before.cloud.architecture str
@@ -437,6 +444,7 @@ OPERATIONS:
   - .move.before.cloud.machine_of_host.*.zones[] str
   - .move.before.cloud.network str
   - .move.before.cloud.profile str
+  - .move.before.cloud.provider_options.* str
   - .move.before.cloud.region str
   - .move.before.cloud.spot_workers bool
   - .move.before.cloud.substitutes[] str
