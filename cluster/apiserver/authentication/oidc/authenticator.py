@@ -7,6 +7,7 @@ Source: k8s.io/apiserver, plugin/pkg/authenticator/token/oidc.
 """
 
 import hashlib
+import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeGuard
@@ -14,13 +15,15 @@ from typing import Any, TypeGuard
 import jwt
 
 from cluster.apiserver.authentication.authenticator import with_authenticated_group
-from cluster.apiserver.authentication.oidc.claims import ClaimsRejected, user_of
+from cluster.apiserver.authentication.oidc.claims import ClaimsRejected, has_groups_elsewhere, user_of
 from cluster.apiserver.authentication.oidc.configuration import IssuerSettings
 from cluster.apiserver.authentication.oidc.key_set import IssuerKey, IssuerUnavailable, KeySet
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected
 from cluster.apiserver.requests import UserInfo
 from cluster.clock import unix_time
 from cluster.machinery.memo import MIB, Memo, size_of
+
+log = logging.getLogger(__name__)
 
 NOT_BEFORE_LEEWAY = 300.0
 """Seconds by which the issuer's clock may be ahead."""
@@ -109,6 +112,13 @@ class JwtAuthenticator:
             user = user_of(settings, claims)
         except ClaimsRejected as error:
             raise TokenRejected(str(error)) from None
+        if has_groups_elsewhere(settings, claims):
+            log.warning(
+                "oidc: user %r gets no groups: the token has %r only in _claim_names, and distributed claims are not "
+                "supported. Configure the provider to put fewer groups, or roles, in the token.",
+                user.name,
+                settings.groups.claim,
+            )
         return _CachedToken(
             user, float(not_before), float(expires), keys, keys.generation, with_authenticated_group(user)
         )

@@ -40,6 +40,12 @@ def user_of(settings: IssuerSettings, claims: Claims) -> UserInfo:
     return user
 
 
+def has_groups_elsewhere(settings: IssuerSettings, claims: Claims) -> bool:
+    """Return whether the token only names a source for its groups (OpenID Connect Core 1.0, section 5.6.2)."""
+    names, claim = claims.get("_claim_names"), settings.groups.claim
+    return isinstance(names, dict) and claim in names and claims.get(claim) is None
+
+
 def _failure_message(message: str, expression: str) -> str:
     return (
         f"validation expression '{expression}' failed: {message}"
