@@ -1,16 +1,20 @@
 """Plan an upgrade: the order of the hosts, where to pause, and whether the versions are compatible. No I/O."""
 
+import functools
 import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from inventory.model import ClusterSpec, HostSpec, Role
+from provisioner.bundle.debian.versions import compare_versions
 from provisioner.bundle.versions import minor_of
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference
 
 SKIPPED_MINORS = 1
 """How many minor versions one upgrade may advance, as in the version skew policies of Kubernetes and etcd."""
+ETCD_UPGRADES_FROM = {(3, 6): "3.5.32", (3, 7): "3.6.11"}
+"""The oldest version from which a member may be upgraded to each minor version. Source: etcd's upgrade guides."""
 MASTERS, CANARY = "masters", "canary"
 """The values of --pause-after other than a host name."""
 
@@ -149,12 +153,22 @@ def check_skew(current: str, wanted: str) -> None:
 
 def check_etcd(members: Collection[str], wanted: str, way_out: str) -> None:
     """
-    Raise InventoryError if etcd `wanted` is older than the minor version of all members, or skips one.
+    Raise InventoryError if etcd `wanted` is older than the minor version of all members, skips one, or needs a
+    later patch version on a member first.
 
     `members` are the members' versions, and `way_out` is the advice for a rejected downgrade.
     """
-    if members and wanted:
-        _check_step("etcd", min(members, key=minor_of), wanted, way_out)
+    if not members or not wanted:
+        return
+    oldest = min(members, key=functools.cmp_to_key(compare_versions))
+    _check_step("etcd", oldest, wanted, way_out)
+    required = ETCD_UPGRADES_FROM.get(minor_of(wanted))
+    if required and compare_versions(oldest, required) < 0:
+        raise InventoryError(
+            f"the cluster cannot be upgraded from etcd {oldest} to {wanted} in one step",
+            why=f"etcd supports that upgrade only if every member runs {required} or later",
+            next_step=f"First upgrade to a release with etcd {required} or a later patch version.",
+        )
 
 
 def check_containerd(current: str, wanted: str) -> None:

@@ -91,6 +91,14 @@ def test_rollback_is_allowed_while_one_member_runs_the_older_version() -> None:
         check_etcd({"3.4.23"}, "3.6.1", "")
 
 
+@pytest.mark.parametrize(("old", "required", "wanted"), [("3.5.9", "3.5.32", "3.6.4"), ("3.6.10", "3.6.11", "3.7.0")])
+def test_minor_upgrade_of_etcd_needs_a_recent_patch_version_on_every_member(old, required, wanted) -> None:
+    check_etcd({old}, required, "")
+    check_etcd({required, wanted}, wanted, "")
+    with pytest.raises(InventoryError, match=f"from etcd {old} to {wanted}.*every member runs {required} or later"):
+        check_etcd({required, old}, wanted, "")
+
+
 def test_debian_revision_is_removed_from_versions() -> None:
     assert versions_in({}, {"etcd-server": "3.4.23-4+b4"}).etcd == "3.4.23"
     assert versions_in({}, {}).etcd == ""
