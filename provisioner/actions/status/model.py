@@ -59,6 +59,15 @@ class HostStatus:
         return bool(self.reachable) and self.machine == MachineState.RUNNING
 
 
+@dataclass(frozen=True, slots=True)
+class UnsupportedComponent:
+    name: str
+    """A key of `HostStatus.components`."""
+    version: str
+    end_of_life: str
+    """The last day of upstream's support, as YYYY-MM-DD; empty if unknown."""
+
+
 @dataclass(slots=True)
 class ClusterStatus:
     name: str
@@ -87,6 +96,8 @@ class ClusterStatus:
     """The CAs and the other certificates that are expired, not yet valid, missing or corrupt."""
     lacks_snapshot_copy: bool = False
     """Whether the hosts have snapshots, but this machine has no recent one."""
+    unsupported_components: list[UnsupportedComponent] = field(default_factory=list)
+    """The components that get no more fixes from upstream. They do not make the cluster unhealthy."""
 
     def command(self, verb: str) -> str:
         return command_line(self.kind, self.name, verb)

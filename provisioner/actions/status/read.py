@@ -15,6 +15,7 @@ from cluster.snapshots.keep import snapshots_in
 from inventory.model import HostSpec, Role
 from provisioner.actions.certs.status import invalid_authorities, read_certificates
 from provisioner.actions.status.controllers import read_stuck_controllers
+from provisioner.actions.status.end_of_life import unsupported_components
 from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus
 from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import unfinished_work
@@ -104,6 +105,7 @@ async def read_status(run: Run) -> ClusterStatus:
         ],
         lacks_snapshot_copy=bool(kept and kept.taken)
         and all(now - snapshot.taken > MAX_COPY_AGE for snapshot in snapshots_in(home.snapshots)),
+        unsupported_components=unsupported_components(hosts, now.date(), monitoring=bool(run.spec.monitoring)),
     )
 
 

@@ -4,7 +4,7 @@ from dataclasses import asdict
 
 from cluster.wording import pluralize
 from provisioner.actions.status.advice import advise
-from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus
+from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus, UnsupportedComponent
 from provisioner.operations.prometheus_probe import Monitoring
 
 _COLUMNS = ("HOST", "ADDRESS", "ROLES", "MACHINE", "ETCD", "APISERVER", "NODE", "RELEASE", "CERTIFICATES")
@@ -46,6 +46,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
         title,
         *table,
         *_components(status.hosts),
+        *map(_unsupported, status.unsupported_components),
         *remarks,
         *monitored,
         *snapshots,
@@ -85,6 +86,14 @@ def _components(hosts: list[HostStatus]) -> list[str]:
     if len(groups) == 1:
         return [f"Components: {versions}" for versions in groups]
     return [f"Components on {', '.join(names)}: {versions}" for versions, names in groups.items()]
+
+
+def _unsupported(component: UnsupportedComponent) -> str:
+    day = f" on {component.end_of_life}" if component.end_of_life else ""
+    is_selectable = component.name in ("containerd", "runc")
+    fix = " Select a supported build with `components` in the inventory." if is_selectable else ""
+    title = f"{_COMPONENTS[component.name]} {component.version}"
+    return f"{title} reached its end of life{day} and gets no security fixes from upstream.{fix}"
 
 
 def _row(host: HostStatus) -> tuple[str, ...]:

@@ -1,0 +1,62 @@
+"""`provision status` names the components that upstream no longer supports."""
+
+from datetime import date
+
+import pytest
+
+from provisioner.actions.status.end_of_life import END_OF_LIFE, unsupported_components
+from provisioner.actions.status.model import ClusterStatus, HostStatus
+from provisioner.actions.status.text import status_json, status_lines
+from provisioner.ansible_runs import PLAYBOOKS
+from provisioner.bundle.architectures import Architecture
+from provisioner.bundle.debian.lock import read_lock
+from provisioner.bundle.versions import minor_of, versions_in
+
+TODAY = date(2026, 12, 1)
+
+
+def host(role="node", **components):
+    return HostStatus("c-1", "192.0.2.1", [role], "running", components=components)
+
+
+@pytest.mark.parametrize(
+    ("version", "today", "ends"),
+    [
+        ("2.1.9", date(2026, 7, 3), []),
+        ("2.1.9", date(2026, 7, 4), ["2026-07-03"]),
+        ("2.0.7", TODAY, []),
+        ("1.6.20", TODAY, [""]),
+        ("2.10.0", TODAY, []),
+    ],
+)
+def test_support_depends_on_the_minor_version_and_the_day(version, today, ends):
+    unsupported = unsupported_components([host(containerd=version)], today, monitoring=False)
+
+    assert [component.end_of_life for component in unsupported] == ends
+
+
+def test_only_components_in_use_are_named():
+    hosts = [host("etcd", containerd="2.1.9", prometheus="3.5.3", bird="2.0.1")]
+
+    assert unsupported_components(hosts, TODAY, monitoring=False) == []
+    assert [component.name for component in unsupported_components(hosts, TODAY, monitoring=True)] == ["prometheus"]
+
+
+def test_status_names_a_version_once():
+    hosts = [host(containerd="2.1.9")] * 2
+    unsupported = unsupported_components(hosts, TODAY, monitoring=False)
+    status = ClusterStatus("c", "cluster", "local", True, [], hosts, unsupported_components=unsupported)
+
+    assert status_lines(status)[-1].startswith("containerd 2.1.9 reached its end of life on 2026-07-03")
+    assert status_json(status)["unsupported_components"] == [
+        {"name": "containerd", "version": "2.1.9", "end_of_life": "2026-07-03"}
+    ]
+
+
+@pytest.mark.parametrize("architecture", Architecture)
+def test_code_is_prepared_for_the_locked_versions(architecture):
+    locked = versions_in({}, {name: package.version for name, package in read_lock()[architecture].items()})
+    etcd_unit = (PLAYBOOKS / "roles/etcd_member/templates/etcd.service.j2").read_text()
+
+    assert [name for name, ends in END_OF_LIFE.items() if minor_of(getattr(locked, name)) not in ends] == []
+    assert minor_of(locked.etcd) < (3, 7) or "--experimental-" not in etcd_unit, "etcd 3.7 has no experimental flags"
