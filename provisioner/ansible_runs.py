@@ -42,8 +42,8 @@ _UTF8_LOCALE = "en_US.UTF-8" if sys.platform == "darwin" else "C.UTF-8"  # macOS
 _PREFIX = "hanse-ansible-"
 _PLAIN = re.compile(r"[\w./-]+", re.ASCII)
 _DISCONNECT_TIMEOUT = 10.0  # seconds
-_SHORT = 50
-"""The maximum length of the directory's path. A socket path is limited to 108 characters."""
+_SHORT = 41
+"""The longest path of the parent directory. A control socket adds 62 characters, and macOS allows 103 in all."""
 
 
 @dataclass(slots=True)
@@ -222,7 +222,8 @@ def _plain_playbooks(folder: Path) -> Path:
 
 def _scratch() -> str:
     """Return a directory with a short path without special characters. It appears in socket paths and ssh arguments."""
-    for folder in ("/dev/shm", tempfile.gettempdir(), "/tmp"):  # noqa: S108 - mkdtemp uses mode 0700
+    for candidate in ("/dev/shm", tempfile.gettempdir(), "/tmp"):  # noqa: S108 - mkdtemp uses mode 0700
+        folder = os.path.realpath(candidate)  # as Ansible does
         if len(folder) <= _SHORT and _PLAIN.fullmatch(folder) and os.access(folder, os.W_OK):
             return folder
     return tempfile.gettempdir()
@@ -295,6 +296,7 @@ def _run(
         "ANSIBLE_HOME": f"{folder}/home",
         "ANSIBLE_SSH_CONTROL_PATH_DIR": f"{folder}/cp",
         "ANSIBLE_HOST_KEY_CHECKING": "True",  # ansible-runner's default is False
+        "OBJC_DISABLE_INITIALIZE_FORK_SAFETY": "YES",  # otherwise macOS may abort Ansible's forked workers
         "PATH": f"{own_programs}:{os.environ.get('PATH', '/usr/bin:/bin')}",
     }
     run = ansible_runner.interface.init_runner(

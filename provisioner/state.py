@@ -30,6 +30,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+import psutil
 
 from cluster import stored_formats
 from cluster.cli_support import home_layout
@@ -145,10 +146,12 @@ class ClusterHome:
         Return the lock holder, e.g. `12345 (provision upgrade)`, or "" if there is none or it cannot be determined.
         """
         try:
-            inode = str((self.path / "lock").stat().st_ino)
-            held = any(f":{inode} " in line for line in Path("/proc/locks").read_text().splitlines())
-            return (self.path / "lock").read_text().strip() if held else ""
-        except OSError:
+            lock = (self.path / "lock").resolve()
+            holder = lock.read_text().strip()
+            # Testing the lock by taking it could make a command fail that starts at the same moment.
+            opened = psutil.Process(int(holder.partition(" ")[0])).open_files()
+            return holder if any(file.path == str(lock) for file in opened) else ""
+        except (OSError, ValueError, psutil.Error):
             return ""
 
     def read_record(self) -> ClusterRecord | None:

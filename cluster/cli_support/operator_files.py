@@ -83,4 +83,4 @@ def is_output_closed() -> bool:
     outputs = select.poll()
     for number in (1, 2):
         outputs.register(number, 0)
-    return any(event & select.POLLERR for _, event in outputs.poll(0))
+    return any(event & (select.POLLERR | select.POLLHUP) for _, event in outputs.poll(0))

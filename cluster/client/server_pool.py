@@ -13,6 +13,7 @@ import os
 import random
 import socket
 import ssl
+import sys
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from http import HTTPStatus
@@ -54,10 +55,13 @@ def _tcp_socket(address: Any) -> socket.socket:
     family, kind, protocol, _, _ = address
     created = socket.socket(family, kind, protocol)
     created.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    created.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 5)
     created.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 3)
     created.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 2)
-    created.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 10_000)
+    if sys.platform == "darwin":
+        created.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPALIVE, 5)
+    else:
+        created.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 5)
+        created.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 10_000)
     return created
 
 

@@ -10,6 +10,8 @@ import locale
 import os
 import sys
 
+from cluster.process.open_files import OPEN_MAX, raise_limit
+
 UMASK = 0o022
 """Services run as separate users and must be able to read installed files. Secret files set their own mode."""
 
@@ -22,6 +24,7 @@ def set_up_process() -> None:
         again = [sys.executable, "-X", "utf8", *sys.orig_argv[1:]]
         os.execve(sys.executable, again, {**os.environ, "PYTHONUTF8": "1"})  # noqa: S606 - the variable is for children
     os.umask(UMASK)
+    raise_limit(OPEN_MAX)  # macOS allows 256 open files by default, and each host needs several
     # Imports leave little garbage. Collecting it during the start and at the exit takes a quarter of a short command.
     collect_garbage_rarely()
     atexit.register(gc.freeze)

@@ -4,6 +4,7 @@ import os
 import shlex
 import shutil
 import subprocess
+import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -24,6 +25,12 @@ FOR_MACHINES = {
 
 def require_programs() -> None:
     """Check the requirements of local machines. Raises HostUnfitError that lists all missing programs."""
+    if sys.platform != "linux":
+        raise HostUnfitError(
+            "cannot create local machines",
+            why="they need Linux",
+            next_step="Choose another --provider, or list existing hosts in an --inventory.",
+        )
     if os.geteuid() != 0:
         raise HostUnfitError(
             "cannot create local machines",

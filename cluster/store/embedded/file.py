@@ -4,6 +4,7 @@ import contextlib
 import os
 import secrets
 import sqlite3
+import sys
 from pathlib import Path
 
 from cluster.store.embedded.address import Address
@@ -128,6 +129,15 @@ def _explanation(error: sqlite3.Error, path: Path) -> str:
     return f"{path} cannot be opened: {error}"
 
 
+def _allocate(descriptor: int, size: int) -> None:
+    """Extend a file to `size` bytes that occupy disk space. Raises OSError."""
+    if sys.platform == "darwin":
+        while (missing := size - os.lseek(descriptor, 0, os.SEEK_END)) > 0:
+            os.write(descriptor, bytes(missing))
+    else:
+        os.posix_fallocate(descriptor, 0, size)
+
+
 class Reserve:
     """
     Reserved disk space that is released when the disk is full, so that deletes can still be written.
@@ -152,7 +162,7 @@ class Reserve:
         try:
             handle = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             try:
-                os.posix_fallocate(handle, 0, self.SIZE)
+                _allocate(handle, self.SIZE)
             finally:
                 os.close(handle)
             self.intact = True

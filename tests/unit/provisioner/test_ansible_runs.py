@@ -1,7 +1,9 @@
 """Ansible's events are turned into results, without running Ansible."""
 
+import os
 import pathlib
 import stat
+import tempfile
 from typing import Any
 
 import pytest
@@ -86,3 +88,18 @@ def test_environment_has_a_utf8_locale_and_no_inherited_ansible_settings() -> No
         "LC_ALL": "C.UTF-8", "PYTHONUTF8": "1", "PYTHONIOENCODING": "utf-8", "LANG": "de_DE.UTF-8",
         "SSH_AUTH_SOCK": "/agent", "ANSIBLE_STDOUT_CALLBACK": "awx_display", "ANSIBLE_CONFIG": "/ours",
     }  # fmt: skip
+
+
+@pytest.mark.parametrize("length", [41, 42, 56])
+def test_control_sockets_fit_the_limit_of_macos(monkeypatch: pytest.MonkeyPatch, length: int) -> None:
+    """macOS has no /dev/shm, and its temporary directory is behind a symlink."""
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        os.mkdir(target := f"{folder}/".ljust(length, "x"))
+        os.symlink(target, f"{folder}/link")
+        monkeypatch.setattr(tempfile, "tempdir", f"{folder}/link")
+        monkeypatch.setattr(os, "access", lambda path, _: not path.endswith("/shm"))
+
+        base = os.path.realpath(ansible_runs._scratch())
+
+    # Ansible names a socket with 10 characters, and OpenSSH appends 17 while it creates it.
+    assert len(f"{base}/hanse-ansible-4194304-12345678/cp/") + 10 + 17 < 104
