@@ -6,12 +6,13 @@ import shlex
 import sys
 from pathlib import Path
 
+from cluster.clock import utc_now
 from provisioner.bundle import contents, runtime
 from provisioner.bundle.architectures import Architecture, local_architecture
 from provisioner.bundle.archive import unpack_archive
 from provisioner.bundle.build import ensure_bundle
 from provisioner.bundle.debian.index import PackageIndex
-from provisioner.bundle.debian.lock import LOCK_FILE, format_lock, resolve
+from provisioner.bundle.debian.lock import LOCK_FILE, format_lock, read_timestamp, resolve
 from provisioner.bundle.debian.mirrors import find_mirror
 
 
@@ -27,11 +28,9 @@ def main() -> None:
     options = parser.parse_args()
     if options.lock:
         indexes = {architecture: PackageIndex(find_mirror(), architecture, _report) for architecture in Architecture}
-        LOCK_FILE.write_text(
-            format_lock(
-                {architecture: resolve(contents.PACKAGES, indexes[architecture].newest) for architecture in indexes}
-            )
-        )
+        lock = {architecture: resolve(contents.PACKAGES, index.newest) for architecture, index in indexes.items()}
+        if format_lock(lock, read_timestamp()) != LOCK_FILE.read_text():  # a new time alone would change the digest
+            LOCK_FILE.write_text(format_lock(lock, f"{utc_now():%Y%m%dT%H%M%SZ}"))
         return
     bundle = ensure_bundle(options.cache_dir, _report, [options.arch])
     archive = bundle.archive(options.arch)

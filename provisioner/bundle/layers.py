@@ -22,8 +22,8 @@ from provisioner.bundle.bytecode import Compiler, compile_modules, find_compiler
 from provisioner.bundle.debian.deb_file import unpack_deb
 from provisioner.bundle.debian.fetch import deb_path, fetch_locked
 from provisioner.bundle.debian.index import PackageIndex
-from provisioner.bundle.debian.lock import read_lock
-from provisioner.bundle.debian.mirrors import find_mirror
+from provisioner.bundle.debian.lock import read_lock, read_timestamp
+from provisioner.bundle.debian.mirrors import find_mirror, find_snapshot
 from provisioner.bundle.debian_root import DebianRoot, is_used
 from provisioner.bundle.images import image_archive
 from provisioner.bundle.upstream_builds import upstream_programs
@@ -146,7 +146,8 @@ class Layers:
     def _build_packages(self, tree: Path) -> None:
         mirror, downloads = find_mirror(), self._cache / "downloads" / self.architecture
         index = PackageIndex(mirror, self.architecture, self._report)
-        used = fetch_locked(self._locked, mirror, index, downloads, self._report)
+        snapshot = find_snapshot(read_timestamp(), mirror.proxy)
+        used = fetch_locked(self._locked, mirror, snapshot, index, downloads, self._report)
         files = [deb_path(downloads, package) for package in used.values()]
         for file in files:
             unpack_deb(file, tree, is_used)

@@ -1,4 +1,9 @@
-"""Download locked Debian packages. A package that the mirror has dropped is replaced by its newer version."""
+"""
+Download locked Debian packages.
+
+A package that the mirror has dropped is replaced by an update of the same minor version. If there is none, the locked
+file comes from Debian's snapshot archive.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -7,17 +12,32 @@ from pathlib import Path
 from provisioner.bundle.architectures import Architecture, local_architecture
 from provisioner.bundle.debian.deb_file import unpack_deb
 from provisioner.bundle.debian.index import USE_ANOTHER_MIRROR, PackageIndex
-from provisioner.bundle.debian.mirrors import SECURITY, SECURITY_MIRROR_VARIABLE, Mirror, find_mirror
+from provisioner.bundle.debian.mirrors import (
+    SECURITY,
+    SECURITY_MIRROR_VARIABLE,
+    SNAPSHOTS_VARIABLE,
+    Mirror,
+    find_mirror,
+)
 from provisioner.bundle.debian.packages import Package, with_libraries
-from provisioner.bundle.debian.versions import compare_versions
-from provisioner.bundle.download import download, redacted
+from provisioner.bundle.debian.versions import compare_versions, is_same_minor
+from provisioner.bundle.download import download
 from provisioner.bundle.errors import DownloadError, FileMissingError
 
 _CONCURRENT_DOWNLOADS = 6
 
 
+class _NoUpdateError(Exception):
+    """The mirror has no acceptable replacement. The message says what it has instead."""
+
+
 def fetch_locked(
-    locked: Mapping[str, Package], mirror: Mirror, index: PackageIndex, directory: Path, report: Callable[[str], None]
+    locked: Mapping[str, Package],
+    mirror: Mirror,
+    snapshot: Mirror,
+    index: PackageIndex,
+    directory: Path,
+    report: Callable[[str], None],
 ) -> dict[str, Package]:
     """
     Download packages to `deb_path(directory, package)` and return the ones that were used, by name.
@@ -27,7 +47,14 @@ def fetch_locked(
     missing = _download_all(list(locked.values()), mirror, directory)
     if not missing:
         return dict(locked)
-    used = with_libraries(locked, [_successor(package, mirror, index) for package in missing], index.newest)
+    used = dict(locked)
+    for package in missing:
+        try:
+            if used[package.name] == package:  # otherwise, an update that depends on it has replaced it
+                used = _with_update(used, package, index)
+        except _NoUpdateError as reason:
+            report(f"{package.name} {package.version} is no longer on the mirror; using Debian's snapshot archive")
+            _download_archived(package, snapshot, directory, str(reason))
     replacements = [package for package in used.values() if package != locked.get(package.name)]
     for package in _download_all(replacements, mirror, directory):
         raise DownloadError(
@@ -65,17 +92,32 @@ def unpack_packages(wanted: Mapping[str, Sequence[str]], work: Path, target: Pat
     return {package.name: package.version for package in packages}
 
 
-def _successor(package: Package, mirror: Mirror, index: PackageIndex) -> Package:
+def _with_update(used: Mapping[str, Package], package: Package, index: PackageIndex) -> dict[str, Package]:
     """A security update moves to the main archive with the next point release, so the same version is accepted."""
-    newest = index.newest(package.release, package.name)
+    try:
+        newest = index.newest(package.release, package.name)
+        updated = with_libraries(used, [newest], index.newest)
+    except FileMissingError as error:
+        raise _NoUpdateError(error.what) from error
     if compare_versions(newest.version, package.version) < 0:
+        raise _NoUpdateError(f"{newest.version} is older")
+    for name, before in used.items():
+        if not is_same_minor(before.version, updated[name].version):
+            raise _NoUpdateError(f"an update needs {name} {updated[name].version}, which is another minor version")
+    return updated
+
+
+def _download_archived(package: Package, snapshot: Mirror, directory: Path, reason: str) -> None:
+    try:
+        _download(package, snapshot, directory)
+    except DownloadError as error:
         security = f" Security updates come from {SECURITY_MIRROR_VARIABLE}." if SECURITY in package.suite else ""
         raise DownloadError(
             f"cannot download {package.name} {package.version}",
-            why=f"{redacted(mirror.url(package.suite, ''))} does not have it, and {newest.version} is older",
-            next_step=USE_ANOTHER_MIRROR + security,
-        )
-    return newest
+            why=f"the mirror does not have it, and {reason}; {error.what}: {error.why}",
+            next_step=f"{USE_ANOTHER_MIRROR}{security} Or set {SNAPSHOTS_VARIABLE} to a reachable snapshot archive, "
+            "or install a newer version of Hanse.",
+        ) from error
 
 
 def _download(package: Package, mirror: Mirror, directory: Path) -> Path:

@@ -36,14 +36,14 @@ class PackageIndex:
         self._suites: dict[str, str] = {}
 
     def newest(self, release: str, name: str) -> Package:
-        """Return the newest version in a Debian release or its security updates. Raise DownloadError."""
+        """Return the newest version in a Debian release or its security updates. Raise FileMissingError if none."""
         candidates = [
             package
             for suite in (release, release + SECURITY)
             for package in find_packages(self._suite(suite), name, suite)
         ]
         if not candidates:
-            raise DownloadError(
+            raise FileMissingError(
                 f"package {name} was not found",
                 why=f"{redacted(self._mirror.archive)} does not list it for Debian {release} ({self._architecture})",
                 next_step=USE_ANOTHER_MIRROR,

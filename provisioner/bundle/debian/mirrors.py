@@ -12,6 +12,8 @@ MIRROR_VARIABLE = "HANSE_DEBIAN_MIRROR"
 SECURITY_MIRROR_VARIABLE = "HANSE_DEBIAN_SECURITY_MIRROR"
 PUBLIC_MIRROR = "http://deb.debian.org/debian"
 """Plain HTTP, as in apt's defaults: every file is verified by a checksum or a signature."""
+SNAPSHOTS_VARIABLE = "HANSE_DEBIAN_SNAPSHOTS"
+PUBLIC_SNAPSHOTS = "http://snapshot.debian.org/archive"
 SECURITY = "-security"
 
 _ONE_LINE = re.compile(r"deb\s+(?:\[(?P<options>[^]]*)\]\s*)?(?P<uri>\S+)\s+(?P<suite>\S+)\s+(?P<components>[^#]*)")
@@ -40,6 +42,12 @@ def find_mirror(environment: Mapping[str, str] = os.environ, root: Path = Path("
     archive = archive or PUBLIC_MIRROR
     security = environment.get(SECURITY_MIRROR_VARIABLE, "").rstrip("/") or security or archive + SECURITY
     return Mirror(archive, security, proxy)
+
+
+def find_snapshot(timestamp: str, proxy: str, environment: Mapping[str, str] = os.environ) -> Mirror:
+    """Return Debian's archives as they were at a time such as 20260102T030405Z."""
+    base = environment.get(SNAPSHOTS_VARIABLE, "").rstrip("/") or PUBLIC_SNAPSHOTS
+    return Mirror(f"{base}/debian/{timestamp}", f"{base}/debian{SECURITY}/{timestamp}", proxy)
 
 
 def _apt_sources(root: Path) -> Iterator[tuple[str, str]]:

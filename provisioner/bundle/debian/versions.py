@@ -4,6 +4,7 @@ import itertools
 import re
 
 _RUNS = re.compile(r"(\D*)(\d*)")
+_DATE = re.compile(r"20\d{6}")
 
 
 def compare_versions(left: str, right: str) -> int:
@@ -19,6 +20,12 @@ def compare_versions(left: str, right: str) -> int:
 def upstream_version(version: str) -> str:
     """Return the version without Debian's additions: 1:2.1.9+ds1-5 becomes 2.1.9."""
     return re.split(r"[+~]", _split(version)[1])[0]
+
+
+def is_same_minor(left: str, right: str) -> bool:
+    """Compare the first two numbers. Data that is versioned by date, as ca-certificates is, has no minor versions."""
+    first, second = upstream_version(left), upstream_version(right)
+    return first.split(".")[:2] == second.split(".")[:2] or all(map(_DATE.fullmatch, (first, second)))
 
 
 def _split(version: str) -> tuple[str, str, str]:

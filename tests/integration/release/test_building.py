@@ -18,7 +18,7 @@ from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.archive import read_members, unpack_archive
 from provisioner.bundle.build import ensure_bundle
 from provisioner.bundle.debian.index import PackageIndex
-from provisioner.bundle.debian.lock import format_lock, read_lock
+from provisioner.bundle.debian.lock import format_lock, read_lock, read_timestamp
 from provisioner.bundle.debian.mirrors import Mirror
 from provisioner.bundle.errors import DownloadError
 from provisioner.bundle.files import import_bundle
@@ -60,10 +60,11 @@ def test_export_as_a_user_without_tools_from_a_mirror_that_lacks_a_locked_file(s
     lock = {architecture: dict(packages) for architecture, packages in read_lock().items()}
     runc = lock[AMD64]["runc"]
     lock[AMD64]["runc"] = dataclasses.replace(runc, version="1.3.0-1", path="pool/dropped.deb", sha256="0" * 64)
-    (source / "provisioner/bundle/packages.lock").write_text(format_lock(lock))
+    (source / "provisioner/bundle/packages.lock").write_text(format_lock(lock, read_timestamp()))
 
     with forwarding_mirror(lambda path: None) as url:
         variables = {"PATH": "/nonexistent", "HOME": str(shared_directory), "HANSE_DEBIAN_MIRROR": url}
+        variables["HANSE_DEBIAN_SNAPSHOTS"] = shared_directory.as_uri()
         done = subprocess.run(
             [sys.executable, "-m", "provisioner", "bundle", "export", str(shared_directory / "file")],
             env=outside() | variables,

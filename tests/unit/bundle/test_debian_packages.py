@@ -10,9 +10,9 @@ from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.debian.deb_file import unpack_deb
 from provisioner.bundle.debian.fetch import deb_path, fetch_locked
 from provisioner.bundle.debian.index import SIGNING_KEYS, PackageIndex
-from provisioner.bundle.debian.lock import LOCK_FILE, format_lock, read_lock, resolve
-from provisioner.bundle.debian.mirrors import PUBLIC_MIRROR, Mirror, find_mirror
-from provisioner.bundle.debian.versions import compare_versions, upstream_version
+from provisioner.bundle.debian.lock import LOCK_FILE, format_lock, read_lock, read_timestamp, resolve
+from provisioner.bundle.debian.mirrors import PUBLIC_MIRROR, Mirror, find_mirror, find_snapshot
+from provisioner.bundle.debian.versions import compare_versions, is_same_minor, upstream_version
 from provisioner.bundle.download import redacted
 from provisioner.bundle.errors import BundleBuildError, DownloadError
 from provisioner.bundle.versions import minor_of, versions_in
@@ -30,7 +30,8 @@ def fetch(mirror, tmp_path):
         messages = []
         index = PackageIndex(mirror.mirror, Architecture.AMD64, messages.append, keys)
         by_name = {package.name: package for package in locked}
-        used = fetch_locked(by_name, mirror.mirror, index, tmp_path / "downloads", messages.append)
+        snapshot = find_snapshot(read_timestamp(), "", {"HANSE_DEBIAN_SNAPSHOTS": (tmp_path / "archive").as_uri()})
+        used = fetch_locked(by_name, mirror.mirror, snapshot, index, tmp_path / "downloads", messages.append)
         assert all(deb_path(tmp_path / "downloads", package).exists() for package in used.values())
         return {name: package.version for name, package in used.items()}, messages
 
@@ -71,15 +72,49 @@ def test_dropped_file_is_replaced_by_the_newer_version_and_reported(mirror, fetc
 def test_replacement_brings_the_newer_libraries_that_it_needs(mirror, fetch):
     locked = [mirror.add("runc", "1.3", suite="forky"), mirror.add("libc6", "2.41"), mirror.add("libseccomp2", "2.6")]
     mirror.file(locked[0]).unlink()
-    depends = "adduser, libc6 (>= 2.42), libseccomp2 (>= 2.5), libpathrs0 | other"
-    newer = [("libc6", "2.43"), ("libseccomp2", "2.7"), ("libpathrs0", "0.2")]
+    depends = "adduser, libc6 (>= 2.41-2), libseccomp2 (>= 2.5), libpathrs0 | other"
+    newer = [("libc6", "2.41-3"), ("libseccomp2", "2.7"), ("libpathrs0", "0.2")]
     others = [mirror.add(name, version, suite="forky") for name, version in newer]
-    mirror.publish(mirror.add("runc", "1.4", suite="forky", depends=depends), *others, suite="forky")
+    mirror.publish(mirror.add("runc", "1.3.1", suite="forky", depends=depends), *others, suite="forky")
 
     versions, messages = fetch(*locked)
 
-    assert versions == {"runc": "1.4", "libc6": "2.43", "libseccomp2": "2.6", "libpathrs0": "0.2"}
-    assert "Using libc6 2.43, which a newer package depends on" in messages
+    assert versions == {"runc": "1.3.1", "libc6": "2.41-3", "libseccomp2": "2.6", "libpathrs0": "0.2"}
+    assert "Using libc6 2.41-3, which a newer package depends on" in messages
+
+
+@pytest.mark.parametrize(("suite", "archive"), [("trixie", "debian"), ("trixie-security", "debian-security")])
+@pytest.mark.parametrize(
+    ("name", "version", "depends", "reason"),
+    [
+        ("etcd", "3.7.0-1", "", "needs etcd 3.7.0-1, which is another minor version"),
+        ("etcd", "3.5.31-1", "libc6 (>= 2.42)", "needs libc6 2.43, which is another minor version"),
+        ("etcd-renamed", "3.5.31-1", "", "package etcd was not found"),
+    ],
+)
+def test_without_an_update_of_the_same_minor_version_only_the_archived_file_is_used(
+    mirror, fetch, tmp_path, suite, archive, name, version, depends, reason
+):
+    etcd, libc = mirror.add("etcd", "3.5.30-2", suite=suite), mirror.add("libc6", "2.41")
+    content = mirror.file(etcd).read_bytes()
+    mirror.file(etcd).unlink()
+    mirror.publish(mirror.add(name, version, depends=depends), mirror.add("libc6", "2.43"))
+    archived = tmp_path / "archive" / archive / read_timestamp() / etcd.path
+    archived.parent.mkdir(parents=True)
+
+    with pytest.raises(DownloadError, match=f"{reason}.*HANSE_DEBIAN_SNAPSHOTS"):
+        fetch(etcd, libc)
+    archived.write_bytes(b"another file")
+    with pytest.raises(DownloadError, match="checksum mismatch"):
+        fetch(etcd, libc)
+    archived.write_bytes(content)
+    assert fetch(etcd, libc)[0] == {"etcd": "3.5.30-2", "libc6": "2.41"}
+
+
+def test_minor_versions_ignore_dates_and_the_additions_of_debian():
+    assert is_same_minor("2.1.9+ds1-5", "1:2.1.10-1")
+    assert is_same_minor("20250419+deb13u1", "20260601~deb13u1")
+    assert not is_same_minor("2.1.9-1", "2.10.0-1")
 
 
 def test_security_update_is_found_after_it_moved_to_the_main_archive(mirror, fetch):
@@ -163,7 +198,7 @@ def test_lock_file_has_every_package_in_a_supported_version(architecture):
     lock = read_lock()
     versions = versions_in({}, {name: package.version for name, package in lock[architecture].items()})
 
-    assert format_lock(lock) == LOCK_FILE.read_text()
+    assert format_lock(lock, read_timestamp()) == LOCK_FILE.read_text()
     for release, names in contents.PACKAGES.items():
         assert {lock[architecture][name].release for name in names} == {release}
     assert minor_of(versions.containerd) >= (2, 0)
