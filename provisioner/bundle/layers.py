@@ -158,6 +158,8 @@ class Layers:
     def _build_runtime(self, tree: Path) -> None:
         directory = tree / runtime.DIRECTORY
         _write_files(directory, runtime.build_runtime(self._root, _runtime_recipe()).files, runtime.is_executable)
+        for alias in runtime.PYTHON_ALIASES:
+            (directory / "bin" / alias).symlink_to("python3")
         compiler = find_compiler(directory) if self.architecture is local_architecture() else self.compiler
         compile_modules(compiler, directory / "lib")
 

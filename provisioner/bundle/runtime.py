@@ -21,6 +21,8 @@ DIRECTORY = "runtime"
 KEY_FILE = "key"
 LOADER = "ld"
 CA_CERTIFICATES = "ca-certificates.crt"
+PYTHON_ALIASES = ("kubelet",)
+"""Services that start Python through a symlink with their name. Longhorn finds the kubelet by its first argument."""
 _KEY_LENGTH = 8
 _NFTABLES = "libnftables.so.1"
 _PORTABLE = """#!/bin/sh

@@ -14,7 +14,7 @@ from cluster.cli_support.extras import install_command
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.contents import PYTHON
 from provisioner.bundle.errors import BundleBuildError
-from provisioner.bundle.runtime import CA_CERTIFICATES
+from provisioner.bundle.runtime import CA_CERTIFICATES, PYTHON_ALIASES
 
 LOCK_FILE = Path(__file__).with_name("requirements.lock")
 
@@ -41,7 +41,7 @@ AWS_SERVICES = ("ec2", "elbv2", "route53", "sts")
 _HOST_CA_FILES = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem")
 """The trust stores of the Debian, RHEL and SUSE families. The release's OpenSSL only knows Debian's location."""
 
-_LAUNCHER = """#!{runtime}/bin/python3 -ISXutf8
+_LAUNCHER = """#!{runtime}/bin/{python} -ISXutf8
 import os, runpy, sys
 os.umask(0o022)
 os.environ.setdefault("SSL_CERT_FILE", next(filter(os.path.exists, {ca_files!r})))
@@ -95,7 +95,8 @@ def write_launchers(target: Path, runtime: str) -> None:
     ca_files = (*_HOST_CA_FILES, f"{runtime}/{CA_CERTIFICATES}")
     for name, module in LAUNCHERS.items():
         path = target / name
-        path.write_text(_LAUNCHER.format(runtime=runtime, ca_files=ca_files, module=module))
+        python = name if name in PYTHON_ALIASES else "python3"
+        path.write_text(_LAUNCHER.format(runtime=runtime, python=python, ca_files=ca_files, module=module))
         path.chmod(0o755)
 
 

@@ -43,7 +43,14 @@ def test_status_reads_and_reports_every_part(cluster: Operator) -> None:
     done = cluster.provision("status", NAME, "--json")
 
     assert done.code == 0, done.err
-    assert json.loads(done.out)
+    assert "containerd" in {component["name"] for component in json.loads(done.out)["unsupported_components"]}
+
+
+def test_kubelet_is_found_by_its_command_line_as_longhorn_does(cluster: Operator) -> None:
+    program, *flags = on_host(cluster, 4, "cat /proc/$(systemctl show -P MainPID kubelet)/cmdline").split("\0")
+
+    assert program.endswith("/kubelet")
+    assert "--root-dir=/var/lib/kubelet" in flags
 
 
 def test_preflight_passes_on_provisioned_hosts(cluster: Operator) -> None:
