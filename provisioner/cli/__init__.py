@@ -23,7 +23,8 @@ COMMANDS = {
         f"{_CLUSTER}:print_inventory", "Print the cluster's inventory with all values that are in effect."
     ),
     "verify": LazyCommand(
-        f"{_CLUSTER}:verify", "Run a smoke test: deploy a workload on two nodes, check it, and delete it."
+        "provisioner.cli.verify.command:verify",
+        "Run a smoke test: deploy a workload on two nodes, check it, and delete it.",
     ),
     "kubeconfig": LazyCommand(f"{_CLUSTER}:print_kubeconfig", "Print the cluster's kubeconfig."),
     "ui": LazyCommand(

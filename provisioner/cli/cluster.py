@@ -14,11 +14,9 @@ from provisioner import kubeconfig
 from provisioner.actions.cluster.login import page_login
 from provisioner.actions.cluster.personal_kubeconfig import parse_lifetime, personal_kubeconfig
 from provisioner.actions.cluster.preflight import check_hosts
-from provisioner.actions.cluster.verify import verify_cluster
 from provisioner.actions.describe import ClusterOptions, current_inventory, describe_options
 from provisioner.actions.kubeconfig_files import ensure_reachable_server
 from provisioner.cli import lifecycle
-from provisioner.cli.cis import report_cis
 from provisioner.cli.cloud_options import cloud_options, read_cloud_options
 from provisioner.cli.frame import (
     ACCEPT_NEW_HOST_KEYS,
@@ -289,24 +287,6 @@ def print_inventory(name: str, show_secrets: bool, as_json: bool) -> None:
         document = document if show_secrets else without_secrets(document)
         work.progress.end()
         print_json(document) if as_json else click.echo(to_yaml(document), nl=False)
-
-
-@click.command()
-@NAME
-@click.option("--cis", is_flag=True, help="Check the hosts against the CIS Kubernetes Benchmark 1.12 instead.")
-@JSON
-@ASK_BECOME_PASS
-def verify(name: str, cis: bool, as_json: bool, ask_become_pass: bool) -> None:
-    """Run a smoke test: deploy a workload on two nodes, check it, and delete it."""
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
-        if cis:
-            report_cis(work)
-            return
-        checks = run_to_end(verify_cluster(work.run(), work.progress.line))
-        if as_json:
-            print_json({"event": "verified", "checks": [{"name": c.name, "ok": c.ok, "said": c.said} for c in checks]})
-        if not all(check.ok for check in checks):
-            raise click.exceptions.Exit(1)
 
 
 @click.command("kubeconfig")
