@@ -30,6 +30,10 @@ RECORDED_TESTS := $(addprefix tests/integration/,apiserver/test_golden_replay.py
 SMOKE_TESTS := $(addprefix tests/machines/,test_1_first_cluster.py test_1_quickstart.py test_9_destroy.py)
 FEDERATED_TESTS := $(addprefix tests/machines/,test_6_federation.py test_8_federation_hosts.py)
 WITH_ETCD := HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)"
+# The parts of the standard library that differ on macOS, and the code that never runs there.
+SYSTEM_MODULES := errno|fcntl|mmap|os|resource|select|selectors|signal|socket|termios|time
+LINUX_ONLY := $(addprefix cluster/,kubelet/ kube_proxy/ ingress/ apiserver/worker_processes/child.py process/file_trees.py) \
+	$(addprefix provisioner/,facts/collect_facts.py preflight/examine_host.py)
 NAME ?= dev
 ROUNDS ?= 1
 NODES ?= 5
@@ -85,6 +89,11 @@ lint: $(STAMP)  ## Lint Python, JavaScript and playbooks, and check for dead cod
 
 type: $(STAMP)  ## Check types with mypy --strict
 	$(BIN)/mypy .
+	@# For macOS, only the modules that use the operating system, and without their imports. That takes seconds.
+	$(BIN)/mypy --platform darwin --config-file= --cache-dir=.mypy_cache/darwin --explicit-package-bases --no-site-packages \
+		--follow-imports=skip --ignore-missing-imports --disable-error-code=return --disable-error-code=has-type \
+		$$(grep -rlE --include='*.py' '^ *(import|from) ($(SYSTEM_MODULES))\b' cluster federation inventory provisioner \
+			| grep -vF $(addprefix -e ,$(LINUX_ONLY)))
 
 unit: $(STAMP)  ## Run the unit and documentation tests (no root needed)
 	$(RUN_TESTS) tests/unit tests/docs -q --timeout=60 $(UNIT_WORKERS)
