@@ -29,6 +29,7 @@ RECORDED_TESTS := $(addprefix tests/integration/,apiserver/test_golden_replay.py
 	compare/test_api.py compare/test_controllers.py)
 SMOKE_TESTS := $(addprefix tests/machines/,test_1_first_cluster.py test_1_quickstart.py test_9_destroy.py)
 FEDERATED_TESTS := $(addprefix tests/machines/,test_6_federation.py test_8_federation_hosts.py)
+RECONFIGURED_TESTS := $(addprefix tests/machines/test_8_,released_upgrade.py rollout.py settings.py teams.py tokens.py)
 WITH_ETCD := HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)"
 # The parts of the standard library that differ on macOS, and the code that never runs there.
 SYSTEM_MODULES := errno|fcntl|mmap|os|resource|select|selectors|signal|socket|termios|time
@@ -42,7 +43,7 @@ UPGRADE ?= --upgrade
 # Always cache bytecode: every process that a test starts imports hundreds of modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup apt apt-tests fmt lint type unit programs integration machines story others federated recorded smoke check test all cluster federation bundle release bench compare soak soak-parts lock clean
+.PHONY: help setup apt apt-tests fmt lint type unit programs integration machines story others federated reconfigured recorded smoke check test all cluster federation bundle release bench compare soak soak-parts lock clean
 
 help:  ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -106,17 +107,20 @@ integration: programs apt-tests  ## Test against real etcd, containerd, nftables
 	$(WITH_ETCD) $(RUN_TESTS) tests/integration -q --timeout=180 --durations=25 $(INTEGRATION_WORKERS)
 
 machines: setup  ## Create, use, break and destroy clusters on local machines (as root)
-	@# Two groups run at a time: the ordered story of one cluster, and the tests that create their own hosts.
-	@$(BIN)/python -m tests.machines.commands $(MAKE) --no-print-directory --jobs=2 --output-sync=target story others federated
+	@# The tests mostly wait, so three groups run at a time. `story` uses one cluster, and the rest create their own hosts.
+	@$(BIN)/python -m tests.machines.commands $(MAKE) --no-print-directory --jobs=3 --output-sync=target story others federated reconfigured
 
 story:
 	@$(RUN_TESTS) tests/machines -mstory -q --timeout=1200 --durations=25
 
 others:
-	@$(RUN_TESTS) tests/machines "-m not story" $(addprefix --ignore=,$(FEDERATED_TESTS)) -q --timeout=1200 --durations=25
+	@$(RUN_TESTS) tests/machines "-m not story" $(addprefix --ignore=,$(FEDERATED_TESTS) $(RECONFIGURED_TESTS)) -q --timeout=1200 --durations=25
 
 federated:
 	@$(RUN_TESTS) $(FEDERATED_TESTS) -q --timeout=1200 --durations=25
+
+reconfigured:
+	@$(RUN_TESTS) $(RECONFIGURED_TESTS) -q --timeout=1200 --durations=25
 
 recorded: programs
 	$(WITH_ETCD) $(RUN_TESTS) $(RECORDED_TESTS) -q --timeout=180 $(UNIT_WORKERS)

@@ -53,7 +53,7 @@ class Recorder:
 
     def pytest_sessionfinish(self) -> None:
         with FILE.open("r+") as file:
-            fcntl.flock(file, fcntl.LOCK_EX)  # the two groups of machine tests run concurrently
+            fcntl.flock(file, fcntl.LOCK_EX)  # the groups of machine tests run concurrently
             seconds = updated(json.load(file), dict(self._seconds), self._root)
             file.seek(0)
             file.truncate()
