@@ -47,6 +47,7 @@ def ensure_cloud_image(cache: Path) -> Path:
 def _boot_sectors(tree: Path) -> bytes:
     """Return a master boot record with one partition, followed by GRUB."""
     argv = ["chroot", tree, "grub-mkimage", "--format=i386-pc", "--prefix=(hd0,msdos1)/", "--config=/boot/early.cfg"]
-    core = subprocess.check_output([*argv, "biosdisk", "part_msdos", "ext2", "linux", "boot"])
+    subprocess.run([*argv, "--output=/boot/core.img", "biosdisk", "part_msdos", "ext2", "linux", "boot"], check=True)
+    core = (tree / "boot/core.img").read_bytes()
     code = (tree / "usr/lib/grub/i386-pc/boot.img").read_bytes()[:_PARTITION_TABLE]
     return code + struct.pack("<B3xB3xII48xH", 0x80, 0x83, _FIRST_SECTOR, _SECTORS, 0xAA55) + core

@@ -2,6 +2,8 @@
 
 import dataclasses
 import json
+import os
+import subprocess
 import sys
 import time
 from collections.abc import Iterator
@@ -29,15 +31,17 @@ class Site:
     libvirtd: Libvirtd
     image: Path
 
-    def run(self, *argv: str) -> Done:
-        env = {**self.operator.env, "LIBVIRT_DEFAULT_URI": self.libvirtd.uri, "HOME": str(self.operator.home)}
-        return run([*self.libvirtd.in_network, *argv], env=env, timeout=EMULATED)
+    @property
+    def env(self) -> dict[str, str]:
+        return {**os.environ, **self.operator.env, "LIBVIRT_DEFAULT_URI": self.libvirtd.uri}
 
-    def provision(self, *arguments: str) -> str:
-        done = self.run(str(BIN / "provision"), *arguments)
-        print(done.out, done.err)
-        assert done.code == 0
-        return done.out
+    def run(self, *argv: str) -> Done:
+        return run([*self.libvirtd.in_network, *argv], env=self.env | self.operator.kubectl_env, timeout=EMULATED)
+
+    def provision(self, *arguments: str) -> None:
+        """The output is not captured, so that `pytest -s` shows the progress."""
+        argv = [*self.libvirtd.in_network, BIN / "provision", *arguments]
+        subprocess.run(argv, env=self.env, stdin=subprocess.DEVNULL, timeout=EMULATED, check=True)
 
     def ready_nodes(self) -> dict[str, str]:
         """Return the boot ID of each ready Node; nothing while the API is down."""
