@@ -40,7 +40,7 @@ POOL_OPTIONS = combined(
         click.option("--image", help="Image name or ID, such as debian-13 (default: the cluster's)."),
         click.option("--zones", metavar="ZONE[,ZONE...]", help="Zones for the nodes (default: the cluster's zones)."),
         click.option("--spot/--no-spot", default=None, help="AWS: use spot instances."),
-        click.option("--disk-gib", type=int, help="AWS: size of the root disk in GiB (default: 20)."),
+        click.option("--disk-gib", type=int, help="AWS and hypervisors: root disk size in GiB (default on AWS: 20)."),
         click.option("--label", "labels", multiple=True, metavar="KEY=VALUE", help="Node label; KEY- removes one."),
         click.option(
             "--taint", "taints", multiple=True, metavar="KEY=VALUE:EFFECT", help="Node taint; KEY- removes one."

@@ -22,6 +22,7 @@ from provisioner.execution.actions import Action
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, self_checking
 from provisioner.machines.base import MachineState
+from provisioner.machines.registry import cloud_of
 from provisioner.operations.node_taints import taint_actions, taint_steps
 from provisioner.operations.node_traffic import return_to_service
 from provisioner.operations.node_volumes import find_data
@@ -49,7 +50,7 @@ Claims = Mapping[str, Sequence[str]]
 
 
 def _report_billing(run: Run, members: Sequence[PoolMember]) -> None:
-    if run.spec.provider.is_cloud:
+    if run.spec.provider.is_cloud and not cloud_of(run.spec.provider).is_hypervisor:
         run.progress.line(
             f"warning: the machines of {', '.join(member.name for member in members)} are billed if they were created. "
             f"Run again to continue, or scale pool {members[0].pool} down or restore its settings to delete them."

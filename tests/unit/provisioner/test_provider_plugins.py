@@ -8,10 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from provisioner.actions.describe import ClusterOptions, describe_options
 from provisioner.bundle.errors import DownloadError
 from provisioner.errors import InventoryError
 from provisioner.machines.hypervisor import images
 from provisioner.machines.registry import descriptor_of
+from provisioner.state import FEDERATION, ClusterHome
 from provisioner.testing import ProviderContract
 from tests.clouds.commands import Commands
 from tests.hypervisors.images import qcow2_header
@@ -136,3 +138,12 @@ def test_an_image_is_used_only_if_it_is_the_chosen_one(published, tmp_path):
         images.image_file(own, tmp_path)
     with pytest.raises(InventoryError, match="self-contained"):
         images.resolve_image(qcow2_header(tmp_path, backing_file=512))
+
+
+@pytest.mark.parametrize(("nodes", "address"), [(1, "192.0.2.11"), (3, "192.0.2.10")])
+def test_a_federation_of_several_hosts_gets_the_virtual_address(tmp_path, nodes, address):
+    options = ClusterOptions(provider="example", nodes=nodes, dns_zone="fed.example.com")
+
+    spec, _ = describe_options(ClusterHome(tmp_path, "fed", kind=FEDERATION), options)
+
+    assert spec.api_endpoint == f"https://{address}:6443"
