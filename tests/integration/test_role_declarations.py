@@ -8,6 +8,7 @@ from cluster.clock import utc_now
 from inventory.model import FederationSettings
 from inventory.sources.nspawn import local_federation
 from provisioner.ansible_runs import PLAYBOOKS, start_ansible
+from provisioner.facts.host_facts import HostFacts
 from provisioner.phases.configure_hosts import export_inventory
 from provisioner.phases.issue_certificates import issue_certificates
 from tests.unit.provisioner.counted_work import run_of
@@ -25,6 +26,7 @@ async def test_each_host_gets_the_files_of_its_roles(tmp_path: Path) -> None:
     hosts = {}
     for run in runs:
         issue_certificates(run.spec, run.home.pki, utc_now())
+        run.facts[run.spec.hosts[0].name] = HostFacts(apparmor=True)
         exported, name = export_inventory(run, run.spec.hosts, "r1")["all"], run.spec.hosts[0].name
         (python := tmp_path / name).write_text(RECORDER)
         python.chmod(0o755)
@@ -42,5 +44,7 @@ async def test_each_host_gets_the_files_of_its_roles(tmp_path: Path) -> None:
     files = {Path(file["path"]).name: file["content"] for file in master["monitoring"]["files"]}
     for name in ("alerts.yml", "records.yml"):
         assert files[name] == (PLAYBOOKS / "roles/monitoring/files" / name).read_text()
+    runtime_files = {file["path"]: file["content"] for file in master["container_runtime"]["files"]}
+    assert "\nsignal peer=" in runtime_files["/etc/apparmor.d/abstractions/base.d/hanse"]
     assert "federation-apiserver.service" in [unit["name"] for unit in member["federation"]["units"]]
     assert all(request["check"] and request["contents"] for request in requests.values())
