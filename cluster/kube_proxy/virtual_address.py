@@ -74,12 +74,14 @@ def is_only_master(name: str, addresses: Collection[str], nodes: Iterable[Object
     Return whether no other host can hold the address. `slices` are those of the Service default/kubernetes.
 
     A master that is down still has its Node, and one that is joining is an endpoint before it has a Node.
+    While a cluster is created, no Node has the label yet, and only the endpoints tell.
     """
     masters = {
         node["metadata"]["name"] for node in nodes if CONTROL_PLANE_LABEL in (node["metadata"].get("labels") or ())
     }
     endpoints = [endpoint for endpoint_slice in slices for endpoint in endpoint_slice.get("endpoints") or ()]
-    return masters == {name} and all(endpoint["addresses"][0] in addresses for endpoint in endpoints)
+    is_known = masters == {name} if masters else bool(endpoints)
+    return is_known and all(endpoint["addresses"][0] in addresses for endpoint in endpoints)
 
 
 @dataclass(slots=True)

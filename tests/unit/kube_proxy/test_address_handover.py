@@ -61,6 +61,9 @@ async def test_only_a_master_with_others_waits(is_alone: bool, reads: int, monke
         (["first", "down"], ["192.0.2.1"], False),
         (["first"], ["192.0.2.1", "192.0.2.2"], False),
         ([], [], False),
+        ([], ["192.0.2.1"], True),
+        ([], ["192.0.2.1", "192.0.2.2"], False),
+        (["down"], ["192.0.2.1"], False),
     ],
 )
 def test_a_master_is_alone_without_other_nodes_and_apiservers(masters, apiservers, expected) -> None:
