@@ -31,6 +31,7 @@ from cluster.kube_proxy.rules import ProxySettings
 from cluster.kube_proxy.services import NodeContext, ProxiedService
 from cluster.kube_proxy.virtual_address import hold_virtual_address, is_only_master
 from cluster.machinery.objects import Key, Object, key_of
+from cluster.net.node_addresses import node_ips
 from cluster.net.node_prober import NodeProber, addresses_of_others
 from cluster.process.systemd import notify, notify_ready
 
@@ -295,7 +296,7 @@ def _follow_nodes(
 
 
 def _network_of(node: Object) -> tuple[object, object, bool]:
-    return (node.get("spec") or {}).get("podCIDR"), (node.get("status") or {}).get("addresses"), is_control_plane(node)
+    return (node.get("spec") or {}).get("podCIDR"), node_ips(node), is_control_plane(node)
 
 
 def _is_eligible(node: Object | None) -> bool:

@@ -10,6 +10,8 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import Any
 
+from cluster.net.node_addresses import node_ips
+
 log = logging.getLogger(__name__)
 
 PROBE_INTERVAL = 1.0  # seconds
@@ -79,9 +81,8 @@ async def is_reachable(address: str, port: int = KUBELET_PORT) -> bool:
 def addresses_of_others(nodes: Iterable[Any], own_name: str) -> dict[str, str]:
     """Return the InternalIP of every other node, by name."""
     return {
-        node["metadata"]["name"]: address["address"]
+        node["metadata"]["name"]: address
         for node in nodes
         if node["metadata"]["name"] != own_name
-        for address in reversed((node.get("status") or {}).get("addresses") or ())
-        if address["type"] == "InternalIP"
+        for address in node_ips(node)[:1]
     }

@@ -17,6 +17,7 @@ from ipaddress import ip_address, ip_network
 
 from cluster.machinery.objects import Object
 from cluster.net.families import IPV4, IPV6, Family
+from cluster.net.node_addresses import node_ips
 
 DEVICE = "hanse-vxlan"
 VNI = 4096  # flannel uses 1 and Calico 4096 on another port, so both can coexist
@@ -86,8 +87,7 @@ def device_address(pod_cidr: str) -> str:
 
 def node_address(node: Object, family: Family = IPV4) -> str:
     """The InternalIP; empty while the node has not reported one."""
-    addresses = (node.get("status") or {}).get("addresses") or ()
-    return family.first_of(a["address"] for a in addresses if a.get("type") == "InternalIP")
+    return family.first_of(node_ips(node))
 
 
 def pod_cidr(node: Object, family: Family = IPV4) -> str:

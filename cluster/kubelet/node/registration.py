@@ -29,6 +29,7 @@ from cluster.kubelet.pods.status import format_time
 from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError, RuntimeStatus, RuntimeVersion
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
+from cluster.net.node_addresses import PROVIDED_IPS, internal_ips
 
 log = logging.getLogger(__name__)
 
@@ -175,7 +176,7 @@ class NodeRegistration:
         Write the status if it differs from the last written one or from the API.
 
         The node lifecycle controller sets conditions to Unknown while the node is unreachable. Only the kubelet can
-        reset them, so it reads the Node each time.
+        reset them, so it reads the Node each time. It also restores addresses that a cloud controller has replaced.
         """
         loop = asyncio.get_running_loop()
         self.node = await client.get(resources.NODES, self._settings.node_name)
@@ -184,12 +185,16 @@ class NodeRegistration:
         status = self._status(images, old)
         due = loop.time() - self._written_at >= self._settings.report_interval
         same = _without_heartbeats(status) == _without_heartbeats(self._written)
-        if same and not due and _conditions_agree(status, old):
+        provided = ",".join(self._settings.node_ips) or None
+        is_annotated = (self.node["metadata"].get("annotations") or {}).get(PROVIDED_IPS) == provided
+        has_addresses = is_annotated and internal_ips(status) == internal_ips(old)
+        if same and not due and has_addresses and _conditions_agree(status, old):
             return
         name = self._settings.node_name
         body = {**status, "addresses": [{"$patch": "replace"}, *status["addresses"]]}
+        annotation = {} if is_annotated else {"metadata": {"annotations": {PROVIDED_IPS: provided}}}
         self.node = await client.patch(
-            resources.NODES, name, {"status": body}, patch_type="strategic", subresource="status"
+            resources.NODES, name, {**annotation, "status": body}, patch_type="strategic", subresource="status"
         )
         self._written, self._written_at = status, loop.time()
         self._record_changes(old, status)

@@ -8,6 +8,7 @@ from cluster.kubelet.node.eviction_signals import amount_of
 from cluster.kubelet.resources.requests_and_limits import amounts, is_extended
 from cluster.kubelet.runtime.interface import Image, RuntimeCondition, RuntimeStatus, RuntimeVersion
 from cluster.machinery.objects import Object
+from cluster.net.node_addresses import PROVIDED_IPS
 from cluster.settings import KUBERNETES_VERSION
 
 KUBELET_VERSION = f"v{KUBERNETES_VERSION}"
@@ -91,7 +92,10 @@ def initial_node(settings: KubeletSettings, machine: MachineFacts) -> Object:
         "metadata": {
             "name": settings.node_name,
             "labels": {**default_labels(settings.node_name, machine.architecture), **settings.node_labels},
-            "annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"},
+            "annotations": {
+                "volumes.kubernetes.io/controller-managed-attach-detach": "true",
+                **({PROVIDED_IPS: ",".join(settings.node_ips)} if settings.node_ips else {}),
+            },
         },
         "spec": spec,
     }
