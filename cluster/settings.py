@@ -42,6 +42,10 @@ ADDONS_VARIABLE = "HANSE_ADDONS_DIR"
 """The directory of addon manifests that the controller manager keeps applied. If unset, there are no addons."""
 PROMETHEUS_VARIABLE = "HANSE_PROMETHEUS_URL"
 """The apiserver's default for --prometheus-url, for the same reason."""
+HEALTH_CHECKS_VARIABLE = "HANSE_ANONYMOUS_READYZ"
+"""If `true`, the apiserver serves /readyz without credentials, which cloud load balancers cannot send."""
+CLOUD_SECRET = "hanse-cloud-controller"  # noqa: S105 - the name of a Secret
+"""The Secret in kube-system with the cloud controllers' `token` and `endpoint`."""
 POD_LOG_DIR = PurePosixPath("/var/log/pods")
 LOG_SHIPPER_DIR = PurePosixPath("/var/lib/hanse/log-shipper")
 

@@ -110,6 +110,7 @@ def as_literal(value: Any) -> Any:
 def cluster_variables(spec: ClusterSpec) -> dict[str, Any]:
     return {
         **({"cloud": asdict(spec.cloud)} if spec.cloud else {}),
+        **({"anonymous_readyz": True} if spec.provider.is_cloud and spec.control_plane.load_balancer else {}),
         "name": spec.name,
         **variables_of(spec),
         **_mask_sizes(spec.network),

@@ -91,15 +91,16 @@ class TokenSources:
 
 def anonymous(options: Options, settings: "AuthenticationSettings | None") -> tuple[tuple[str, ...], bool]:
     """Return (paths that allow anonymous requests, whether all do). Raises ValueError if both flag and file set it."""
+    health = ("/readyz",) if options.anonymous_readyz else ()
     if settings is None or settings.anonymous is None:
-        return (), bool(options.anonymous_auth)
+        return health, bool(options.anonymous_auth)
     if options.anonymous_auth is not None:
         raise ValueError(
             "--anonymous-auth flag cannot be set when anonymous field is configured in authentication configuration"
             " file"
         )
     chosen = settings.anonymous
-    return chosen.paths, chosen.enabled and not chosen.paths
+    return (*chosen.paths, *health), chosen.enabled and not chosen.paths
 
 
 def _settings(options: Options) -> "AuthenticationSettings | None":

@@ -52,6 +52,8 @@ class Options:
     token_auth_file: str
     anonymous_auth: bool | None
     """None if the flag was not given, which means disabled unless the authentication configuration enables it."""
+    anonymous_readyz: bool
+    """Whether /readyz needs no credentials even if anonymous requests are disabled. Not an upstream flag."""
     enable_bootstrap_token_auth: bool
     authorization_mode: tuple[str, ...]
     authorization_policy_file: str
@@ -182,6 +184,7 @@ def _parser(program: str, parents: list[argparse.ArgumentParser]) -> argparse.Ar
         add(f"--{name}", action="append", default=[])
     for name, flag in {
         "anonymous-auth": None,
+        "anonymous-readyz": os.environ.get(settings.HEALTH_CHECKS_VARIABLE) == "true",
         "enable-bootstrap-token-auth": False,
         "service-account-extend-token-expiration": True,
         "enable-priority-and-fairness": True,

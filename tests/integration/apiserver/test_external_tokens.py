@@ -195,6 +195,12 @@ async def test_changed_authentication_configuration_is_reloaded(etcd_url: str, t
         assert await authenticated_name(api, provider.token(team="blue")) == "oidc:alice"
 
 
+async def test_load_balancers_can_read_only_readyz(etcd_url: str, tmp_path: Path) -> None:
+    async with serving(etcd_url, tmp_path, "--anonymous-auth=false", "--anonymous-readyz") as api:
+        for path, status in {"/readyz": 200, "/readyz/etcd": 401, "/livez": 401, "/version": 401, "/api": 401}.items():
+            assert (await api.call("GET", path, Authorization=""))[0] == status, path
+
+
 async def test_anonymous_requests_are_allowed_only_on_configured_paths(etcd_url: str, tmp_path: Path) -> None:
     path = tmp_path / "authentication.yaml"
     head = {"kind": "AuthenticationConfiguration", "apiVersion": "apiserver.config.k8s.io/v1"}
