@@ -45,6 +45,7 @@ def denial(request: Request, rules: Mapping[str, Any]) -> tuple[str, str] | None
 def _needs(request: Request, rules: Mapping[str, Any]) -> Iterator[Need]:
     if request.service == "sts":  # GetCallerIdentity needs no permission
         return
+    yield from ((action, "*", {}) for action in rules.get("also", ()))
     tags = [*request.values("TagSpecifications.Tags"), *request.values("Tags")]
     requested = {f"aws:RequestTag/{tag['Key']}": tag["Value"] for tag in tags}
     if not rules.get("on") and not rules.get("creates"):

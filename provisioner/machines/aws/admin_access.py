@@ -23,10 +23,13 @@ class AccessDiff(NamedTuple):
 
 
 def admin_access_diffs(
-    session: Session, existing: Mapping[str, ExistingResource], admins: Collection[str], inside: Collection[str]
+    session: Session,
+    existing: Mapping[str, ExistingResource],
+    admins: Collection[str],
+    inside: Mapping[int, Collection[str]],
 ) -> Iterator[AccessDiff]:
     """
-    Yield the rule changes per group and port. The networks `inside` always reach the API. Raises CloudError.
+    Yield the rule changes per group and port. `inside` has the other networks that reach each port. Raises CloudError.
     """
     groups = {name: existing[f"group/{name}"].id for name, _ in _ADMIN_PORTS if f"rules/{name}" in existing}
     if not groups:
@@ -37,7 +40,7 @@ def admin_access_diffs(
     for group_name, port in _ADMIN_PORTS:
         if (group := groups.get(group_name)) is None:
             continue
-        wanted = {*admins, *(inside if port == API_PORT else ())}
+        wanted = {*admins, *inside[port]}
         current = {
             network["CidrIp"]
             for rule in rules[group]

@@ -141,7 +141,13 @@ def _etcd_disk() -> str:
     return Path(__file__).with_name("etcd_disk.sh").read_text()
 
 
-def inside_networks(settings: CloudSettings) -> list[str]:
+def inside_access(settings: CloudSettings) -> dict[int, list[str]]:
+    """Return the VPC's networks that reach SSH and the API. The operator of a private cluster connects from there."""
+    networks = _inside_networks(settings)
+    return {22: [] if settings.is_public or settings.admin_cidrs else networks, API_PORT: networks}
+
+
+def _inside_networks(settings: CloudSettings) -> list[str]:
     """Return the VPC's primary block, and the cluster's subnets that are in its other blocks."""
     primary = ipaddress.IPv4Network(settings.network)
     subnets = settings.given.networks.values() if settings.given else ()
@@ -157,8 +163,10 @@ def _rules_resource(group: str, rules: Sequence[Mapping[str, Any]]) -> CloudReso
 
 def _rules(spec: ClusterSpec, settings: CloudSettings) -> Mapping[str, Sequence[Mapping[str, Any]]]:
     admins = admin_networks(settings.admin_cidrs)
-    ssh = [{"protocol": "tcp", "ports": (22, 22), "from_networks": admins}] if admins else []
-    api = {"protocol": "tcp", "ports": (API_PORT, API_PORT), "from_networks": (*admins, *inside_networks(settings))}
+    ssh, api = (
+        {"protocol": "tcp", "ports": (port, port), "from_networks": (*admins, *inside_access(settings)[port])}
+        for port in (22, API_PORT)
+    )
     serves_names = spec.federation is not None and spec.federation.serves_zone
     names = [{"protocol": protocol, "ports": (53, 53), "from_networks": (ANYWHERE,)} for protocol in ("tcp", "udp")]
     return {
@@ -170,9 +178,9 @@ def _rules(spec: ClusterSpec, settings: CloudSettings) -> Mapping[str, Sequence[
             _FRAGMENTS,
             api,
             {"protocol": "tcp", "ports": (API_PORT, API_PORT), "from_groups": ("entry",)},
-            *ssh,
+            ssh,
             *(names if serves_names else ()),
         ),
-        "workers": ({"protocol": "-1", "from_groups": ("control", "workers")}, _FRAGMENTS, *ssh),
+        "workers": ({"protocol": "-1", "from_groups": ("control", "workers")}, _FRAGMENTS, ssh),
         "entry": (api, _FRAGMENTS),
     }

@@ -7,7 +7,7 @@ from typing import Any
 from inventory.sources.cloud import MADE, CloudSettings
 from provisioner.machines.aws import leftover_resources, nat
 from provisioner.machines.aws.admin_access import admin_access_diffs, apply_access_diff
-from provisioner.machines.aws.cluster_resources import KINDS, inside_networks
+from provisioner.machines.aws.cluster_resources import KINDS, inside_access
 from provisioner.machines.aws.group_rules import permission_of, wanted_rules
 from provisioner.machines.aws.identity import Identities, observe_given, observe_identity
 from provisioner.machines.aws.images import require_image
@@ -55,7 +55,7 @@ class AwsDriver:
         self._session = session
         self._cluster, self._cluster_id, self._key = cluster, settings.cluster_id, key
         self._control_role, self._identities = settings.control_role, Identities(session, settings.cluster_id)
-        self._inside = inside_networks(settings)
+        self._inside = inside_access(settings)
         self._name = ApiName(session, settings) if settings.dns_name else None
         self._given: dict[str, ExistingResource] = {}
         if existing_network := settings.given:
@@ -217,6 +217,8 @@ class AwsDriver:
             HealthCheckProtocol="HTTPS",
             HealthCheckPath="/readyz",
             HealthCheckIntervalSeconds=10,
+            HealthyThresholdCount=2,
+            UnhealthyThresholdCount=2,
             Tags=self._tags(resource),
         )
         return ExistingResource(created["TargetGroups"][0]["TargetGroupArn"])
