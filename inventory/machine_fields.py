@@ -55,7 +55,8 @@ MACHINES: Final = Field(
         ),
         "dns_name": Field(kind="string", description="AWS: DNS name for the API, in a Route53 hosted zone."),
         "control_role": Field(
-            kind="string", description="AWS: IAM role of the masters: `make`, `none` or an instance profile."
+            kind="string",
+            description="Cloud: the masters' access to its API: `make`, `none` or an AWS instance profile.",
         ),
     },
 )

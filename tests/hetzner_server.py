@@ -24,6 +24,8 @@ SCARCE = "cx-scarce"
 """A server type that is always out of stock."""
 SCARCE_LATER = "cx-scarce-later"
 """A server type for which the request is accepted and its action fails."""
+REVOKED = "revoked"
+"""The only token that is rejected."""
 CALLS = tomllib.loads((pathlib.Path(__file__).parent / "clouds" / "hetzner_calls.toml").read_text())["calls"]
 PAGE_SIZE = 3
 ACTION_REQUESTS = 12
@@ -41,6 +43,7 @@ IMAGES = (
     (None, "x86", 80),
 )
 """Name, architecture and disk size of the images with the IDs from 7. Snapshots have no name."""
+BALANCER_TYPES = {"lb11": {"max_services": 5, "max_targets": 25}, "lb21": {"max_services": 15, "max_targets": 75}}
 STAMP = "2026-01-01T00:00:00+00:00"
 
 
@@ -69,14 +72,35 @@ def _rules(rules: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 def _service(service: dict[str, Any]) -> dict[str, Any]:
     check = service["health_check"]
+    if check["protocol"] == "tcp":
+        return service
     return {**service, "health_check": {**check, "http": {"domain": None, "response": None, **check["http"]}}}
 
 
-def _is_selected(resource: dict[str, Any], selector: str) -> bool:
+def _balancer_type(name: str) -> dict[str, Any]:
+    if name not in BALANCER_TYPES:
+        raise RefusalError(422, "invalid_input", f"unknown load balancer type {name}")
+    return {"id": 1, "name": name, **BALANCER_TYPES[name]}
+
+
+def is_selected(resource: dict[str, Any], selector: str) -> bool:
     terms = [part.partition("=") for part in selector.split(",") if part]
     return all(
         (resource["labels"].get(key) == value) if sign else (key in resource["labels"]) for key, sign, value in terms
     )
+
+
+def _append_within_limit(balancer: dict[str, Any], kind: str, entry: dict[str, Any]) -> None:
+    if len(balancer[kind]) >= balancer["load_balancer_type"][f"max_{kind}"]:
+        raise RefusalError(403, "resource_limit_exceeded", f"too many {kind}")
+    balancer[kind].append(entry)
+
+
+def _remove_entry(entries: list[dict[str, Any]], key: str, body: dict[str, Any]) -> dict[str, Any]:
+    for index, entry in enumerate(entries):
+        if entry.get(key) == body[key]:
+            return entries.pop(index)
+    raise RefusalError(404, "not_found")
 
 
 class Project:
@@ -142,7 +166,8 @@ class Project:
             raise RefusalError(422, "invalid_input", "ip_range must be private and at least a /24")
 
     def _new_load_balancers(self, balancer: dict[str, Any]) -> None:
-        balancer["services"] = [_service(service) for service in balancer["services"]]
+        balancer["services"] = [_service(service) for service in balancer.get("services", ())]
+        balancer.setdefault("targets", [])
         address = {"ip": self._address(), "dns_ptr": None}
         balancer["public_net"] = {
             "enabled": balancer.pop("public_interface"),
@@ -153,7 +178,7 @@ class Project:
         # Use the router's address, where a test can run a TCP proxy.
         router = str(ipaddress.ip_network(network["ip_range"])[1])
         balancer["private_net"] = [{"network": network["id"], "ip": router}]
-        balancer["load_balancer_type"] = None
+        balancer["load_balancer_type"] = _balancer_type(balancer["load_balancer_type"])
 
     def _new_servers(self, server: dict[str, Any]) -> None:
         if server["server_type"] == SCARCE:
@@ -189,8 +214,9 @@ class Project:
             t["label_selector"]["selector"]
             for balancer in self.of("load_balancers").values()
             for t in balancer.get("targets", ())
+            if t["type"] == "label_selector"
         ]
-        if not server.get("private_net") and any(_is_selected(server, selector) for selector in selectors):
+        if not server.get("private_net") and any(is_selected(server, selector) for selector in selectors):
             raise RefusalError(422, "server_not_attached_to_network")
 
     def advance(self, polled: int | None) -> None:
@@ -249,12 +275,41 @@ class Project:
         network["subnets"].append(body)
 
     def _add_service(self, balancer: dict[str, Any], body: dict[str, Any]) -> None:
-        balancer["services"].append(_service(body))
+        if any(service["listen_port"] == body["listen_port"] for service in balancer["services"]):
+            raise RefusalError(412, "source_port_already_used")
+        _append_within_limit(balancer, "services", _service(body))
+
+    def _delete_service(self, balancer: dict[str, Any], body: dict[str, Any]) -> None:
+        _remove_entry(balancer["services"], "listen_port", body)
+
+    def _update_service(self, balancer: dict[str, Any], body: dict[str, Any]) -> None:
+        self._add_service(balancer, _remove_entry(balancer["services"], "listen_port", body) | body)
+
+    def _change_type(self, balancer: dict[str, Any], body: dict[str, Any]) -> None:
+        balancer["load_balancer_type"] = _balancer_type(body["load_balancer_type"])
+
+    def _change_algorithm(self, balancer: dict[str, Any], body: dict[str, Any]) -> None:
+        balancer["algorithm"] = body
+
+    def _enable_public_interface(self, balancer: dict[str, Any], _body: dict[str, Any]) -> None:
+        balancer["public_net"]["enabled"] = True
+
+    def _disable_public_interface(self, balancer: dict[str, Any], _body: dict[str, Any]) -> None:
+        if not all(target["use_private_ip"] for target in balancer["targets"]):
+            raise RefusalError(422, "targets_without_use_private_ip")
+        balancer["public_net"]["enabled"] = False
+
+    def _remove_target(self, balancer: dict[str, Any], body: dict[str, Any]) -> None:
+        _remove_entry(balancer["targets"], body["type"], body)
 
     def _add_target(self, balancer: dict[str, Any], body: dict[str, Any]) -> None:
         if not balancer["private_net"]:
             raise RefusalError(422, "load_balancer_not_attached_to_network")
-        balancer["targets"].append(body)
+        if "server" in body and not self.find("servers", body["server"]["id"])["private_net"]:
+            raise RefusalError(422, "server_not_attached_to_network")
+        if any(target.get(body["type"]) == body[body["type"]] for target in balancer["targets"]):
+            raise RefusalError(409, "target_already_defined")
+        _append_within_limit(balancer, "targets", body)
 
     def _attach_to_network(self, resource: dict[str, Any], body: dict[str, Any]) -> None:
         network = self.find("networks", body["network"])
@@ -340,7 +395,7 @@ def _page(project: Project, kind: str, query: dict[str, str]) -> Any:
         resource
         for resource in project.of(kind).values()
         if all(query.get(key, resource.get(key)) == resource.get(key) for key in ("name", "architecture"))
-        and _is_selected(resource, query.get("label_selector", ""))
+        and is_selected(resource, query.get("label_selector", ""))
     ]
     page, last = int(query.get("page", 1)), max(-(-len(matches) // PAGE_SIZE), 1)
     pages = {"page": page, "per_page": PAGE_SIZE, "next_page": page + 1 if page < last else None, "last_page": last}
@@ -359,6 +414,8 @@ def _handler(project: Project) -> type[http.server.BaseHTTPRequestHandler]:
             status = 200
             with project.lock:
                 try:
+                    if self.headers["Authorization"] == f"Bearer {REVOKED}":
+                        raise RefusalError(401, "unauthorized", "unable to authenticate")
                     response = _respond(
                         project,
                         self.command,

@@ -84,8 +84,9 @@ CLOUD_OPTIONS = (
         "--control-role",
         default="",
         metavar="make|none|PROFILE",
-        help="AWS: IAM role of the masters, used for example for Service load balancers: create one (make, the "
-        "default), use an existing instance profile, or use none.",
+        help="Cloud: the masters' access to its API, which LoadBalancer Services need. On AWS, make (the default) "
+        "creates an IAM role, and PROFILE is an existing instance profile. On Hetzner, make stores the token in "
+        "HCLOUD_CONTROLLER_TOKEN, and is the default if that is set.",
     ),
 )
 FEDERATION_CLOUD_OPTIONS = (click.option("--region", default="", help="Cloud: region."), *CLOUD_OPTIONS)

@@ -97,7 +97,7 @@ def settings_of(options: argparse.Namespace) -> ManagerSettings:
         signing_duration=options.cluster_signing_duration,
         cluster_name=options.cluster_name,
         # Environment variables rather than flags, so that an older release still starts.
-        cloud=os.environ.get("HANSE_CLOUD", ""),
+        cloud=os.environ.get("HANSE_CLOUD") or os.environ.get("HANSE_CLOUD_WITH_SECRET", ""),
         cloud_cluster_id=os.environ.get("HANSE_CLOUD_CLUSTER_ID", ""),
         api_virtual_address=os.environ.get("HANSE_API_VIRTUAL_ADDRESS", ""),
         addons_dir=options.addons_dir,

@@ -51,7 +51,7 @@ class ManagerSettings:
     signing_key_file: Path | None = None
     cluster_name: str = "kubernetes"
     cloud: str = ""
-    """The cloud provider that masters may call (`aws`), or "" for none."""
+    """The cloud provider that masters may call (`aws` or `hetzner`), or "" for none."""
     cloud_cluster_id: str = ""
     """The cluster ID in the tags of the cluster's cloud resources."""
     signing_duration: float = 90 * 86400.0

@@ -140,13 +140,10 @@ def _with_admins(
     home: ClusterHome, cloud: CloudDescriptor, current: CloudSettings, options: CloudOptions
 ) -> CloudSettings:
     """Apply changed admin CIDRs, which may be updated on an existing cluster. Raises InventoryError."""
-    if (
-        not current.is_public
-        or not options.admin_cidrs
-        or {*options.admin_cidrs} == {*admin_networks(current.admin_cidrs)}
-    ):
+    if not options.admin_cidrs or {*options.admin_cidrs} == {*admin_networks(current.admin_cidrs)}:
         return current
-    if not cloud.firewalls_load_balancers and current.load_balancer and ANYWHERE not in options.admin_cidrs:
+    is_open = current.is_public and current.load_balancer and not cloud.firewalls_load_balancers
+    if is_open and ANYWHERE not in options.admin_cidrs:
         raise InventoryError(
             f"{home.kind} {home.name} has a load balancer that is open to the Internet",
             why=f"{cloud.title} load balancers cannot be firewalled, and certificates contain its name",
@@ -237,7 +234,7 @@ def _with_successor_image(cloud: CloudDescriptor, current: CloudSettings, image:
 def _role(cloud: CloudDescriptor, options: CloudOptions) -> str:
     if Feature.CONTROL_ROLE not in cloud.features or options.control_role == NONE:
         return ""
-    return options.control_role or MADE
+    return cloud.control_role(options.control_role)
 
 
 def _is_same_image(current: CloudSettings, options: CloudOptions) -> bool:

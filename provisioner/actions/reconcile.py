@@ -14,6 +14,7 @@ from pathlib import Path
 from provisioner.actions import user_kubeconfigs
 from provisioner.actions.cluster.apply import Convergence, RunFactory, converging
 from provisioner.actions.cluster.cloud import planned_network
+from provisioner.actions.cluster.cloud_secret import CLOUD_CREDENTIALS, secret_action, store_secret
 from provisioner.actions.cluster.disks import CLOUD_DISKS, disks_action, prepare_disks
 from provisioner.actions.cluster.traffic import TEST_TRAFFIC, require_traffic, traffic_action
 from provisioner.actions.describe import DescribedCluster, describe_record
@@ -66,6 +67,7 @@ async def reconciling(
         cluster = DescribedCluster(describe_record(home, record), record)
     run, record = new_run(cluster), cluster.record
     network, disks = await planned_network(run, record), await disks_action(run, record)
+    secret = await secret_action(run, record)
 
     async def finish() -> None:
         await work.record_result()
@@ -86,12 +88,23 @@ async def reconciling(
             pool_steps = await pools.remaining_steps(record)
             pools.plan_discarding(builder, abandoned)
             await work.plan_phases()
-            if len(builder.plan) or run.spec.hooks.get("after_provision") or keys or disks or traffic or pool_steps:
+            if (
+                len(builder.plan)
+                or run.spec.hooks.get("after_provision")
+                or keys
+                or secret
+                or disks
+                or traffic
+                or pool_steps
+            ):
                 builder.add(Action("kubeconfig", "store the release and the kubeconfig"), self_checking(finish))
             work.plan_hook("after_provision")
             if keys:
                 step = self_checking(lambda: replace_first_boot_keys(work.run, work.run.spec.hosts))
                 builder.add(keys, step, phase=HOST_KEYS)
+            if secret:
+                step = self_checking(lambda: store_secret(work.run, work.record, work.bundle.digest))
+                builder.add(secret, step, phase=CLOUD_CREDENTIALS)
             if disks:
                 builder.add(disks, self_checking(lambda: prepare_disks(work.run, work.record)), phase=CLOUD_DISKS)
             if traffic:

@@ -29,6 +29,8 @@ class ReleaseFeature(StrEnum):
     BGP = "bgp"
     LOCAL_IMPORT = "local-import"
     """Its images are imported with `ctr images import --local`, which takes half the CPU time."""
+    CLOUD_SECRET = "cloud-secret"  # noqa: S105 - the name of a feature
+    """The cloud controllers can read their credentials from a Secret, which Hetzner needs."""
 
 
 def features_missing_from(declared: Collection[str] | None, versions: ReleaseVersions) -> frozenset[ReleaseFeature]:

@@ -1,7 +1,6 @@
 """Prepare a cluster for its cloud's CSI driver, and undo that: a Secret, a StorageClass and a Helm values file."""
 
 import asyncio
-import base64
 import shlex
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -21,6 +20,7 @@ from inventory.sources.cloud import CloudSettings
 from provisioner.errors import InventoryError
 from provisioner.journal import Journal
 from provisioner.machines.base import Report
+from provisioner.machines.cloud.credential_secret import CredentialSecret
 from provisioner.machines.cloud.disks import MANAGED, NAMESPACE, SECRET, DiskCredentials
 from provisioner.machines.registry import cloud_of
 from provisioner.state import ClusterHome
@@ -81,10 +81,9 @@ class CloudDisks:
         if not self._values.exists() or self._values.read_bytes() != values:
             write = partial(asyncio.to_thread, write_atomically, self._values, values)
             steps.append(DiskStep(f"write the Helm values for {driver.chart}", write))
-        secret = await self._get(resources.SECRETS, SECRET, NAMESPACE)
-        if not await self._is_current(secret):
-            store = partial(self._store_credentials, secret)
-            steps.append(DiskStep(f"store the driver's credentials in Secret {NAMESPACE}/{SECRET}", store))
+        secret = CredentialSecret(self._client, SECRET, self._credentials, MANAGED)
+        if not await secret.is_current():
+            steps.append(DiskStep(f"store the driver's credentials in Secret {NAMESPACE}/{SECRET}", secret.store))
         existing = await self._get(STORAGE_CLASSES, driver.storage_class)
         if existing is None:
             create = partial(self._client.create, STORAGE_CLASSES, driver.storage_class_object())
@@ -123,21 +122,6 @@ class CloudDisks:
             revoke = partial(revoke_credentials, self._home, self._provider, self._settings, report)
             steps.append(DiskStep("revoke the driver's access", revoke))
         return [*steps, DiskStep("delete the Helm values", partial(asyncio.to_thread, self._values.unlink))]
-
-    async def _is_current(self, secret: Object | None) -> bool:
-        data = {key: base64.b64decode(value) for key, value in ((secret or {}).get("data") or {}).items()}
-        return await asyncio.to_thread(self._credentials.is_current, data)
-
-    async def _store_credentials(self, existing: Object | None) -> None:
-        credentials = await asyncio.to_thread(self._credentials.issue)
-        data = {key: base64.b64encode(value.encode()).decode() for key, value in credentials.items()}
-        if existing:
-            await self._client.patch(resources.SECRETS, SECRET, {"data": data}, namespace=NAMESPACE)
-        else:
-            metadata = {"name": SECRET, "namespace": NAMESPACE, "labels": MANAGED}
-            await self._client.create(
-                resources.SECRETS, {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data}
-            )
 
     async def _get(self, resource: Resource, name: str, namespace: str = "") -> Object | None:
         try:

@@ -29,7 +29,7 @@ from provisioner.errors import InventoryError
 from provisioner.machines.aws import disk_user
 from provisioner.machines.aws.session import Session
 from provisioner.machines.cloud.disks import NAMESPACE, SECRET
-from provisioner.machines.hetzner.disk_token import DRIVER_TOKEN
+from provisioner.machines.hetzner.cluster_tokens import DRIVER_TOKEN
 from provisioner.state import ClusterHome
 from tests.clouds.iam import is_allowed
 from tests.killed_runs import KilledError

@@ -7,15 +7,16 @@ is the only use of boto3 on a master.
 
 import contextlib
 import logging
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from cluster.controller_manager.cloud.balancer_annotations import PREFIX, PRESERVE_CLIENT_IP
+from cluster.controller_manager.cloud.balancer_annotations import PREFIX, PRESERVE_CLIENT_IP, read_balancer
 from cluster.controller_manager.cloud.provider import PROXY_HEALTH, Balancer, CloudError, Port
+from cluster.machinery.objects import Object
 from cluster.net.aws_subnets import public_subnets
 
 log = logging.getLogger(__name__)
@@ -31,6 +32,8 @@ _BATCH_SIZE = 200  # instance IDs per API call
 
 class AwsCloud:
     """AWS API calls. The controller serializes the calls for each Service."""
+
+    seconds_per_node = 0.0
 
     def __init__(self, cluster: str, cluster_id: str) -> None:
         """Create the clients. Raises CloudError if, for example, no region is configured."""
@@ -76,7 +79,10 @@ class AwsCloud:
 
     # --- load balancers ------------------------------------------------------------------------------------
 
-    def ensure_balancer(self, wanted: Balancer) -> str:
+    def read_balancer(self, service: Object, nodes: Iterable[Object]) -> Balancer:
+        return read_balancer(service, nodes)
+
+    def ensure_balancer(self, wanted: Balancer) -> Sequence[str]:
         with _translate_errors():
             requested = {node.rpartition("/")[2] for node in wanted.nodes}
             # A stopped instance may still be Ready, and would make the whole registration fail.
@@ -102,7 +108,7 @@ class AwsCloud:
                 self._elb.delete_listener(ListenerArn=stale["ListenerArn"])
             kept = {_targets_name(wanted.uid, port) for port in wanted.ports}
             self._remove_targets(wanted.uid, kept)
-            return str(balancer["DNSName"])
+            return [balancer["DNSName"]]
 
     def remove_balancer(self, uid: str) -> None:
         with _translate_errors():

@@ -1,5 +1,5 @@
 """
-Read a Service's load balancer configuration from the standard AWS annotations. Pure.
+Read a Service's load balancer configuration: what all clouds share, and the standard AWS annotations. Pure.
 
 Source: cloud-provider-aws, docs/service_controller.md.
 """
@@ -33,7 +33,7 @@ def is_wanted(service: Object) -> bool:
 
 def read_balancer(service: Object, nodes: Iterable[Object]) -> Balancer:
     """Return the desired load balancer. Raises ValueError, naming the annotation, for unsupported settings."""
-    annotations = _Annotations(service["metadata"].get("annotations") or {})
+    annotations = Annotations(service, PREFIX)
     spec, metadata = service["spec"], service["metadata"]
     ports = _ports(spec.get("ports") or (), annotations)
     is_internal = annotations.text("scheme") == "internal" or annotations.text("internal").lower() in _TRUE
@@ -52,7 +52,7 @@ def read_balancer(service: Object, nodes: Iterable[Object]) -> Balancer:
         uid=metadata["uid"],
         service=f"{metadata['namespace']}/{metadata['name']}",
         ports=ports,
-        nodes=frozenset(node["spec"]["providerID"] for node in nodes if is_eligible_target(node)),
+        nodes=target_ids(nodes),
         health=_health(spec, annotations),
         is_internal=is_internal,
         sources=("0.0.0.0/0",) if sources is None else sources,
@@ -73,33 +73,56 @@ def is_eligible_target(node: Object) -> bool:
     return bool(node["spec"].get("providerID")) and is_ready and EXCLUDED not in labels
 
 
-class _Annotations:
-    def __init__(self, annotations: Mapping[str, str]) -> None:
-        self._annotations = annotations
+def target_ids(nodes: Iterable[Object]) -> frozenset[str]:
+    return frozenset(node["spec"]["providerID"] for node in nodes if is_eligible_target(node))
+
+
+def node_port(port: Object) -> int:
+    """Return the node port of a Service's port. Raises ValueError."""
+    if not port.get("nodePort"):
+        raise ValueError(f"port {port['port']} has no nodePort; remove allocateLoadBalancerNodePorts: false")
+    return int(port["nodePort"])
+
+
+def health_port(spec: Object) -> str:
+    """Return the port whose /healthz reports local endpoints (policy Local), or else the health of kube-proxy."""
+    local = spec.get("externalTrafficPolicy") == "Local" and spec.get("healthCheckNodePort")
+    return str(local) if local else PROXY_HEALTH
+
+
+class Annotations:
+    """A Service's annotations with one prefix."""
+
+    def __init__(self, service: Object, prefix: str) -> None:
+        self._annotations: Mapping[str, str] = service["metadata"].get("annotations") or {}
+        self._prefix = prefix
+
+    def names(self) -> set[str]:
+        return {key.removeprefix(self._prefix) for key in self._annotations if key.startswith(self._prefix)}
 
     def text(self, name: str) -> str:
-        return self._annotations.get(PREFIX + name, "").strip()
+        return self._annotations.get(self._prefix + name, "").strip()
 
     def items(self, name: str) -> tuple[str, ...]:
         return tuple(filter(None, (word.strip() for word in self.text(name).split(","))))
 
-    def number(self, name: str, default: int) -> int:
+    def number(self, name: str, default: int, *, unit: str = "") -> int:
         text = self.text(name)
-        if text and not text.isdecimal():
-            raise ValueError(f"{PREFIX}{name} must be a number, got {text!r}")
-        return int(text) if text else default
+        if text and not text.removesuffix(unit).isdecimal():
+            raise ValueError(f"{self._prefix}{name} must be a number, got {text!r}")
+        return int(text.removesuffix(unit)) if text else default
 
     def pairs(self, name: str) -> dict[str, str]:
         pairs = {}
         for word in self.items(name):
             key, sign, value = word.partition("=")
             if not sign:
-                raise ValueError(f"{PREFIX}{name} must contain KEY=VALUE pairs, got {word!r}")
+                raise ValueError(f"{self._prefix}{name} must contain KEY=VALUE pairs, got {word!r}")
             pairs[key.strip()] = value.strip()
         return pairs
 
 
-def _ports(service_ports: Iterable[Object], annotations: _Annotations) -> tuple[Port, ...]:
+def _ports(service_ports: Iterable[Object], annotations: Annotations) -> tuple[Port, ...]:
     certificate, encrypted = annotations.text("ssl-cert"), annotations.items("ssl-ports") or ("*",)
     encrypts = annotations.text("backend-protocol") in ("ssl", "https")
     ports: dict[int, Port] = {}
@@ -116,24 +139,20 @@ def _ports(service_ports: Iterable[Object], annotations: _Annotations) -> tuple[
         )
         ports[number] = Port(
             port=number,
-            node_port=service_port.get("nodePort") or 0,
+            node_port=node_port(service_port),
             protocol="TLS" if is_tls else protocol,
             encrypts=is_tls and encrypts,
         )
-    if lacking := [number for number, port in ports.items() if not port.node_port]:
-        raise ValueError(f"port {lacking[0]} has no nodePort; remove allocateLoadBalancerNodePorts: false")
     return tuple(ports.values())
 
 
-def _health(spec: Object, annotations: _Annotations) -> HealthCheck:
-    """Return the health check. By default it checks for local endpoints (policy Local) or else kube-proxy."""
-    local = spec.get("externalTrafficPolicy") == "Local" and spec.get("healthCheckNodePort")
+def _health(spec: Object, annotations: Annotations) -> HealthCheck:
     protocol = annotations.text("healthcheck-protocol").upper() or "HTTP"
     if protocol not in ("TCP", "HTTP", "HTTPS"):
         raise ValueError(f"{PREFIX}healthcheck-protocol must be TCP, HTTP or HTTPS, got {protocol!r}")
     return HealthCheck(
         protocol=protocol,
-        port=annotations.text("healthcheck-port") or (str(local) if local else PROXY_HEALTH),
+        port=annotations.text("healthcheck-port") or health_port(spec),
         path=(annotations.text("healthcheck-path") or "/healthz") if protocol != "TCP" else "",
         interval=annotations.number("healthcheck-interval", 10),
         timeout=annotations.number("healthcheck-timeout", 0),

@@ -8,15 +8,16 @@ import asyncio
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
-from cluster.controller_manager.cloud.balancer_annotations import is_eligible_target, is_wanted, read_balancer
+from cluster.controller_manager.cloud.balancer_annotations import is_eligible_target, is_wanted
 from cluster.controller_manager.cloud.known_clouds import open_cloud
-from cluster.controller_manager.cloud.provider import Balancer, Cloud, CloudError
+from cluster.controller_manager.cloud.provider import Balancer, CloudError
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.endpoints.load_balancer import BALANCED
 from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import condition
 from cluster.machinery.objects import Key, Object, copy_object
-from cluster.machinery.status_errors import Conflict, NotFound
+from cluster.machinery.status_errors import Conflict, Invalid, NotFound
+from cluster.net.families import FAMILIES
 
 FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
 RETRY_DELAY = 30.0  # seconds after a cloud error
@@ -59,36 +60,37 @@ class CloudLoadBalancerController:
                     await self._remove(service)
                 return None
             return await self._ensure(service, has_finalizer)
-        except CloudError as error:
+        except (CloudError, Invalid) as error:
             self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"Error syncing load balancer: {error}")
             return Requeue(RETRY_DELAY)
         except (Conflict, NotFound):
             return None  # the informer will deliver a newer version
 
     async def _ensure(self, service: Object, has_finalizer: bool) -> Requeue | None:
+        cloud = await open_cloud(self._client, self._settings)
         try:
-            wanted = read_balancer(service, self._nodes.list())
+            wanted = cloud.read_balancer(service, self._nodes.list())
         except ValueError as error:
             self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"Error syncing load balancer: {error}")
             return None
         now, known = asyncio.get_running_loop().time(), self._applied.get(wanted.uid)
-        if known and known[0] == wanted and now < known[1] and _hostname(service):
+        if known and known[0] == wanted and now < known[1] and _ingress(service):
             return Requeue(known[1] - now)
         if not has_finalizer:  # add the finalizer before the first cloud call
             service = await self._with_finalizers(service, [*(service["metadata"].get("finalizers") or ()), FINALIZER])
-        name = await asyncio.to_thread((await self._cloud()).ensure_balancer, wanted)
+        self._applied.pop(wanted.uid, None)  # a failed call may have changed a part
+        addresses = await asyncio.to_thread(cloud.ensure_balancer, wanted)
+        if _ingress(service) != (ingress := [_ingress_entry(address) for address in addresses]):
+            await self._write_status(service, {"status": {"loadBalancer": {"ingress": ingress}}})
+            self._events.record(service, "Normal", "EnsuredLoadBalancer", f"Ensured load balancer {addresses[0]}")
         self._applied[wanted.uid] = wanted, now + RESYNC_INTERVAL
-        if _hostname(service) != name:
-            status = {"status": {"loadBalancer": {"ingress": [{"hostname": name}]}}}
-            await self._write_status(service, status)
-            self._events.record(service, "Normal", "EnsuredLoadBalancer", f"Ensured load balancer {name}")
         return Requeue(RESYNC_INTERVAL)
 
     async def _remove(self, service: Object) -> None:
         uid = service["metadata"]["uid"]
-        await asyncio.to_thread((await self._cloud()).remove_balancer, uid)
+        await asyncio.to_thread((await open_cloud(self._client, self._settings)).remove_balancer, uid)
         self._applied.pop(uid, None)
-        if _hostname(service) and not is_being_deleted(service):
+        if _ingress(service) and not is_being_deleted(service) and condition(service, BALANCED) is None:
             await self._write_status(service, {"status": {"loadBalancer": {"ingress": None}}})
         latest = await self._client.get(
             resources.SERVICES, service["metadata"]["name"], namespace=service["metadata"]["namespace"]
@@ -108,11 +110,12 @@ class CloudLoadBalancerController:
             resources.SERVICES, metadata["name"], status, namespace=metadata["namespace"], subresource="status"
         )
 
-    async def _cloud(self) -> Cloud:
-        settings = self._settings
-        return await asyncio.to_thread(open_cloud, settings.cloud, settings.cluster_name, settings.cloud_cluster_id)
+
+def _ingress(service: Object) -> list[Object]:
+    return list(((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ())
 
 
-def _hostname(service: Object) -> str:
-    ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-    return next((entry["hostname"] for entry in ingress if entry.get("hostname")), "")
+def _ingress_entry(address: str) -> Object:
+    """With ipMode Proxy, clients in the cluster also go through the load balancer, which may add a PROXY header."""
+    is_ip = any(family.address(address) for family in FAMILIES)
+    return {"ip": address, "ipMode": "Proxy"} if is_ip else {"hostname": address}

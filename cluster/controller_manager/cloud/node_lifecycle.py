@@ -41,7 +41,7 @@ class CloudNodeLifecycleController:
         self._client, self._settings = context.client, context.settings
         self._nodes = context.informers.of(resources.NODES)
         self._events = context.events("cloud-node-lifecycle-controller")
-        self._rounds = 0
+        self._rounds, self._minimum_pause = 0, 0.0
         self._controller = Controller("cloud-node-lifecycle", self._round, workers=1)
         self._controller.queue.add(Key("", "nodes"))
 
@@ -58,14 +58,12 @@ class CloudNodeLifecycleController:
         if to_check:
             await self.check_nodes(to_check)
         self._rounds += 1
-        return Requeue(self._settings.node_monitor_period)
+        return Requeue(max(self._settings.node_monitor_period, self._minimum_pause))
 
     async def check_nodes(self, nodes: Sequence[Object]) -> None:
-        settings = self._settings
         try:
-            cloud = await asyncio.to_thread(
-                open_cloud, settings.cloud, settings.cluster_name, settings.cloud_cluster_id
-            )
+            cloud = await open_cloud(self._client, self._settings)
+            self._minimum_pause = cloud.seconds_per_node * len(self._nodes.list())
             states = await asyncio.to_thread(cloud.states, [node["spec"]["providerID"] for node in nodes])
         except CloudError as fault:
             log.warning("cannot get instance states from the cloud provider: %s", fault)

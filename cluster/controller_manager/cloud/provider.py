@@ -1,13 +1,14 @@
 """
 The interface between controllers and a cloud provider. Each provider implements `Cloud`.
 
-A master authenticates with its instance role and stores no access key.
+On AWS, a master authenticates with its instance role. Hetzner has no roles, so its token is in a Secret.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from cluster.machinery.objects import Object
 from cluster.settings import PROXY_HEALTHZ_PORT
 
 PROXY_HEALTH = str(PROXY_HEALTHZ_PORT)
@@ -36,6 +37,7 @@ class HealthCheck:
 
     protocol: str
     port: str
+    """Empty for the node port that receives the traffic."""
     path: str = ""
     interval: int = 10  # seconds
     timeout: int = 0  # seconds; 0 for the provider's default
@@ -70,7 +72,10 @@ class Balancer:
 
 
 class Cloud(Protocol):
-    """A cloud provider. All methods block, are called in threads, and raise CloudError."""
+    """A cloud provider. Methods that call it block, are called in threads, and raise CloudError."""
+
+    seconds_per_node: float
+    """The minimum time between calls of `states` for each Node of the cluster, to stay within rate limits."""
 
     def states(self, provider_ids: Collection[str]) -> Mapping[str, str]:
         """
@@ -79,8 +84,11 @@ class Cloud(Protocol):
         `interrupted` means that the instance is running but will be reclaimed within minutes.
         """
 
-    def ensure_balancer(self, wanted: Balancer) -> str:
-        """Create or update the load balancer and return its DNS name."""
+    def read_balancer(self, service: Object, nodes: Iterable[Object]) -> Balancer:
+        """Return the desired load balancer. Pure. Raises ValueError for unsupported settings."""
+
+    def ensure_balancer(self, wanted: Balancer) -> Sequence[str]:
+        """Create or update the load balancer and return its DNS name or its addresses."""
 
     def remove_balancer(self, uid: str) -> None:
         """Delete the load balancer and its firewall rules. A missing load balancer is not an error."""

@@ -7,7 +7,7 @@ from typing import ClassVar
 
 from inventory.model import ClusterSpec, HostSpec
 from inventory.pools.model import MachineSettings
-from inventory.sources.cloud import CloudSettings
+from inventory.sources.cloud import MADE, CloudSettings
 from provisioner.errors import InventoryError
 from provisioner.execution.failpoints import reach
 from provisioner.journal import Journal
@@ -62,6 +62,14 @@ class CloudDescriptor(ProviderDescriptor):
     def disk_credentials(self, settings: CloudSettings, journal: Journal) -> DiskCredentials:
         """Return the source of the CSI driver's credentials, without calling the cloud."""
         raise NotImplementedError
+
+    def control_role(self, requested: str) -> str:
+        """Return the masters' role for a value of --control-role other than `none`. Raises InventoryError."""
+        return requested or MADE
+
+    def controller_credentials(self, settings: CloudSettings) -> DiskCredentials | None:
+        """Return the source of the cloud controllers' Secret, or None if the masters' role needs none."""
+        return None
 
     def machines(self, home: ClusterHome, record: ClusterRecord, spec: ClusterSpec) -> CloudMachines:
         settings = _settings_of(record)

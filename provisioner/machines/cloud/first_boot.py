@@ -6,6 +6,7 @@ def user_data(name: str, identity: str, at_boot: str = "") -> str:
     indented = "".join(f"    {line}\n" for line in identity.strip().splitlines())
     script = "".join(f"    {line}\n" for line in at_boot.splitlines())
     return (
-        f"#cloud-config\nhostname: {name}\npreserve_hostname: false\nssh_deletekeys: true\nssh_genkeytypes: []\n"
+        f"#cloud-config\nhostname: {name}\npreserve_hostname: false\nssh_deletekeys: true\n"
+        f"ssh_genkeytypes: [ed25519]\n"
         f"ssh_keys:\n  ed25519_private: |\n{indented}" + (f"bootcmd:\n  - |\n{script}" if script else "")
     )

@@ -16,6 +16,8 @@ KINDS = ("key", "network", "firewall", "address", "load-balancer", "machine", "a
 API_PORT = 6443
 ADMIN_PORTS = (22, API_PORT)
 """The ports that operators connect to from outside."""
+HEALTHY_STATUSES = ("200", "401")
+"""An API server of a release without anonymous /readyz answers 401, which at least shows that it runs."""
 DNS_RULES = ("tcp 53", "udp 53")
 
 
@@ -42,7 +44,7 @@ def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudR
             CloudResource(
                 "load-balancer",
                 {"zone": settings.zones[0], "public": settings.is_public, "port": API_PORT},
-                frozenset(("network", "service", "masters", "address")),
+                frozenset(("network", "service", "health-check", "masters", "address")),
             )
         )
     return cloud_resources

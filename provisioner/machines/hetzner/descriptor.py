@@ -1,22 +1,32 @@
 """The descriptor of Hetzner Cloud (`--provider hetzner`)."""
 
+from cluster.net.hetzner_labels import CLUSTER_LABEL
 from inventory.model import ClusterSpec, HostSpec, Provider
-from inventory.sources.cloud import CloudSettings
+from inventory.sources.cloud import MADE, CloudSettings
+from provisioner.errors import InventoryError
 from provisioner.journal import Journal
 from provisioner.machines.cloud.descriptor import CloudDescriptor
 from provisioner.machines.cloud.disks import SECRET, DiskDriver
 from provisioner.machines.cloud.driver import CloudResource
 from provisioner.machines.cloud.options import Choices, CloudOptions
+from provisioner.machines.descriptor import Feature
 from provisioner.machines.hetzner import choose, cluster_resources
-from provisioner.machines.hetzner.disk_token import SECRET_KEY, DriverToken
+from provisioner.machines.hetzner.cluster_tokens import (
+    CONTROLLER_TOKEN,
+    DRIVER_TOKEN,
+    SECRET_KEY,
+    ControllerToken,
+    StoredToken,
+    given_token,
+)
 from provisioner.machines.hetzner.driver import HetznerDriver
-from provisioner.machines.hetzner.observe import CLUSTER_LABEL
 from provisioner.state import ClusterHome
 
 
 class HetznerDescriptor(CloudDescriptor):
     provider = Provider.HETZNER
     title = "Hetzner"
+    features = frozenset({Feature.CONTROL_ROLE})
     csi_driver = "csi.hetzner.cloud"
     firewalls_load_balancers = False
 
@@ -53,5 +63,17 @@ class HetznerDescriptor(CloudDescriptor):
             },
         )
 
-    def disk_credentials(self, settings: CloudSettings, journal: Journal) -> DriverToken:
-        return DriverToken()
+    def disk_credentials(self, settings: CloudSettings, journal: Journal) -> StoredToken:
+        return StoredToken(DRIVER_TOKEN, "--cloud-disks")
+
+    def control_role(self, requested: str) -> str:
+        if requested not in ("", MADE):
+            raise InventoryError(
+                f"--control-role {requested} cannot be used with hetzner",
+                why="Hetzner has no instance profiles",
+                next_step=f"Set {CONTROLLER_TOKEN} to an API token for the masters, and use --control-role {MADE}.",
+            )
+        return MADE if given_token(CONTROLLER_TOKEN) else requested
+
+    def controller_credentials(self, settings: CloudSettings) -> ControllerToken:
+        return ControllerToken(settings.cluster_id)

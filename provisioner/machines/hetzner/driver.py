@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from cluster.net.hetzner_labels import CLUSTER_LABEL, OWNER_LABEL, SERVICE_LABEL
 from provisioner.errors import InventoryError
 from provisioner.machines.cloud.changes import lacking
 from provisioner.machines.cloud.driver import (
@@ -24,15 +25,13 @@ from provisioner.machines.cloud.driver import (
 )
 from provisioner.machines.cloud.retries import Backoff
 from provisioner.machines.hetzner.choose import image_exists, monthly_price
-from provisioner.machines.hetzner.cluster_resources import ADMIN_PORTS, KINDS
-from provisioner.machines.hetzner.observe import CLUSTER_LABEL, MASTER_LABEL, THING_LABEL, found_resource, observed
+from provisioner.machines.hetzner.cluster_resources import ADMIN_PORTS, HEALTHY_STATUSES, KINDS
+from provisioner.machines.hetzner.observe import MASTER_LABEL, THING_LABEL, found_resource, observed
 from provisioner.machines.hetzner.session import code_of, open_client, translate_errors
 
 Existing = Mapping[str, ExistingResource]
 BALANCER = "lb11"
 _ADMIN = tuple(map(str, ADMIN_PORTS))
-_OF_SERVICE = "hcloud-ccm/service-uid"
-"""The label that Hetzner's cloud controller sets on its load balancers."""
 _CLIENTS = {
     "key": "ssh_keys",
     "network": "networks",
@@ -243,6 +242,8 @@ class HetznerDriver:
                 actions = [obj.attach_to_network(Network(id=int(existing["network"].id)))]
             case "load-balancer", "service":
                 actions = [obj.add_service(_api_service(resource.settings["port"]))]
+            case "load-balancer", "health-check":
+                actions = [obj.update_service(_api_service(resource.settings["port"]))]
             case "load-balancer", "masters":
                 actions = [obj.add_target(self._masters())]
             case "load-balancer", _:
@@ -303,16 +304,15 @@ class HetznerDriver:
                     raise
 
     def leftovers(self, existing: Existing) -> Sequence[Leftover]:
-        """Return the Service load balancers that Hetzner's cloud controller attached to the cluster's network."""
-        if "network" not in existing:
-            return ()
+        """Return the load balancers of Services, including those of Hetzner's controller in the cluster's network."""
         with translate_errors("list load balancers"):
-            balancers = self._client.load_balancers.get_all(label_selector=_OF_SERVICE)
-        owned = existing["network"].id
+            balancers = self._client.load_balancers.get_all(label_selector=SERVICE_LABEL)
+        network = existing["network"].id if "network" in existing else ""
         return [
             Leftover("load-balancer", str(balancer.id))
             for balancer in balancers
-            if any(str(part.network.id) == owned for part in balancer.private_net or ())
+            if balancer.labels.get(OWNER_LABEL) == self._cluster_id
+            or any(str(part.network.id) == network for part in balancer.private_net or ())
         ]
 
     def former_disks(self) -> Sequence[Volume]:
@@ -415,7 +415,7 @@ def _public_rules(parts: Collection[str]) -> list[Any]:
 def _api_service(port: int) -> Any:
     from hcloud.load_balancers import LoadBalancerHealthCheck, LoadBalancerHealthCheckHttp, LoadBalancerService
 
-    http = LoadBalancerHealthCheckHttp(path="/readyz", status_codes=["200"], tls=True)
+    http = LoadBalancerHealthCheckHttp(path="/readyz", status_codes=[*HEALTHY_STATUSES], tls=True)
     check = LoadBalancerHealthCheck(protocol="http", port=port, interval=5, timeout=3, retries=2, http=http)
     return LoadBalancerService(
         protocol="tcp", listen_port=port, destination_port=port, proxyprotocol=False, health_check=check

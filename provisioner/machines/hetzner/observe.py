@@ -5,9 +5,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from provisioner.machines.cloud.driver import ExistingResource
-from provisioner.machines.hetzner.cluster_resources import API_PORT
+from provisioner.machines.hetzner.cluster_resources import API_PORT, HEALTHY_STATUSES
 
-CLUSTER_LABEL, THING_LABEL, MASTER_LABEL = "hanse/cluster-id", "hanse/thing", "hanse/serves-api"
+THING_LABEL, MASTER_LABEL = "hanse/thing", "hanse/serves-api"
 _STATES = {"running": "running", "off": "stopped", "deleting": "leaving"}
 """All other states pass by themselves."""
 
@@ -45,9 +45,11 @@ def _parts(kind: str, obj: Any, existing: Mapping[str, ExistingResource]) -> fro
     if kind == "firewall":
         return frozenset(f"{rule.protocol} {rule.port}" for rule in obj.rules if rule.direction == "in")
     if kind == "load-balancer":
+        checks = [service.health_check for service in obj.services if service.listen_port == API_PORT]
         present = {
             "network": _is_attached(obj, existing),
-            "service": any(service.listen_port == API_PORT for service in obj.services),
+            "service": bool(checks),
+            "health-check": all(map(_checks_readiness, checks)),
             "masters": any(t.label_selector and MASTER_LABEL in t.label_selector.selector for t in obj.targets),
             "address": bool(found_resource(kind, obj).address),
         }
@@ -62,6 +64,12 @@ def _parts(kind: str, obj: Any, existing: Mapping[str, ExistingResource]) -> fro
     else:
         return None
     return frozenset(part for part, is_present in present.items() if is_present)
+
+
+def _checks_readiness(check: Any) -> bool:
+    if (check.protocol, check.port) != ("http", API_PORT):
+        return False
+    return (check.http.path, check.http.tls, {*check.http.status_codes}) == ("/readyz", True, {*HEALTHY_STATUSES})
 
 
 def _is_attached(obj: Any, existing: Mapping[str, ExistingResource]) -> bool:

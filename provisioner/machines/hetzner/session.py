@@ -26,7 +26,7 @@ _UNCERTAIN = ("service_error", "server_error", "unavailable", "bad_gateway", "ti
 TIMEOUT = (10.0, 60.0)  # seconds to connect, and to wait for a response
 
 
-def open_client() -> Any:
+def open_client(token: str = "") -> Any:
     """Return a client for one project. Raises InventoryError if the package or the token is missing."""
     try:
         import hcloud
@@ -36,7 +36,7 @@ def open_client() -> Any:
             why="the package hcloud is not installed",
             next_step=f"Install it: `{install_command('hetzner')}`.",
         ) from error
-    token = os.environ.get(TOKEN, "")
+    token = token or os.environ.get(TOKEN, "")
     if not token:
         raise InventoryError(
             "no Hetzner API token",

@@ -6,16 +6,17 @@ import jinja2
 
 import playbooks
 from inventory.ansible_export import cluster_variables
+from inventory.model import Provider
 from inventory.sources.cloud import MADE, CloudSettings, cloud_cluster
 
 TEMPLATES = pathlib.Path(playbooks.__path__[0]) / "roles" / "control_plane" / "templates"
 
 
-def unit(control_role: str) -> str:
+def unit(control_role: str, provider: Provider = Provider.AWS) -> str:
     settings = CloudSettings(
         cluster_id="1-2", region="r", zones=("r-a",), instance_type="x", image="ami-1", control_role=control_role
     )
-    shared = cluster_variables(cloud_cluster("prod", 1, settings, "/key"))
+    shared = cluster_variables(cloud_cluster("prod", 1, settings, "/key", provider=provider))
     environment = jinja2.Environment(loader=jinja2.FileSystemLoader(TEMPLATES), trim_blocks=True)
     return environment.get_template("kube-controller-manager.service.j2").render(hanse_cluster=shared)
 
@@ -26,3 +27,18 @@ def test_controller_manager_uses_the_cloud_only_with_a_role() -> None:
     reported = ["HANSE_CLOUD=aws", "HANSE_CLOUD_CLUSTER_ID=1-2", "AWS_DEFAULT_REGION=r"]
     assert [line for line in asking if line not in silent] == [f"Environment={variable}" for variable in reported]
     assert [line for line in silent if line not in asking] == []
+
+
+def test_releases_that_know_only_aws_do_not_see_hetzner() -> None:
+    rendered = unit(MADE, Provider.HETZNER)
+
+    assert "\nEnvironment=HANSE_CLOUD_WITH_SECRET=hetzner\n" in rendered
+    assert "HANSE_CLOUD=" not in rendered
+
+
+def test_readyz_is_anonymous_only_behind_a_load_balancer() -> None:
+    for name in ("", "api.example.com"):
+        settings = CloudSettings(
+            cluster_id="1", region="r", zones=("r-a",), instance_type="x", image="i", load_balancer=name
+        )
+        assert ("anonymous_readyz" in cluster_variables(cloud_cluster("prod", 1, settings, "/key"))) == bool(name)

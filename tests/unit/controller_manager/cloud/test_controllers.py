@@ -9,6 +9,7 @@ from unittest import mock
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.controller_manager.cloud import load_balancers, node_lifecycle
+from cluster.controller_manager.cloud.balancer_annotations import read_balancer
 from cluster.controller_manager.cloud.evictions import evict_pods
 from cluster.controller_manager.cloud.load_balancers import FINALIZER
 from cluster.controller_manager.cloud.node_lifecycle import SHUTDOWN
@@ -24,6 +25,9 @@ SETTINGS = ManagerSettings(cloud="here")
 
 
 class FakeCloud:
+    seconds_per_node = 0.0
+    read_balancer = staticmethod(read_balancer)
+
     def __init__(self) -> None:
         self.machines: dict[str, str] = {}
         self.balancers: dict[str, Balancer] = {}
@@ -33,12 +37,12 @@ class FakeCloud:
     def states(self, provider_ids: Collection[str]) -> Mapping[str, str]:
         return {provider_id: self.machines[provider_id] for provider_id in provider_ids if provider_id in self.machines}
 
-    def ensure_balancer(self, balancer: Balancer) -> str:
+    def ensure_balancer(self, balancer: Balancer) -> list[str]:
         self.calls += 1
         if self.refuses:
             raise CloudError("quota")
         self.balancers[balancer.uid] = balancer
-        return "web.example.com"
+        return ["web.example.com"]
 
     def remove_balancer(self, uid: str) -> None:
         self.balancers.pop(uid, None)

@@ -1,0 +1,54 @@
+"""The action that gives the cloud controllers their credentials, in a cloud whose machines have no roles."""
+
+import asyncio
+import contextlib
+
+from cluster.machinery.status_errors import ApiError
+from cluster.settings import CLOUD_SECRET
+from provisioner.actions.action_log import admin_client
+from provisioner.actions.cluster.disks import API_TIMEOUT
+from provisioner.bundle.features import ReleaseFeature
+from provisioner.execution.actions import Action, Change
+from provisioner.machines.cloud.credential_secret import CredentialSecret
+from provisioner.machines.cloud.disks import NAMESPACE, DiskCredentials
+from provisioner.machines.registry import cloud_of
+from provisioner.phases.settings.variables import missing_features
+from provisioner.run import Run
+from provisioner.state import ClusterRecord
+
+CLOUD_CREDENTIALS = "Store cloud credentials"
+_STORE = f"store the cloud controllers' credentials in Secret {NAMESPACE}/{CLOUD_SECRET}"
+
+
+async def secret_action(run: Run, record: ClusterRecord) -> Action | None:
+    """Return None if there is nothing to do. Raises ProvisionError if the action is bound to fail."""
+    if (credentials := _credentials(run, record)) is None:
+        return None
+    is_needed = not record.quorum_formed
+    if record.quorum_formed:
+        with contextlib.suppress(ApiError, OSError):  # earlier actions repair the API, and must not need a token
+            async with asyncio.timeout(API_TIMEOUT), admin_client(run) as client:
+                if await CredentialSecret(client, CLOUD_SECRET, credentials).is_current():
+                    return None
+                is_needed = True
+    if is_needed:
+        await asyncio.to_thread(credentials.check)
+    return Action(CLOUD_CREDENTIALS, CLOUD_CREDENTIALS, effects=(Change(CLOUD_CREDENTIALS, _STORE),))
+
+
+async def store_secret(run: Run, record: ClusterRecord, release: str) -> None:
+    credentials = _credentials(run, record)
+    assert credentials is not None  # noqa: S101 - other clusters get no action
+    async with admin_client(run) as client:
+        secret = CredentialSecret(client, CLOUD_SECRET, credentials)
+        if not await secret.is_current():
+            run.progress.line(_STORE)
+            await secret.store()
+    if ReleaseFeature.CLOUD_SECRET in missing_features(run, release):
+        run.progress.line(f"warning: LoadBalancer Services need a newer release; run `{run.home.command('upgrade')}`")
+
+
+def _credentials(run: Run, record: ClusterRecord) -> DiskCredentials | None:
+    if record.cloud is None or not record.cloud.control_role:
+        return None
+    return cloud_of(run.spec.provider).controller_credentials(record.cloud)
