@@ -6,8 +6,10 @@ inline policies) are also subject to IAM, eventual consistency, short pages and 
 
 POST /simulation resets the settings in aws_request.py, applies those in its JSON body, and returns the calls of those
 access keys since the previous POST. The settings `fault` and `fault_at` are passed to fault_plan.py.
+GET /simulation/revision returns a number that increases with each call that may have changed something.
 """
 
+import collections
 import json
 import pathlib
 import re
@@ -31,6 +33,7 @@ _PREFIXES = {"elbv2": "elasticloadbalancing", "service-quotas": "servicequotas"}
 _PAGE_KEYS = {"ec2": ("NextToken", "NextToken"), "elasticloadbalancing": ("Marker", "NextMarker")}
 _lock = threading.RLock()  # moto is not thread-safe
 _faults = FaultPlan()
+_changes: collections.Counter[str] = collections.Counter()
 _seen: set[tuple[str, str]] = set()
 _call_action, _serialized, _serve = (
     BaseResponse.call_action,
@@ -63,7 +66,8 @@ def call_action(self: Any) -> Any:
             error = EC2ClientError("InjectedFault", "The simulation rejected the call")
         if error:
             return self.serialized(ActionResult(error))
-        aws_behavior.advance(request)
+        if aws_behavior.advance(request) or not request.call.startswith(("Describe", "Get", "List")):
+            _changes[request.call] += 1
         self.page = _take_page(request)
         known = aws_behavior.known_nat_gateway(request)
         response = self.serialized(known) if known else _call_action(self)
@@ -123,6 +127,9 @@ def serve(self: Any, environ: dict[str, Any], start_response: Any) -> Any:
         with _lock:
             settings.update(DEFAULTS | json.loads(web.get_data()))
             status, body = 200, _faults.schedule(settings["fault"], settings["fault_at"])
+    elif web.path == "/simulation/revision":
+        with _lock:
+            status, body = 200, _changes.total()
     elif web.headers.get("X-Amz-Target", "").endswith(".GetAccountPlanState"):
         web.get_data()
         status, body = _account_plan(_principal(web.headers["Authorization"]))

@@ -26,9 +26,14 @@ _new_instance, _new_nat = Instance.__init__, EC2Backend.create_nat_gateway
 _list_nats, _delete_nat = EC2Backend.describe_nat_gateways, EC2Backend.delete_nat_gateway
 
 
-def advance(request: Request) -> None:
-    """Let pending resources become ready. Only listing them does, so a client that does not wait never sees it."""
+def advance(request: Request) -> bool:
+    """
+    Let pending resources become ready, and return whether there were any.
+
+    Only listing them does, so a client that does not wait never sees it.
+    """
     pending = _pending.get(request.call, {})
+    were_pending = bool(pending)
     for resource, looks in list(pending.items()):
         pending[resource] -= 1
         if looks > 0:
@@ -43,6 +48,7 @@ def advance(request: Request) -> None:
             delete_nat_gateway(request.ec2, resource.id).state = "failed"
         else:
             resource.state = "available"
+    return were_pending
 
 
 def known_nat_gateway(request: Request) -> ActionResult | None:

@@ -16,9 +16,11 @@ from provisioner.machines.aws.identity import control_policy
 from provisioner.machines.aws.observe import own_name
 from provisioner.machines.aws.quotas import ADDRESSES, CPUS
 from provisioner.machines.aws.session import Session
+from tests.clouds.accounts import AwsAccount
 from tests.clouds.commands import Commands, documented
 from tests.clouds.fault_plan import is_write
 from tests.clouds.faults import DESTROY, FAULTS, fail_at_every_write, fail_at_single_calls
+from tests.clouds.model import OPERATOR, admits
 from tests.long_runs import LONG, long_run
 from tests.moto_server import moto_server, simulate
 
@@ -352,3 +354,16 @@ def test_reruns_converge_although_every_change_fails_once(
     commands: Commands, account: Account, fault: str, create: tuple[str, ...]
 ) -> None:
     fail_at_every_write(commands, create, account.inject, account.counts, fault=fault)
+
+
+def test_the_operator_of_a_private_cluster_reaches_ssh(commands: Commands, account: Account) -> None:
+    def sources() -> list[str]:
+        spec, instances = commands.cluster.spec, AwsAccount(REGION).look().values()
+        [firewall] = [instance.firewall for instance in instances if instance.address == spec.hosts[0].address]
+        return [source for source in ("10.90.200.1", "172.16.0.1", OPERATOR) if admits(firewall, 22, source)]
+
+    commands.succeed(*PRIVATE)
+    assert sources() == ["10.90.200.1"]
+
+    commands.succeed("cluster", "prod", "--admin-cidr=172.16.0.0/24")
+    assert sources() == ["172.16.0.1"]

@@ -33,11 +33,13 @@ from provisioner.machines.cloud.driver import CapacityError, UncertainError
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.hetzner import session
+from provisioner.machines.hetzner.cluster_tokens import CONTROLLER_TOKEN, ControllerToken
 from provisioner.progress import PlainProgress
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
+from tests.clouds.accounts import HetznerAccount
 from tests.clouds.commands import Commands, documented
 from tests.clouds.faults import DESTROY, fail_at_every_write, fail_at_single_calls
-from tests.hetzner_server import SCARCE, SCARCE_LATER, Project, hetzner_server
+from tests.hetzner_server import REVOKED, SCARCE, SCARCE_LATER, Project, hetzner_server
 from tests.killed_runs import Reach, kill_everywhere
 from tests.long_runs import LONG, long_run
 
@@ -259,6 +261,37 @@ def test_rerun_repairs_drift(commands: Commands, project: Project) -> None:
     failure = commands.fail("cluster", "prod")
     assert "does not have its Primary IP" in failure
     assert "billed: 3 machines with their disks, 1 load balancer, 3 public addresses" in failure
+
+
+def test_rerun_repairs_a_health_check_that_no_master_passes(commands: Commands, project: Project) -> None:
+    commands.succeed(*OPEN)
+    [balancer] = project.of("load_balancers").values()
+    balancer["services"][0]["health_check"]["http"]["status_codes"] = ["200"]  # as earlier releases created it
+
+    assert "update load-balancer" in commands.succeed("cluster", "prod")
+
+    commands.require_converged()
+    assert {listener.check.statuses for listener in HetznerAccount(project).listeners() if listener.check} == {
+        frozenset((200, 401))
+    }
+
+
+def test_the_controllers_token_is_checked_before_anything_is_created(commands, project, monkeypatch):
+    monkeypatch.delenv(CONTROLLER_TOKEN, raising=False)
+    assert f"{CONTROLLER_TOKEN} is not set" in commands.fail(*OPEN, "--control-role=make")
+    assert "no instance profiles" in commands.fail(*OPEN, "--control-role=mine")
+    for token, problem in ((REVOKED, "was rejected"), ("two\nlines", "contains characters")):
+        monkeypatch.setenv(CONTROLLER_TOKEN, token)
+        assert f"{CONTROLLER_TOKEN} {problem}" in commands.fail(*OPEN)
+    assert project.made() == {}
+
+    monkeypatch.setenv(CONTROLLER_TOKEN, "valid")
+    with pytest.raises(InventoryError, match="another project"):
+        ControllerToken("elsewhere").issue()
+    commands.succeed(*OPEN, "--control-role=none")
+    assert commands.cluster.spec.cloud is None
+    commands.succeed("cluster", "prod", "--control-role=make")
+    assert ControllerToken(commands.cluster.spec.cloud.cluster_id).issue()["token"] == "valid"
 
 
 def test_late_lack_of_capacity_and_a_taken_address_are_worked_around(commands: Commands, project: Project) -> None:

@@ -7,15 +7,17 @@ import pathlib
 import shutil
 from collections.abc import Callable, Iterator
 from typing import Any
+from urllib.parse import urlsplit
 
 import boto3
 import pytest
 
 from provisioner.machines.subnets import choose_subnet
-from tests.hetzner_server import SCARCE as SCARCE_AT_HETZNER, Project, hetzner_server
-from tests.machines.balancers import of_aws, of_hetzner
+from tests.clouds.accounts import AwsAccount, HetznerAccount
+from tests.clouds.model import Account
+from tests.hetzner_server import SCARCE as SCARCE_AT_HETZNER, hetzner_server
 from tests.machines.conftest import Done, Operator
-from tests.machines.instances import Instances, Look, at_aws, at_hetzner
+from tests.machines.instances import Instances
 from tests.moto_server import moto_server, simulate
 
 REGION = "eu-central-1"
@@ -33,29 +35,17 @@ def person(operator: Operator) -> Operator:
     return dataclasses.replace(operator, home=home)
 
 
-class Aws:
+class Aws(AwsAccount):
     options = ("--provider=aws", f"--image={IMAGE}")
     substituted = f"--instance-type={SCARCE_AT_AWS},t3.medium"
     """An unavailable instance type, followed by a fallback."""
 
-    page, listening = "aws", staticmethod(of_aws)
-
-    def __init__(self) -> None:
-        self.look, self._ec2 = at_aws(), boto3.client("ec2")
+    page = "aws"
 
     def be_strict(self, monkeypatch: pytest.MonkeyPatch) -> None:
         """Subject commands to the operator's policy. This process has already loaded its credentials."""
         simulate(os.environ["AWS_ENDPOINT_URL"], pending_looks=10)
         monkeypatch.setenv("AWS_ACCESS_KEY_ID", "operator")
-
-    def public_addresses(self) -> dict[str, str]:
-        private = {name: instance.address for name, instance in self.look().items()}
-        listed = self._ec2.describe_addresses()["Addresses"]
-        return {
-            address["PublicIp"]: private[address["InstanceId"]]
-            for address in listed
-            if address.get("InstanceId") in private
-        }
 
     def running(self) -> set[str]:
         """Return the IDs of the running instances."""
@@ -69,30 +59,21 @@ class Aws:
         return left(REGION)
 
 
-class Hetzner:
+class Hetzner(HetznerAccount):
     options = ("--provider=hetzner",)
     substituted = f"--instance-type={SCARCE_AT_HETZNER},cx-small"
-
-    def __init__(self, project: Project) -> None:
-        self.project, self.look = project, at_hetzner(project)
-        self.page, self.listening = "hetzner", of_hetzner(project)
+    page = "hetzner"
 
     def be_strict(self, _monkeypatch: pytest.MonkeyPatch) -> None:
-        self.project.is_slow, self.project.addresses = True, ipaddress.ip_network("127.77.0.0/24").hosts()
-
-    def public_addresses(self) -> dict[str, str]:
-        with self.project.lock:
-            servers = self.project.of("servers").values()
-            return {
-                server["public_net"]["ipv4"]["ip"]: part["ip"] for server in servers for part in server["private_net"]
-            }
+        self.project.is_slow = True
 
     def running(self) -> set[str]:
         return {name for name, instance in self.look().items() if instance.has_power}
 
     def lose_all(self) -> None:
         with self.project.lock:
-            self.project.of("servers").clear()
+            for server in list(self.project.of("servers")):
+                self.project.delete("servers", server)
 
     def left(self) -> Any:
         return self.project.made()
@@ -113,6 +94,9 @@ def hetzner(monkeypatch: pytest.MonkeyPatch) -> Iterator[Hetzner]:
     with hetzner_server() as (endpoint, project):
         monkeypatch.setenv("HCLOUD_ENDPOINT", endpoint)
         monkeypatch.setenv("HCLOUD_TOKEN", "made-up")
+        monkeypatch.setenv("HCLOUD_CONTROLLER_TOKEN", "for-the-controllers")
+        high, low = divmod(urlsplit(endpoint).port or 0, 256)  # the port is unique on this machine
+        project.addresses = ipaddress.ip_network(f"127.{high}.{low}.0/24").hosts()
         yield Hetzner(project)
 
 
@@ -122,12 +106,12 @@ def cloud(request: pytest.FixtureRequest) -> Aws | Hetzner:
     return existing if isinstance(existing, Hetzner) else Aws()
 
 
-def instances_of(person: Operator, name: str, check: Look, *, folder: str = "clusters", asked: str = "") -> Instances:
+def instances_of(person: Operator, name: str, account: Account, *, folder: str = "clusters") -> Instances:
     """Return the machines of one cluster or federation."""
     network = choose_subnet(("10.96.0.0/16", "10.244.0.0/16"))
     key = person.home / folder / name / "ssh" / "id_ed25519"
     cache = person.home.resolve() / "cache"
-    return Instances(person.home / f"instances-{os.getpid()}-{name}", cache, network, key, check, asked=asked)
+    return Instances(person.home / f"instances-{os.getpid()}-{name}", cache, network, key, account)
 
 
 def options(hosts: Instances) -> list[str]:

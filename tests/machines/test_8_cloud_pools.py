@@ -37,7 +37,7 @@ def first_boot_pin(instance, folder: pathlib.Path) -> str:
 def test_a_cloud_cluster_with_a_pool_and_disks(person, cloud, tmp_path, monkeypatch):
     monkeypatch.setenv("HCLOUD_CSI_TOKEN", "for-the-driver")
     before, site = cloud.left(), Site(person.home, NAME)
-    hosts = instances_of(person, NAME, cloud.look)
+    hosts = instances_of(person, NAME, cloud)
     must, is_aws = doing(person, hosts), isinstance(cloud, Aws)
     machine = {"image": Aws.options[1].partition("=")[2], "disk_gib": 40, "spot": True} if is_aws else {}
     (inventory := tmp_path / "pools.yaml").write_text(json.dumps({"pools": {"web": machine}}))

@@ -2,15 +2,14 @@
 
 import contextlib
 import copy
-import ipaddress
 import json
-import os
 import pathlib
 import subprocess
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from urllib.parse import urlsplit
 
 import boto3
 import pytest
@@ -18,10 +17,10 @@ import pytest
 from cluster.settings import REGION_LABEL, ZONE_LABEL
 from federation.trial import APPLICATION
 from tests.clouds.commands import documented
+from tests.clouds.model import OPERATOR
 from tests.long_runs import long_run
-from tests.machines.balancers import balanced, forwarded, of_hetzner
 from tests.machines.conftest import BIN, WEB, Kubectl, Operator, address_of, run
-from tests.machines.instances import at_aws, booted
+from tests.machines.instances import Instances, booted
 from tests.machines.other_releases import other_release
 from tests.machines.package_archive import ARCHIVE, ONLY_THAT_ARCHIVE
 from tests.machines.simulated_clouds import (
@@ -50,11 +49,10 @@ SHUTDOWN = "node.cloudprovider.kubernetes.io/shutdown"
 def one_instance(person: Operator, cloud: Aws | Hetzner, *more: str):
     """Create a cluster. Yield its machines and a function that runs commands. Check that `destroy` leaves nothing."""
     before = cloud.left()
-    hosts = instances_of(person, NAME, cloud.look)
+    hosts = instances_of(person, NAME, cloud)
     must = doing(person, hosts)
     with booted(hosts):
-        # The hosts cannot reach the simulation.
-        machines = ["--nodes=1", *cloud.options, cloud.substituted, *options(hosts), "--control-role=none"]
+        machines = ["--nodes=1", *cloud.options, cloud.substituted, *options(hosts)]
         must("cluster", NAME, *machines, *more)
         yield hosts, must
         must("destroy", NAME, "--purge")
@@ -70,7 +68,7 @@ def node_names(person: Operator, cloud: Aws | Hetzner) -> set[str]:
 
 @pytest.mark.parametrize("cloud", ["aws"], indirect=True)
 def test_the_only_master_of_a_cloud_cluster_is_replaced(person: Operator, cloud: Aws | Hetzner) -> None:
-    with one_instance(person, cloud) as (_, must):
+    with one_instance(person, cloud, "--control-role=none") as (_, must):
         must("nodes", "replace", NAME, f"{NAME}-1")
 
         assert node_names(person, cloud) == {f"{NAME}-2"}
@@ -79,13 +77,84 @@ def test_the_only_master_of_a_cloud_cluster_is_replaced(person: Operator, cloud:
 @pytest.mark.parametrize("cloud", ["hetzner"], indirect=True)
 def test_a_lost_cloud_cluster_is_restored_on_a_new_instance(person: Operator, cloud: Aws | Hetzner) -> None:
     with one_instance(person, cloud) as (hosts, must):
+        expose_web(person)
         must("etcd", "snapshot", NAME)
+        url = web_url(person, hosts)
         cloud.lose_all()
         eventually(hosts.are_off, "the instances have no power", timeout=120)
 
         must("etcd", "restore-on-new-hosts", NAME)
 
         assert node_names(person, cloud) == {f"{NAME}-1"}
+        eventually(lambda: answers(url), "the Service's load balancer reaches the new instance", timeout=300)
+
+
+def kubectl_of(person: Operator):
+    return Kubectl(person.home / "clusters" / NAME / "kubeconfig").kubectl
+
+
+def expose_web(person: Operator) -> None:
+    kubectl_of(person)("create", "deployment", "web", f"--image={WEB}")
+    kubectl_of(person)("expose", "deployment", "web", "--port=80", "--type=LoadBalancer")
+
+
+def web_url(person: Operator, hosts: Instances) -> str:
+    """Wait for the Service's load balancer. One that has only a name listens at the router's address."""
+
+    def ingress() -> str:
+        return kubectl_of(person)("get", "service", "web", "-o", "jsonpath={.status.loadBalancer.ingress[0]}").strip()
+
+    eventually(ingress, "a load balancer", timeout=120)
+    return f"http://{json.loads(ingress()).get('ip', hosts.router)}"
+
+
+@long_run
+def test_load_balancers_and_firewalls_carry_traffic_and_a_dead_master_is_taken_out(person, cloud, monkeypatch):
+    before, hosts, is_aws = cloud.left(), instances_of(person, NAME, cloud), isinstance(cloud, Aws)
+    must, kubectl, kubeconfig = doing(person, hosts), kubectl_of(person), person.home / "clusters" / NAME / "kubeconfig"
+    admins = f"{OPERATOR}/32" if is_aws else "0.0.0.0/0"  # on Hetzner, only an open API has a load balancer
+    cloud.be_strict(monkeypatch)
+    with booted(hosts):
+        must(
+            "cluster", NAME, "--nodes=4", "--masters=3", "--etcd=3", *cloud.options,
+            f"--network={hosts.network}", f"--admin-cidr={admins}",
+        )  # fmt: skip
+        api = urlsplit(kubectl("config", "view", "--minify", "-o", "jsonpath={.clusters[0].cluster.server}")).hostname
+        *masters, worker = map(address_of, nodes(person))
+
+        def wait_for_targets(addresses: list[str]) -> None:
+            ready = dict.fromkeys(addresses, 200)
+            eventually(lambda: hosts.proxies.healthy(api, 6443) == ready, f"only {addresses} are healthy", timeout=120)
+
+        wait_for_targets(masters)
+        assert hosts.connects(worker, masters[0], 10250)
+        assert hosts.connects(worker, masters[0], 2379) != is_aws  # Hetzner does not filter private networks
+
+        expose_web(person)
+        url = web_url(person, hosts)
+        eventually(lambda: all(answers(url) for _ in range(8)), "each node forwards to the Pod", timeout=180)
+
+        # As a cloud controller manager does that knows only host names.
+        for node in nodes(person):
+            name = node["metadata"]["name"]
+            patch = json.dumps({"status": {"addresses": [{"type": "Hostname", "address": name}]}})
+            kubectl("patch", "node", name, "--subresource=status", "--type=merge", "-p", patch)
+            assert all(answers(url) for _ in range(4))
+        eventually(lambda: json.dumps(nodes(person)).count('"InternalIP"') == 4, "the addresses are back", timeout=120)
+
+        with writing(kubeconfig, rate=2) as writes:
+            eventually(lambda: writes.acknowledged, "a first write", timeout=60)
+            hosts.cut(name for name, instance in cloud.look().items() if instance.address == masters[0])
+            wait_for_targets(masters[1:])
+            written = len(writes.acknowledged)
+            eventually(lambda: len(writes.acknowledged) > written + 5, "writes continue", timeout=120)
+            for number in range(6):  # each has a new connection, and the targets take turns
+                kubectl("create", "configmap", f"after-{number}")
+        print(writes)
+        assert writes.lost == []
+
+        must("destroy", NAME, "--purge")
+    assert cloud.left() == before
 
 
 SETTINGS = """
@@ -146,13 +215,13 @@ def test_documented_command_creates_a_public_cluster_at_first(
     person: Operator, cloud: Aws | Hetzner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only the network differs from the manual. Public addresses are on loopback, and are forwarded to the hosts."""
-    before, url = cloud.left(), os.environ["AWS_ENDPOINT_URL"] if isinstance(cloud, Aws) else ""
-    hosts = instances_of(person, "prod", cloud.look, asked=url)
-    must, router = doing(person, hosts), str(ipaddress.ip_network(hosts.network)[1])
+    before = cloud.left()
+    hosts = instances_of(person, "prod", cloud)
+    must = doing(person, hosts)
     cloud.be_strict(monkeypatch)
     _, command = documented(cloud.page)
 
-    with booted(hosts), balanced(router, cloud.listening), forwarded(cloud.public_addresses):
+    with booted(hosts):
         must(*command, f"--network={hosts.network}")
         assert len(cloud.running()) == 5
         must("status", "prod")
@@ -195,12 +264,11 @@ def test_cloud_cluster_lifecycle(person: Operator, cloud: Aws | Hetzner, tmp_pat
 @long_run
 def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(person: Operator, aws: str) -> None:
     """The masters call the simulation, and its load balancers forward to the hosts."""
-    ec2, check = boto3.client("ec2"), at_aws()
-    hosts = instances_of(person, NAME, check, asked=aws)
-    router = str(ipaddress.ip_network(hosts.network)[1])
+    ec2, account = boto3.client("ec2"), Aws()
+    hosts = instances_of(person, NAME, account)
     must = doing(person, hosts)
 
-    kubectl = Kubectl(person.home / "clusters" / NAME / "kubeconfig").kubectl
+    kubectl = kubectl_of(person)
 
     def found() -> dict[str, Any]:
         return {node["metadata"]["name"]: node for node in nodes(person)}
@@ -218,11 +286,11 @@ def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(pers
         pods = json.loads(kubectl("get", "pods", "-l", "app=web", "-o", "json"))["items"]
         return {pod["spec"].get("nodeName", "") for pod in pods if not pod["metadata"].get("deletionTimestamp")}
 
-    with booted(hosts), balanced(router):
+    with booted(hosts):
         arguments = ["--nodes=5", "--spot-workers", *Aws.options, *options(hosts)]
         reported = must("cluster", NAME, *arguments, "--dry-run").out
         assert "USD per month" in reported
-        assert not check()
+        assert not account.look()
         must("cluster", NAME, *arguments)
         must("verify", NAME)
 
@@ -237,7 +305,7 @@ def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(pers
         kubectl("expose", "deployment", "web", "--port=80", "--type=LoadBalancer")
         where = "jsonpath={.status.loadBalancer.ingress[0].hostname}"
         eventually(lambda: kubectl("get", "service", "web", "-o", where), "a load balancer", timeout=60)
-        eventually(lambda: answers(f"http://{router}"), "an answer through it", timeout=60)
+        eventually(lambda: answers(f"http://{hosts.router}"), "an answer through it", timeout=60)
         assert rules()
         kubectl("delete", "service", "web")
         assert not rules()
@@ -305,9 +373,9 @@ def test_three_location_hetzner_cluster_survives_a_location_outage(person: Opera
     foreign = {"name": "hanse-theirs-network", "ip_range": "10.1.0.0/16", "labels": {"hanse/cluster-id": "theirs"}}
     project.create("networks", foreign)
     before = copy.deepcopy(project.things)
-    hosts = instances_of(person, NAME, hetzner.look)
+    hosts = instances_of(person, NAME, hetzner)
     must = doing(person, hosts)
-    with booted(hosts), balanced(str(ipaddress.ip_network(hosts.network)[1]), of_hetzner(project)):
+    with booted(hosts):
         must("cluster", NAME, "--nodes=5", *hetzner.options, *options(hosts))
         must("verify", NAME)
         with project.lock:
@@ -343,7 +411,7 @@ def test_a_federation_in_a_cloud_has_members_in_two_regions(person: Operator) ->
     """Uses one host each, because only joining them is under test."""
     regions = {"fed": REGION, "east": "eu-west-1", "west": "us-east-1"}
     folders = {"fed": "federation-hosts", "east": "clusters", "west": "clusters"}
-    sites = {name: instances_of(person, name, at_aws(region), folder=folders[name]) for name, region in regions.items()}
+    sites = {name: instances_of(person, name, Aws(region), folder=folders[name]) for name, region in regions.items()}
 
     def command(name: str) -> list[str]:
         where = ["--nodes=1", f"--region={regions[name]}", *Aws.options, *options(sites[name])]
