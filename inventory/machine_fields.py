@@ -56,7 +56,7 @@ MACHINES: Final = Field(
         "dns_name": Field(kind="string", description="AWS: DNS name for the API, in a Route53 hosted zone."),
         "control_role": Field(
             kind="string",
-            description="Cloud: the masters' access to its API: `make`, `none` or an AWS instance profile.",
+            description="Cloud: the masters' access: `make` or an instance profile (AWS), `token` (Hetzner) or `none`.",
         ),
     },
 )

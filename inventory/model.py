@@ -484,6 +484,8 @@ class CloudAccess:
     region: str
     cluster_id: str
     """The ID in the tag of all of the cluster's cloud resources."""
+    has_token: bool = False
+    """Whether the credentials are in a Secret, instead of a role of the machines."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -83,9 +83,9 @@ CLOUD_OPTIONS = (
     click.option(
         "--control-role",
         default="",
-        metavar="make|none|PROFILE",
+        metavar="make|token|none|PROFILE",
         help="Cloud: the masters' access to its API, which LoadBalancer Services need. On AWS, make (the default) "
-        "creates an IAM role, and PROFILE is an existing instance profile. On Hetzner, make stores the token in "
+        "creates an IAM role, and PROFILE is an existing instance profile. On Hetzner, token stores the value of "
         "HCLOUD_CONTROLLER_TOKEN, and is the default if that is set.",
     ),
 )

@@ -33,6 +33,8 @@ MAX_ZONES = 4
 
 MADE = "make"
 """The `control_role` value for a role that Hanse creates."""
+TOKEN = "token"  # noqa: S105 - the value of an option
+"""The `control_role` value for an API token that is stored in the cluster."""
 
 ANYWHERE = "0.0.0.0/0"
 
@@ -121,7 +123,7 @@ class CloudSettings:
     addresses: Mapping[str, str] = field(default_factory=dict)
     """Host name -> static public address, for hosts that have one."""
     control_role: str = ""
-    """The masters' cloud role: MADE, the name of an instance profile, or empty for none."""
+    """The masters' cloud role: MADE, TOKEN, the name of an instance profile, or empty for none."""
     is_prepared: bool = False
     """Whether all resources that the machines depend on exist and match these settings."""
     generation: int = 0
@@ -236,7 +238,9 @@ def cloud_cluster(
             load_balancer=settings.dns_name or settings.load_balancer,
             extra_names=tuple(filter(None, [settings.load_balancer])) if settings.dns_name else (),
         ),
-        cloud=CloudAccess(provider.value, settings.region, settings.cluster_id) if settings.control_role else None,
+        cloud=CloudAccess(provider.value, settings.region, settings.cluster_id, settings.control_role == TOKEN)
+        if settings.control_role
+        else None,
         federation=federation,
     )
     if federation:

@@ -6,7 +6,6 @@ import os
 import pathlib
 import socket
 import sys
-from collections.abc import Callable, Iterator
 from urllib.parse import urlsplit
 
 import pytest
@@ -30,61 +29,21 @@ from provisioner.cli.frame import ConnectionOptions, new_run
 from provisioner.errors import InventoryError
 from provisioner.machines.base import MachineState
 from provisioner.machines.cloud.driver import CapacityError, UncertainError
-from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.hetzner import session
 from provisioner.machines.hetzner.cluster_tokens import CONTROLLER_TOKEN, ControllerToken
 from provisioner.progress import PlainProgress
-from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
+from provisioner.state import FEDERATION, ClusterHome
 from tests.clouds.accounts import HetznerAccount
 from tests.clouds.commands import Commands, documented
 from tests.clouds.faults import DESTROY, fail_at_every_write, fail_at_single_calls
-from tests.hetzner_server import REVOKED, SCARCE, SCARCE_LATER, Project, hetzner_server
+from tests.clouds.hetzner_clusters import Cluster, described, project as project
+from tests.hetzner_server import REVOKED, SCARCE, SCARCE_LATER, Project
 from tests.killed_runs import Reach, kill_everywhere
 from tests.long_runs import LONG, long_run
 
 pytest.importorskip("hcloud")
 pytestmark = pytest.mark.timeout(7200 if LONG else 300)
-
-
-@pytest.fixture
-def project(monkeypatch: pytest.MonkeyPatch) -> Iterator[Project]:
-    with hetzner_server() as (endpoint, project):
-        monkeypatch.setenv("HCLOUD_ENDPOINT", endpoint)
-        monkeypatch.setenv("HCLOUD_TOKEN", "made-up")
-        # The fake is immediately consistent.
-        monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "visibility_timeout", 0.0)
-        monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "poll_interval", 0.01)
-        yield project
-
-
-def described(home: ClusterHome, nodes: int, **options: object) -> ClusterRecord:
-    """Return a cluster that is open to all addresses and therefore has a load balancer."""
-    cloud = CloudOptions(admin_cidrs=("0.0.0.0/0",), **options)  # type: ignore[arg-type]
-    cluster_options = ClusterOptions(nodes=nodes, masters=min(nodes, 3), provider=Provider.HETZNER, cloud=cloud)
-    return describe_options(home, cluster_options).record
-
-
-class Cluster:
-    def __init__(self, folder: pathlib.Path, name: str, nodes: int = 4) -> None:
-        self.home = ClusterHome(folder, name)
-        self.record = described(self.home, nodes)
-        self.spec = describe_record(self.home, self.record)
-        self.home.make()
-
-    def machines(
-        self, reach: Callable[[str], None] = lambda _: None, record: ClusterRecord | None = None
-    ) -> CloudMachines:
-        machines = machine_provider(self.home, record or self.record)
-        assert isinstance(machines, CloudMachines)
-        machines._reach = reach
-        return machines
-
-    def create(self, reach: Callable[[str], None] = lambda _: None) -> None:
-        asyncio.run(self.machines(reach).create(self.spec.hosts, lambda _: None))
-
-    def destroy(self, reach: Callable[[str], None] = lambda _: None) -> None:
-        asyncio.run(self.machines(reach).destroy(lambda _: None))
 
 
 def test_destroy_deletes_everything(project: Project, tmp_path: pathlib.Path, dialled: set[str]) -> None:
@@ -278,8 +237,8 @@ def test_rerun_repairs_a_health_check_that_no_master_passes(commands: Commands, 
 
 def test_the_controllers_token_is_checked_before_anything_is_created(commands, project, monkeypatch):
     monkeypatch.delenv(CONTROLLER_TOKEN, raising=False)
-    assert f"{CONTROLLER_TOKEN} is not set" in commands.fail(*OPEN, "--control-role=make")
-    assert "no instance profiles" in commands.fail(*OPEN, "--control-role=mine")
+    assert f"{CONTROLLER_TOKEN} is not set" in commands.fail(*OPEN, "--control-role=token")
+    assert "no roles or instance profiles" in commands.fail(*OPEN, "--control-role=mine")
     for token, problem in ((REVOKED, "was rejected"), ("two\nlines", "contains characters")):
         monkeypatch.setenv(CONTROLLER_TOKEN, token)
         assert f"{CONTROLLER_TOKEN} {problem}" in commands.fail(*OPEN)
@@ -290,7 +249,7 @@ def test_the_controllers_token_is_checked_before_anything_is_created(commands, p
         ControllerToken("elsewhere").issue()
     commands.succeed(*OPEN, "--control-role=none")
     assert commands.cluster.spec.cloud is None
-    commands.succeed("cluster", "prod", "--control-role=make")
+    commands.succeed("cluster", "prod", "--control-role=token")
     assert ControllerToken(commands.cluster.spec.cloud.cluster_id).issue()["token"] == "valid"
 
 

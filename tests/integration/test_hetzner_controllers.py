@@ -2,7 +2,9 @@
 
 import asyncio
 import base64
+import operator
 import os
+from unittest import mock
 
 import pytest
 
@@ -15,12 +17,11 @@ from cluster.controller_manager.context import ManagerSettings
 from cluster.net.hetzner_labels import OWNER_LABEL
 from cluster.settings import CLOUD_SECRET
 from tests.clouds.fault_plan import EVERY_WRITE
+from tests.clouds.hetzner_clusters import Cluster, project as project
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed
 from tests.fakes.memory_api import MemoryApi
 from tests.hetzner_server import BALANCER_TYPES, REVOKED
-from tests.integration.test_hetzner import Cluster, project as project
-from tests.unit.controller_manager.cloud.test_controllers import run_inline
 
 WEB, SECURE = {"port": 80, "nodePort": 30080}, {"port": 443, "nodePort": 30443}
 LOCAL = {"externalTrafficPolicy": "Local", "healthCheckNodePort": 31000}
@@ -126,7 +127,8 @@ def test_only_a_deleted_server_is_gone(project, cluster, nodes):
 
 
 def test_the_controllers_use_the_current_token_of_the_secret(project, cluster, nodes, monkeypatch):
-    monkeypatch.setattr(asyncio, "to_thread", run_inline)
+    inline = mock.AsyncMock(side_effect=operator.call)  # virtual time does not wait for threads
+    monkeypatch.setattr(asyncio, "to_thread", inline)
     settings = ManagerSettings(cloud="hetzner", cloud_cluster_id=cluster.record.cloud.cluster_id)
 
     def secret(token):

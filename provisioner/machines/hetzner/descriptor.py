@@ -2,7 +2,7 @@
 
 from cluster.net.hetzner_labels import CLUSTER_LABEL
 from inventory.model import ClusterSpec, HostSpec, Provider
-from inventory.sources.cloud import MADE, CloudSettings
+from inventory.sources.cloud import TOKEN, CloudSettings
 from provisioner.errors import InventoryError
 from provisioner.journal import Journal
 from provisioner.machines.cloud.descriptor import CloudDescriptor
@@ -67,13 +67,13 @@ class HetznerDescriptor(CloudDescriptor):
         return StoredToken(DRIVER_TOKEN, "--cloud-disks")
 
     def control_role(self, requested: str) -> str:
-        if requested not in ("", MADE):
+        if requested not in ("", TOKEN):
             raise InventoryError(
                 f"--control-role {requested} cannot be used with hetzner",
-                why="Hetzner has no instance profiles",
-                next_step=f"Set {CONTROLLER_TOKEN} to an API token for the masters, and use --control-role {MADE}.",
+                why="Hetzner has no roles or instance profiles",
+                next_step=f"Set {CONTROLLER_TOKEN} to an API token for the masters, and use --control-role {TOKEN}.",
             )
-        return MADE if given_token(CONTROLLER_TOKEN) else requested
+        return TOKEN if given_token(CONTROLLER_TOKEN) else requested
 
     def controller_credentials(self, settings: CloudSettings) -> ControllerToken:
         return ControllerToken(settings.cluster_id)

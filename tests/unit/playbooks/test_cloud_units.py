@@ -7,7 +7,7 @@ import jinja2
 import playbooks
 from inventory.ansible_export import cluster_variables
 from inventory.model import Provider
-from inventory.sources.cloud import MADE, CloudSettings, cloud_cluster
+from inventory.sources.cloud import MADE, TOKEN, CloudSettings, cloud_cluster
 
 TEMPLATES = pathlib.Path(playbooks.__path__[0]) / "roles" / "control_plane" / "templates"
 
@@ -30,7 +30,7 @@ def test_controller_manager_uses_the_cloud_only_with_a_role() -> None:
 
 
 def test_releases_that_know_only_aws_do_not_see_hetzner() -> None:
-    rendered = unit(MADE, Provider.HETZNER)
+    rendered = unit(TOKEN, Provider.HETZNER)
 
     assert "\nEnvironment=HANSE_CLOUD_WITH_SECRET=hetzner\n" in rendered
     assert "HANSE_CLOUD=" not in rendered
