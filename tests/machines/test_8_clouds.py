@@ -113,22 +113,23 @@ def test_load_balancers_and_firewalls_carry_traffic_and_a_dead_master_is_taken_o
     before, hosts, is_aws = cloud.left(), instances_of(person, NAME, cloud), isinstance(cloud, Aws)
     must, kubectl, kubeconfig = doing(person, hosts), kubectl_of(person), person.home / "clusters" / NAME / "kubeconfig"
     admins = f"{OPERATOR}/32" if is_aws else "0.0.0.0/0"  # on Hetzner, only an open API has a load balancer
+    count = 4 if is_aws else 3  # only AWS separates workers from etcd
     cloud.be_strict(monkeypatch)
     with booted(hosts):
         must(
-            "cluster", NAME, "--nodes=4", "--masters=3", "--etcd=3", *cloud.options,
+            "cluster", NAME, f"--nodes={count}", "--masters=3", "--etcd=3", *cloud.options,
             f"--network={hosts.network}", f"--admin-cidr={admins}",
         )  # fmt: skip
         api = urlsplit(kubectl("config", "view", "--minify", "-o", "jsonpath={.clusters[0].cluster.server}")).hostname
-        *masters, worker = map(address_of, nodes(person))
+        masters, last = [address_of(node) for node in nodes(person)[:3]], address_of(nodes(person)[-1])
 
         def wait_for_targets(addresses: list[str]) -> None:
             ready = dict.fromkeys(addresses, 200)
             eventually(lambda: hosts.proxies.healthy(api, 6443) == ready, f"only {addresses} are healthy", timeout=120)
 
         wait_for_targets(masters)
-        assert hosts.connects(worker, masters[0], 10250)
-        assert hosts.connects(worker, masters[0], 2379) != is_aws  # Hetzner does not filter private networks
+        assert hosts.connects(last, masters[0], 10250)
+        assert hosts.connects(last, masters[0], 2379) != is_aws
 
         expose_web(person)
         url = web_url(person, hosts)
@@ -140,7 +141,9 @@ def test_load_balancers_and_firewalls_carry_traffic_and_a_dead_master_is_taken_o
             patch = json.dumps({"status": {"addresses": [{"type": "Hostname", "address": name}]}})
             kubectl("patch", "node", name, "--subresource=status", "--type=merge", "-p", patch)
             assert all(answers(url) for _ in range(4))
-        eventually(lambda: json.dumps(nodes(person)).count('"InternalIP"') == 4, "the addresses are back", timeout=120)
+        eventually(
+            lambda: json.dumps(nodes(person)).count('"InternalIP"') == count, "the addresses are back", timeout=120
+        )
 
         with writing(kubeconfig, rate=2) as writes:
             eventually(lambda: writes.acknowledged, "a first write", timeout=60)
