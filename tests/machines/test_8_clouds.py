@@ -18,7 +18,7 @@ from cluster.settings import REGION_LABEL, ZONE_LABEL
 from federation.trial import APPLICATION
 from tests.clouds.commands import documented
 from tests.clouds.model import OPERATOR
-from tests.long_runs import long_run
+from tests.long_runs import LONG, long_run
 from tests.machines.conftest import BIN, WEB, Kubectl, Operator, address_of, run
 from tests.machines.instances import Instances, booted
 from tests.machines.other_releases import other_release
@@ -80,13 +80,15 @@ def test_a_lost_cloud_cluster_is_restored_on_a_new_instance(person: Operator, cl
         expose_web(person)
         must("etcd", "snapshot", NAME)
         url = web_url(person, hosts)
+        eventually(lambda: answers(url), "an answer through the Service's load balancer", timeout=180)
         cloud.lose_all()
         eventually(hosts.are_off, "the instances have no power", timeout=120)
 
         must("etcd", "restore-on-new-hosts", NAME)
 
         assert node_names(person, cloud) == {f"{NAME}-1"}
-        eventually(lambda: answers(url), "the Service's load balancer reaches the new instance", timeout=300)
+        if LONG:
+            eventually(lambda: answers(url), "the load balancer reaches the new instance", timeout=300)
 
 
 def kubectl_of(person: Operator):
