@@ -15,7 +15,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.refs import Ref, ref_of
-from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PROPAGATION_POLICIES
+from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, CLUSTERS, PROPAGATION_POLICIES
 from federation.migration.pinned_policies import (
     MIGRATION,
     application_name,
@@ -28,6 +28,9 @@ from federation.migration.pinned_policies import (
 from federation.migration.progress import Placed, Unfinished, read_placement, until
 from federation.migration.promote import Refused
 from federation.migration.templates import keeps_data
+from federation.placement.members import member_of
+from federation.placement.policies import propagation_policy_of
+from federation.placement.rollout.stages import REMAINING
 from federation.placement.workloads import pod_template
 
 
@@ -94,7 +97,23 @@ class Mover:
                     f"{ref_of(template)} keeps data in PersistentVolumeClaims, which stay in {source}: copy the data "
                     "first, then use --leave-data"
                 )
+        for change in changes.values():
+            await self._check_stages(change.pinned, source, target)
         return Move(source, target, tuple(changes.values()))
+
+    async def _check_stages(self, policy: Object, source: str, target: str) -> None:
+        """Raise Refused if the move would leave a stage without a copy, so that rollouts would skip it."""
+        stages = propagation_policy_of(policy).rollout
+        if not stages or source not in clusters_of(policy):
+            return
+        members = map(member_of, (await self.federation.list(CLUSTERS)).get("items") or ())
+        stage_of = {member.name: stages.stage_of(member).name for member in members}
+        kept = {stage_of.get(name) for name in (*clusters_of(policy), target) if name != source}
+        if (stage := stage_of.get(source, REMAINING)) not in (*kept, REMAINING):
+            raise Refused(
+                f"{source} has the only copy in stage {stage}, which rollouts would skip after the move: "
+                f"add {target} to that stage in the policy, or remove the stage"
+            )
 
     async def _template(self, resource: Resource, name: str, namespace: str) -> Object:
         try:

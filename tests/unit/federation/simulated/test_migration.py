@@ -17,6 +17,9 @@ from federation.api.resources import PROPAGATION_POLICIES
 from federation.migration.move import Mover
 from federation.migration.promote import Promoter, Refused
 from federation.placement.rendering.render import MANAGED
+from tests.federations.simulated.objects import Objects
+from tests.federations.simulated.rollout_fleet import stage, staged, workload
+from tests.federations.simulated.settling import settle
 from tests.integration.federation.members import config_map, deployment, get
 from tests.waiting import until_passes
 
@@ -258,3 +261,18 @@ async def killed_after(seconds: float, work: Coroutine[Any, Any, None]) -> None:
             await task
         raise TimeoutError
     await task
+
+
+async def test_a_move_that_would_empty_a_stage_is_refused(stack) -> None:
+    for name in ("east", "west"):
+        await stack.add(name)
+    await stack.start_manager()
+    await stack.wait_phase("east", "west")
+    api, mover = Objects(stack.api), Mover(stack.api)
+    await api.put(staged("web", stage("production", "east", approval="Manual")))
+    await api.put(workload("Deployment", "web", replicas=2))
+    await settle()
+
+    with pytest.raises(Refused, match="east has the only copy in stage production"):
+        await mover.plan(WEB, "default", "east", "west", leave_data=False)
+    assert (await mover.plan(WEB, "default", "west", "east", leave_data=False)).policies
