@@ -153,6 +153,8 @@ def recover(
             if not as_json:
                 _print_survey(result)
                 _print_forecast(expected)
+            for ref in sorted(result.unknown_but_used()) if prune else ():
+                click.echo(f"--prune keeps {ref}, which Pods still use. Delete it after their rollout.", err=True)
             if not (choice and result.held):
                 return result, expected, []
             if not (sure or as_json):

@@ -11,6 +11,8 @@ from federation.migration.recovery.originals import ABSENT, Location, Original
 from federation.migration.recovery.preferences import preferred_clusters
 from federation.placement.kind_rules import Path
 from federation.placement.rendering.render import carried_annotations
+from federation.placement.rollout.revisions import DEPLOYMENT
+from federation.placement.status.conditions import number
 from federation.placement.tenancy.quota_shares import is_federation_wide
 from federation.placement.workloads import JOB, QUOTA, is_finished
 
@@ -122,12 +124,18 @@ def with_totals(comparison: Comparison, template: Object) -> tuple[Object, list[
         uncertain.add("minReplicas")
     if kind == JOB and len(entries) > 1 and any(map(is_finished, comparison.copies.values())):
         uncertain.add("replicas")
+    if kind == DEPLOYMENT and len(entries) > 1 and any(map(_lacks_pods, comparison.copies.values())):
+        uncertain.add("replicas")  # replicas that move run in two members until they are available in the new one
     if comparison.running.keys() - comparison.copies.keys():  # members that were not read may have other shares now
         uncertain.update(name for name in counted if any(name in entry for entry in entries))
     lowered: list[Path] = []
     if comparison.template is not None and kind == QUOTA and is_federation_wide(template):
         totals, lowered = shares.without_lowered_limits(totals, comparison.template)
     return totals, [*(counted[name] for name in uncertain), *lowered]
+
+
+def _lacks_pods(deployment: Object) -> bool:
+    return bool(number(deployment.get("status"), "unavailableReplicas"))
 
 
 def with_limits(comparison: Comparison, template: Object) -> tuple[Object, list[Path]]:

@@ -9,7 +9,7 @@ import orjson
 from cluster.api.resources import Resource
 from cluster.machinery.objects import Key, Object
 from federation.api.refs import Ref
-from federation.controllers.assignments import ClusterAssignment, tombstones_of
+from federation.controllers.assignments import ClusterAssignment
 from federation.controllers.member_sync.copies import copy_of
 from federation.controllers.member_sync.rendering import render_for_member
 from federation.migration.recovery import limits, originals, shares
@@ -23,7 +23,7 @@ from federation.placement.policies import (
     overrides_for,
     policy_for,
 )
-from federation.placement.record import assignment_of, record_of
+from federation.placement.record import IN_USE, assignment_of, record_of
 from federation.placement.rollout.release import NO_RELEASE, Release, released_template
 from federation.placement.rollout.revisions import ROLLING_KINDS, SNAPSHOT_KINDS, content_of, snapshot_name
 from federation.placement.rollout.state import Rollout, Version
@@ -202,15 +202,12 @@ class Comparison:
 
     def is_being_deleted(self) -> bool:
         """Return whether a user deleted the template before the backup, and only the members have yet to follow."""
-        placement = self.placement
-        return (
-            self.template is None
-            and placement is not None
-            and all(
-                copy_of(live).template_uid in {tombstone.uid for tombstone in tombstones_of(placement, name)}
-                for name, live in self.copies.items()
-            )
-        )
+        if self.template is not None or self.placement is None:
+            return False
+        record = record_of(self.placement)
+        deleted = {(tombstone.cluster, tombstone.uid) for tombstone in record.tombstones}
+        deleted |= {(copy.cluster, record.uid) for copy in record.evicting if copy.reason == IN_USE}
+        return all((name, copy_of(live).template_uid) in deleted for name, live in self.copies.items())
 
     def was_applied(self, cluster: str) -> bool:
         entries = ((self.placement or {}).get("status") or {}).get("clusters") or ()

@@ -78,12 +78,17 @@ async def adopt(federation: ApiClient, surveyed: Survey, *, prefer: Sequence[str
 
 
 async def overwrite(federation: ApiClient, surveyed: Survey, *, prune: bool = False) -> None:
-    """Let the store win. Unknown copies stay as unmanaged objects, or are deleted with `prune`. Raises ApiError."""
+    """
+    Let the store win. Raises ApiError.
+
+    Unknown copies stay as unmanaged objects. `prune` deletes those that no running revision needs.
+    """
+    used = surveyed.unknown_but_used()
 
     async def drop(comparison: Comparison) -> None:
         for name, live in comparison.copies.items():
             member = surveyed.held[name]
-            if prune:
+            if prune and comparison.ref not in used:
                 await remove_copy(member, comparison.resource, live["metadata"], "was pruned after a restore")
             else:
                 await _retried(partial(_release, member, comparison), Conflict)

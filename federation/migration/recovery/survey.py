@@ -11,13 +11,14 @@ from cluster.clock import monotonic
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import ApiError
 from federation.api import resources as own
-from federation.api.refs import Ref, ref_of, ref_of_template
+from federation.api.refs import Ref, group_of, ref_of, ref_of_template
 from federation.controllers.member_sync.copies import copy_of
 from federation.controllers.member_sync.served_kinds import NO_OBJECT_CODES
 from federation.membership.ownership.mark import federation_id, is_behind, read_mark
 from federation.membership.retention.marks import NAMESPACE
 from federation.migration.recovery.compare import Comparison, Surroundings
 from federation.migration.recovery.differences import Difference, differences_of
+from federation.placement.dependencies import dependencies_of
 from federation.placement.kind_rules import NO_RULE, effective_rules, kind_rule_of
 from federation.placement.members import Member, member_of
 from federation.placement.not_propagated import is_propagated, is_propagated_kind
@@ -41,6 +42,17 @@ class Survey:
     """All members, held or not."""
     namespaces: dict[str, Object] = field(default_factory=dict)
     """The Namespaces in the store."""
+
+    def unknown_but_used(self) -> set[Ref]:
+        """Return the objects without a template that a running copy of a stored workload refers to."""
+        used = {
+            Ref(group_of(dependency.api_version), dependency.kind, dependency.namespace, dependency.name)
+            for obj in self.objects
+            if obj.template is not None
+            for live in obj.copies.values()
+            for dependency in dependencies_of(live)
+        }
+        return used & {obj.ref for obj in self.objects if obj.template is None}
 
     def differences(self) -> list[Difference]:
         return sorted(

@@ -159,6 +159,12 @@ def test_a_copy_that_waits_for_its_replacement_counts_once():
     assert (mistakes(moving, web()), list(differences_of(moving))) == (([], []), [])
 
 
+def test_replicas_that_may_be_moving_are_named():
+    moving = compared(None, [], web(), entries(replicas=(2, 3, 3)))
+    moving.copies["west"]["status"] = {"unavailableReplicas": 1}
+    assert adoption_of(moving).uncertain == ["spec.replicas"]
+
+
 def test_the_grants_of_a_rollout_are_not_adopted():
     grant = {"strategy": {"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}}}
     latest = web(strategy={"rollingUpdate": {"maxUnavailable": "50%", "maxSurge": 2}})
