@@ -72,6 +72,8 @@ class Move(Stored, frozen=True):
     ordinal: int | None = None
     """The Pod that moves now."""
     message: str = ""
+    deadline: str = ""
+    """When Pods in clusters that the namespace does not allow stop waiting for their turn. RFC 3339."""
 
 
 class LeftVolumes(Stored, frozen=True):

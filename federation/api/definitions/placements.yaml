@@ -99,6 +99,11 @@ spec:
                     maxItems: 65
                     items: {type: string, maxLength: 63}
                     description: The stages that were passed without updating a cluster.
+                  emptied:
+                    type: array
+                    maxItems: 5000
+                    items: {type: string, maxLength: 253}
+                    description: 'The clusters that have lost their replicas, and that their stage waits for.'
                   proven:
                     type: array
                     maxItems: 2
@@ -225,6 +230,10 @@ spec:
                 required: [clusters]
                 properties:
                   ordinal: {type: integer, minimum: 0, description: The Pod that moves now.}
+                  deadline:
+                    type: string
+                    format: date-time
+                    description: When Pods in clusters that the namespace does not allow stop waiting for their turn.
                   message: {type: string, maxLength: 4096}
                   clusters:
                     type: array

@@ -6,8 +6,11 @@ leaves the federation.
 """
 
 import datetime as dt
+import math
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
+
+from msgspec import structs
 
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time, parse_time
@@ -39,6 +42,7 @@ from federation.placement.record import (
     labels_hash,
 )
 from federation.placement.rollout.job_limits import with_parallelism
+from federation.placement.tenancy.allowed_clusters import GRACE_SECONDS
 from federation.placement.workloads import JOB, STATEFUL_SET, group_kind, pod_template, replicas_of
 
 AUTOSCALER_SETTLE_SECONDS = 600
@@ -60,6 +64,8 @@ class TransitionInput:
     """Clusters that are not ready or have just recovered, whose Pod status may be stale."""
     unreachable: Collection[str] = frozenset()
     """Clusters that are currently unreachable."""
+    disallowed: Collection[str] = frozenset()
+    """Clusters that the object's namespace does not allow."""
     follows: Mapping[str, str] = field(default_factory=dict)
     """Clusters that need the object as a dependency regardless of its policy, with the reason."""
     overrides_hash: str = ""
@@ -194,10 +200,17 @@ def _paced_move(
         {select.LOST, select.UNREADY} if policy.failover.purge not in (DIRECTLY, NEVER) else select.FAILOVER_REASONS
     )
     failed = {eviction.cluster for eviction in plan.evictions if eviction.reason in hurried} | {*inputs.unreachable}
-    failed |= {previous.cluster for previous in old.clusters if previous.cluster not in inputs.members}
+    failed |= {cluster for cluster in old.holders() if cluster not in inputs.members}
     if policy.failover.purge == NEVER and any(eviction.cluster in failed for eviction in plan.evictions):
         return assigned, None  # the evicted copy keeps running
-    return paced(old, assigned, inputs.reports, failed=failed, doubted=inputs.unconfirmed)
+    deadline = ""
+    if outside := set(old.holders()).intersection(inputs.disallowed):
+        deadline = old.move.deadline if old.move is not None else ""
+        deadline = deadline or format_time(inputs.now + dt.timedelta(seconds=GRACE_SECONDS))
+        if parse_time(deadline) <= inputs.now:
+            failed |= outside
+    assigned, move = paced(old, assigned, inputs.reports, failed=failed, doubted=inputs.unconfirmed)
+    return assigned, move and structs.replace(move, deadline=deadline)
 
 
 def _stateful_set_transition(
@@ -323,6 +336,34 @@ def _departures(
 
     `blocking` lists clusters whose copies must be deleted before any replacement starts.
     """
+    departures = _departing_copies(old, plan, assigned, inputs)
+    if not departures:
+        return (), {}, None
+    replaced, grace = _replacement(ref, template, plan, assigned, policy, inputs)
+    waits = pod_template(template) is not None and not replaced
+    evicting, dropped, delays = [], {}, []
+    for departure in departures:
+        cluster, evicted = departure.cluster, departure.reason in select.FAILOVER_REASONS
+        purge = policy.failover.purge if evicted else ""
+        left = math.inf if grace is None else grace - (inputs.now - parse_time(departure.since)).total_seconds()
+        if cluster in inputs.leaving:
+            evicting.append(departure)  # the leave procedure cleans up
+        elif cluster in orphaned:
+            dropped[cluster] = NOT_SELECTED  # the orphaned copy keeps running and needs no replacement
+        elif (inputs.isolated and waits) or purge == NEVER:
+            evicting.append(departure)  # an isolated federation cannot assess member health
+        elif waits and cluster not in blocking and left > 0 and purge != DIRECTLY:
+            evicting.append(departure)
+            delays.append(left)
+        else:
+            dropped[cluster] = EVICTED if evicted else NOT_SELECTED
+    return tuple(evicting), dropped, min(filter(math.isfinite, delays), default=None)
+
+
+def _departing_copies(
+    old: Record, plan: Plan, assigned: Collection[Assignment], inputs: TransitionInput
+) -> list[Evicting]:
+    """Return the copies in members that are no longer assigned, by cluster name."""
     reasons = {eviction.cluster: eviction.reason for eviction in plan.evictions}
     names = {assignment.cluster for assignment in assigned}
     known = {eviction.cluster: eviction for eviction in old.evicting if eviction.cluster not in names}
@@ -333,41 +374,28 @@ def _departures(
             known[previous.cluster] = Evicting(
                 previous.cluster, count, format_time(inputs.now), reason, previous.completions, previous.ordinal_start
             )
-    if not known:
-        return (), {}, None
+    return [known[cluster] for cluster in sorted(known) if cluster in inputs.members]
+
+
+def _replacement(
+    ref: Ref,
+    template: Object,
+    plan: Plan,
+    assigned: Collection[Assignment],
+    policy: PropagationPolicy,
+    inputs: TransitionInput,
+) -> tuple[bool, int | None]:
+    """Return whether the assigned copies are ready, and the seconds that a departing copy waits for that at most."""
+    grace = policy.failover.grace_period_seconds
+    if plan.unplaced or not assigned:
+        return False, grace
     trusted = {
         cluster: report
         for cluster, report in inputs.reports.items()
         if cluster not in inputs.unconfirmed
         and _is_report_current(report, template, suspended=cluster in policy.suspended_in)
     }
-    replaced = bool(assigned) and not plan.unplaced and are_ready(ref, assigned, trusted, inputs.rule)
-    waits = pod_template(template) is not None and not replaced
     as_scaled = [replace(assignment, least=None) for assignment in assigned if assignment.least is not None]
-    scaled = bool(as_scaled) and not plan.unplaced and are_ready(ref, as_scaled, trusted, inputs.rule)
-    evicting, dropped, again = [], {}, None
-    for cluster, departure in sorted(known.items()):
-        if cluster not in inputs.members:
-            continue
-        evicted = departure.reason in select.FAILOVER_REASONS
-        grace = policy.failover.grace_period_seconds
-        if scaled:
-            grace = AUTOSCALER_SETTLE_SECONDS if grace is None else min(grace, AUTOSCALER_SETTLE_SECONDS)
-        left = None if grace is None else grace - (inputs.now - parse_time(departure.since)).total_seconds()
-        if cluster in inputs.leaving:
-            evicting.append(departure)  # the leave procedure cleans up
-        elif cluster in orphaned:
-            dropped[cluster] = NOT_SELECTED  # the orphaned copy keeps running and needs no replacement
-        elif (inputs.isolated and waits) or (evicted and policy.failover.purge == NEVER):
-            evicting.append(departure)  # an isolated federation cannot assess member health
-        elif (
-            waits
-            and cluster not in blocking
-            and (left is None or left > 0)
-            and not (evicted and policy.failover.purge == DIRECTLY)
-        ):
-            evicting.append(departure)
-            again = min((seconds for seconds in (again, left) if seconds is not None), default=None)
-        else:
-            dropped[cluster] = EVICTED if evicted else NOT_SELECTED
-    return tuple(evicting), dropped, again
+    if as_scaled and are_ready(ref, as_scaled, trusted, inputs.rule):
+        grace = AUTOSCALER_SETTLE_SECONDS if grace is None else min(grace, AUTOSCALER_SETTLE_SECONDS)
+    return are_ready(ref, assigned, trusted, inputs.rule), grace

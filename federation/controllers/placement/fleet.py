@@ -9,6 +9,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 from cluster.machinery.tolerations import tolerates
 from federation.api.refs import Ref
+from federation.membership.health import PENDING, SUSPECT
 from federation.membership.unschedulable import shortages_of
 from federation.placement.members import UNREACHABLE, Member, member_of
 from federation.placement.policies import PropagationPolicy
@@ -19,6 +20,8 @@ RECOVERY_DISTRUST = dt.timedelta(seconds=60)
 """How long a recovered cluster's Pod status is distrusted. Longer than it takes to detect a lost node."""
 CAPACITY_WAIT = dt.timedelta(seconds=10)
 """How long new workloads wait for a new member to report its capacity, if others have reported theirs."""
+JOINING = dt.timedelta(seconds=30)
+"""How long a member counts as new. Meanwhile, new workloads also wait `CAPACITY_WAIT` for it to become Ready."""
 NO_NODES_TOLERATION = dt.timedelta(seconds=30)
 """How long a cluster without ready nodes is tolerated. Equals the default toleration for an unreachable one."""
 Clock = Callable[[], dt.datetime]
@@ -47,6 +50,8 @@ class Fleet:
         """Reachable members that have no ready node."""
         self._capacity_unknown_since: dict[str, dt.datetime] = {}
         """Ready members that have not reported their capacity yet."""
+        self._joining_since: dict[str, dt.datetime] = {}
+        """New members that have not answered yet, or that miss probes."""
         self._tainted_since: dict[str, list[tuple[Object, dt.datetime]]] = {}
         self._limits: dict[Ref, dict[str, _Limit]] = {}
         self._on_limits: Callable[[Ref], None] = lambda _: None
@@ -82,6 +87,10 @@ class Fleet:
         if not known:
             del self._limits[ref]
         return {name: limit.replicas for name, limit in known.items()}
+
+    def unfit(self, ref: Ref) -> frozenset[str]:
+        """Return the clusters in which none of a workload's Pods can run."""
+        return frozenset({*self._no_nodes_since, *(name for name, limit in self.limits(ref).items() if not limit)})
 
     def note_limit(self, ref: Ref, name: str, replicas: int) -> None:
         """Record that a member can run at most this many replicas of a workload, for `LIMIT_HOLDS`."""
@@ -132,6 +141,14 @@ class Fleet:
             return None
         left = (max(ends) - self._clock()).total_seconds()
         return left if left > 0 else None
+
+    def awaits_new_member(self, policy: PropagationPolicy) -> bool:
+        """Return whether the policy selects a member that has just joined and is likely to be Ready in a moment."""
+        return any(
+            since + CAPACITY_WAIT > self._clock() and group.matches(self.members[name])
+            for name, since in self._joining_since.items()
+            for group in policy.affinities
+        )
 
     def lost(self, policy: PropagationPolicy, held: Collection[str]) -> tuple[frozenset[str], float | None]:
         """
@@ -185,6 +202,11 @@ class Fleet:
 
     def _note_since(self, member: Member, cluster: Object) -> None:
         now = self._clock()
+        created = cluster["metadata"].get("creationTimestamp")
+        if member.phase in (PENDING, SUSPECT) and created and parse_time(created) + JOINING > now:
+            self._joining_since.setdefault(member.name, now)
+        else:
+            self._joining_since.pop(member.name, None)
         self._unreachable_since.pop(member.name, None)
         if member.phase == UNREACHABLE:
             self._unreachable_since[member.name] = _offline_since(cluster) or now
@@ -217,6 +239,7 @@ class Fleet:
         self._recovered_since.pop(name, None)
         self._capacity_unknown_since.pop(name, None)
         self._no_nodes_since.pop(name, None)
+        self._joining_since.pop(name, None)
         self._tainted_since.pop(name, None)
         for known in self._limits.values():
             known.pop(name, None)

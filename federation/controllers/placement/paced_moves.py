@@ -31,6 +31,9 @@ def paced(
         failed: clusters whose Pods are replaced without waiting.
         doubted: clusters whose reports may be stale.
     """
+    if not old.clusters:  # no cluster was selected for a while, so all Pods still run in the evicting copies
+        running = (Assignment(copy.cluster, copy.replicas, ordinal_start=copy.ordinal_start) for copy in old.evicting)
+        old = replace(old, clusters=tuple(copy for copy in running if copy.cluster not in failed), evicting=())
     if old.evicting or not has_ordinal_ranges(old.clusters):
         return planned, None
     wanted = ordinal_ranges(planned)

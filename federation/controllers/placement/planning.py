@@ -33,12 +33,15 @@ from federation.placement.dropped_fields import has_dropped_fields, members_drop
 from federation.placement.members import Member
 from federation.placement.plan import plan, uses_capacity
 from federation.placement.plans import Plan, PlanInput
+from federation.placement.record import record_of
 from federation.placement.rendering.overrides import change_nodes
 from federation.placement.roles.role import DEFAULTS_VERSION, NO_ROLE
-from federation.placement.tenancy.allowed_clusters import without_disallowed
+from federation.placement.tenancy.allowed_clusters import disallowed, without_disallowed
 from federation.placement.v1_preferences import with_annotations
 from federation.placement.workloads import AUTOSCALER, JOB, group_kind, is_divided, pod_template
 
+NEW_MEMBER_SECONDS, PRUNED_SECONDS = 0.5, 5.0
+"""Seconds between checks of whether a new member is Ready, and of whether a deleted dependency is still needed."""
 UNPLACED_RETRY_SECONDS = 60.0
 """Seconds between retries for unplaced replicas, since reserved capacity may have been released."""
 
@@ -69,7 +72,10 @@ class Planning:
             return None
         if not is_divided(info.template) and group_kind(info.template) != AUTOSCALER:
             return None
-        return self.fleet.seconds_until_capacity_known(with_annotations(info.policy, info.template))
+        policy = with_annotations(info.policy, info.template)
+        if self.fleet.awaits_new_member(policy):
+            return NEW_MEMBER_SECONDS
+        return self.fleet.seconds_until_capacity_known(policy)
 
     def decide(self, info: TemplateInfo) -> Decision:
         """Return the next Placement, and the seconds until it may change even without an event."""
@@ -84,6 +90,7 @@ class Planning:
             reports=info.reports,
             unconfirmed=unconfirmed,
             unreachable=frozenset(name for name, member in self.fleet.members.items() if not member.reachable),
+            disallowed=disallowed(info.policy, self.fleet.members),
             follows=self._clusters_of_dependents(info.ref),
             overrides_hash=self.index.overrides_hash(info.template),
             rebalanced=rebalance_request(info.template),
@@ -116,6 +123,7 @@ class Planning:
         idle, later = self.fleet.idle({assignment.cluster for assignment in held} | running.keys())
         unready, soon = self.unready_pods.evaluate(info)
         together, apart = self.colocation.evaluate(ref, template, policy)
+        lacking = self._lacking_deleted_objects(info)
         plan_input = PlanInput(
             held=held,
             running=running,
@@ -129,13 +137,26 @@ class Planning:
             finished=frozenset(name for name, report in info.reports.items() if is_complete(template, report)),
             old_copies=old_copies_of(before, self.fleet.members, info.reports) if before is not None else (),
             autoscaled=autoscaled,
-            unable=self._dropping_fields(info),
+            unable=self._dropping_fields(info) | lacking,
             role=self.roles.of(info) if _defaults_version(info) else NO_ROLE,
             nodes_overridden=change_nodes(self.index.overrides_for(template)),
         )
         result = without_disallowed(self._run_planner(info, plan_input), policy, self.fleet.members)
         self.colocation.decided(ref, frozenset(assignment.cluster for assignment in result.assignments))
-        return result, _earliest(again, soon, later)
+        return result, _earliest(again, soon, later, PRUNED_SECONDS if lacking else None)
+
+    def _lacking_deleted_objects(self, info: TemplateInfo) -> dict[str, str]:
+        """Return the members where a new copy would start at a revision that needs a deleted object they lack."""
+        before, reasons = info.before, dict[str, str]()
+        if before is None or before.rollout is None:
+            return reasons
+        assigned = {assignment.cluster for assignment in before.clusters}
+        for needed in sorted(self.dependencies.needed_by(info.ref)):
+            stored = self.store.get(needed) if self.template(needed) is None else None
+            if stored is not None and (kept := {copy.cluster for copy in record_of(stored).evicting}):
+                why = f"it lacks {needed.kind} {needed.name}, which was deleted although a revision in use needs it"
+                reasons |= dict.fromkeys(self.fleet.members.keys() - kept - assigned, why)
+        return reasons
 
     def _dropping_fields(self, info: TemplateInfo) -> dict[str, str]:
         """Return the members that cannot run a workload because they do not support some of its fields."""

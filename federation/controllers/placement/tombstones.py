@@ -105,7 +105,8 @@ class Tombstones:
 
     async def _while_in_use(self, ref: Ref, before: Record) -> Record | None:
         """Return the Placement with all copies left as they are, if an earlier revision of a workload needs them."""
-        user = None if self.is_namespace_terminating(ref) else await self._held.user_of(ref)
+        is_held = any(eviction.reason == IN_USE for eviction in before.evicting)
+        user = None if self.is_namespace_terminating(ref) else await self._held.user_of(ref, is_held=is_held)
         if user is None:
             return None
         since = {eviction.cluster: eviction.since for eviction in before.evicting}

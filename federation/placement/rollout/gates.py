@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.placement.rollout.copies import Copy, names_of
 from federation.placement.rollout.inputs import RolloutInputs
-from federation.placement.rollout.phases import State, Trigger
+from federation.placement.rollout.phases import Phase, State, Trigger
 from federation.placement.rollout.requests import APPROVE, SKIP, token_of
 from federation.placement.rollout.stages import REMAINING, Stage
 from federation.placement.rollout.state import Rollout
@@ -20,11 +20,17 @@ Verdict = tuple[Rollout, bool]
 
 def through_stages(rollout: Rollout, inputs: RolloutInputs, entries: Entries) -> Rollout:
     """Pass as many stages as possible, and set the phase."""
+    was_asking = rollout.phase == Phase.AWAITING_APPROVAL
     rollout = rollout.after(Trigger.PROCEED)
     if inputs.requests.fast_rollback and inputs.release in rollout.proven[:-1]:
         return at_stage(rollout, "")
     changed = [copy for copy in inputs.copies if copy.is_changed(entries[copy.cluster])]
-    rollout = _back_to_unapproved(rollout, [copy for copy in changed if copy.cluster not in inputs.evacuated])
+    if was_asking and (changed or not inputs.copies) and _has_lost_its_copies_unapproved(rollout, inputs):
+        return _asking(rollout)
+    if rollout.stage and rollout.proven and not inputs.copies:
+        return without_timers(rollout).after(Trigger.PROCEED, f"stage {rollout.stage} waits until the object is placed")
+    outdated = [copy for copy in changed if entries[copy.cluster].runs != copy.target]
+    rollout = _back_to_unapproved(rollout, [copy for copy in outdated if copy.cluster not in inputs.evacuated])
     while rollout.stage:
         rollout, passed = _check_stage(rollout, inputs, changed, entries) if changed else (rollout, True)
         if not passed:
@@ -75,13 +81,28 @@ def _check_stage(rollout: Rollout, inputs: RolloutInputs, changed: Sequence[Copy
             return _waiting_for(rollout, sorted({*evacuated, *(copy.cluster for copy in own)})), False
     outdated = not own or any(entries[copy.cluster].runs != copy.target for copy in own)
     if stage.approval and outdated and not _is_approved(rollout, inputs):
-        request = f"{APPROVE}={token_of(rollout, stage.name)}"
-        message = f"stage {stage.name} needs approval: annotate the object with {request}"
-        return rollout.after(Trigger.ASK, message), False
+        return _asking(rollout), False
     if not own:
         return _skipped(rollout), True
     reachable = [copy for copy in reached if not copy.skipped]
-    return _check_clusters(replace(rollout, approved=True), inputs, stage, reachable, entries)
+    rollout, passed = _check_clusters(replace(rollout, approved=True), inputs, stage, reachable, entries)
+    return _skipped(rollout) if passed and _has_pods(changed) and not _has_pods(own) else rollout, passed
+
+
+def _has_pods(copies: Sequence[Copy]) -> bool:
+    return any(copy.pods.wanted for copy in copies)
+
+
+def _has_lost_its_copies_unapproved(rollout: Rollout, inputs: RolloutInputs) -> bool:
+    """Moving the object out of a stage that awaits approval does not approve it."""
+    stage = inputs.stages.ordered[position(rollout, rollout.stage)]
+    is_empty = all(copy.stage.name != stage.name for copy in inputs.copies)
+    return is_empty and stage.approval and not _is_approved(rollout, inputs)
+
+
+def _asking(rollout: Rollout) -> Rollout:
+    request = f"{APPROVE}={token_of(rollout, rollout.stage)}"
+    return rollout.after(Trigger.ASK, f"stage {rollout.stage} needs approval: annotate the object with {request}")
 
 
 def _is_approved(rollout: Rollout, inputs: RolloutInputs) -> bool:
@@ -104,6 +125,7 @@ def _skipped(rollout: Rollout) -> Rollout:
 def _waiting_for(rollout: Rollout, clusters: Sequence[str]) -> Rollout:
     message = (
         f"stage {rollout.stage} waits for {names_of(clusters)}, which cannot be updated now; "
+        "if replicas do not return there, run `federate rebalance`; "
         f"to continue without it, annotate the object with {SKIP}={token_of(rollout, rollout.stage)}"
     )
     return without_timers(rollout).after(Trigger.PROCEED, message)

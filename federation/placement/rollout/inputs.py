@@ -22,6 +22,8 @@ class Relations:
     """For a ConfigMap or Secret: the stages that a workload which uses it has been approved for."""
     skipped_stages: frozenset[str] = frozenset()
     """For a ConfigMap or Secret: the stages that a workload which uses it has skipped."""
+    emptied: frozenset[str] = frozenset()
+    """For a ConfigMap or Secret: the clusters in which a workload which uses it has lost its replicas."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -92,8 +92,8 @@ def _in_progress(rollout: Rollout, inputs: RolloutInputs, entries: Entries) -> t
 
 def _proven(rollout: Rollout, inputs: RolloutInputs) -> tuple[str, ...]:
     """Add the completed release. A return to an earlier one forgets the release that was undone."""
-    if not inputs.stages:
-        return ()
+    if not inputs.stages or not inputs.copies:
+        return rollout.proven if inputs.stages else ()
     if inputs.release in rollout.proven:
         return rollout.proven[: rollout.proven.index(inputs.release) + 1]
     return (*rollout.proven[-1:], inputs.release)

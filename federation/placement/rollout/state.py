@@ -114,6 +114,8 @@ class Rollout(Stored, frozen=True):
     """Hashes of the overrides and the related objects with which the revision failed."""
     skipped_stages: tuple[str, ...] = ()
     """The stages that were passed without updating a cluster."""
+    emptied: tuple[str, ...] = ()
+    """The clusters that have lost their replicas, and that their stage waits for."""
     proven: tuple[str, ...] = ()
     """With stages: hashes of the revision and the overrides of the last two complete rollouts, oldest first."""
 

@@ -3,12 +3,14 @@
 from collections.abc import Iterator
 
 from cluster.machinery.objects import Object
+from cluster.wording import pluralize
 from federation.placement.record import IN_USE
+from federation.placement.rollout.copies import names_of
 from federation.placement.rollout.phases import Phase
 
 
 def holds_of(placement: Object) -> Iterator[dict[str, str]]:
-    """Yield the object's unfinished rollout, move or deletion, each with its phase and the reason."""
+    """Yield each hold on the object with its phase and the reason."""
     spec = placement["spec"]
     named = {name: spec["template"].get(name) or "" for name in ("kind", "namespace", "name")}
     rollout = spec.get("rollout") or {}
@@ -18,6 +20,16 @@ def holds_of(placement: Object) -> Iterator[dict[str, str]]:
         yield named | {"phase": "Moving", "message": message}
     if message := deletion_message(spec):
         yield named | {"phase": "DeletionHeld", "message": message}
+    elif kept := [*(spec.get("evicting") or ()), *(copy for copy in spec.get("clusters") or () if copy.get("surge"))]:
+        names = names_of([copy["name"] for copy in kept])
+        yield named | {"phase": "Moving", "message": f"it stays in {names} until its replacement is ready"}
+    if spec.get("suspended") or spec.get("suspendedIn"):
+        names = "all clusters" if spec.get("suspended") else names_of(spec["suspendedIn"])
+        yield named | {"phase": "Suspended", "message": f"its policy suspends propagation to {names}"}
+    if spec.get("unplaced"):
+        yield named | {"phase": "Unplaced", "message": f"no cluster can take {pluralize(spec['unplaced'], 'replica')}"}
+    if spec.get("fault"):
+        yield named | {"phase": "PlacementFault", "message": spec["fault"]}
 
 
 def move_message(spec: Object) -> str:

@@ -83,16 +83,19 @@ def restricted(
     )
 
 
-def without_disallowed(plan: Plan, policy: PropagationPolicy, members: Mapping[str, Member]) -> Plan:
-    """Evict from disallowed clusters even if the plan, because of a fault, keeps the current assignments."""
+def disallowed(policy: PropagationPolicy, members: Mapping[str, Member]) -> frozenset[str]:
+    """Return the members that the namespace of a `restricted` policy does not allow."""
     allowed = policy.affinities[0].allowed if policy.affinities else None
     if allowed is None:
+        return frozenset()
+    return frozenset(name for name, member in members.items() if not allowed.matches(member))
+
+
+def without_disallowed(plan: Plan, policy: PropagationPolicy, members: Mapping[str, Member]) -> Plan:
+    """Evict from disallowed clusters even if the plan, because of a fault, keeps the current assignments."""
+    if not (names := disallowed(policy, members)):
         return plan
-    outside = [
-        assignment
-        for assignment in plan.assignments
-        if assignment.cluster in members and not allowed.matches(members[assignment.cluster])
-    ]
+    outside = [assignment for assignment in plan.assignments if assignment.cluster in names]
     return replace(
         plan,
         assignments=tuple(assignment for assignment in plan.assignments if assignment not in outside),

@@ -186,13 +186,12 @@ class Simulation:
     def set_image(self, image: str, kind: str = "Deployment") -> None:
         self.put(kind, spec={"template": {"spec": {"containers": [{"name": "web", "image": image}]}}})
 
-    def set_phase(self, name: str, phase: str) -> None:
+    def set_phase(self, name: str, phase: str, *, nodes: int = 1, **spec: Any) -> None:
         self.members[name].reachable = phase == "Ready"
-        status = {"phase": phase, "nodes": {"total": 1, "ready": 1}}
+        status = {"phase": phase, "nodes": {"total": 1, "ready": nodes}}
         metadata = {"name": name, "uid": name}
-        self.api.put(
-            CLUSTERS, {"apiVersion": CLUSTERS.api_version, "kind": "Cluster", "metadata": metadata, "status": status}
-        )
+        head = {"apiVersion": CLUSTERS.api_version, "kind": "Cluster", "metadata": metadata}
+        self.api.put(CLUSTERS, {**head, "spec": spec, "status": status})
 
     async def settle(self, seconds: int = 60) -> None:
         """Let time pass. `history` then covers exactly this period."""

@@ -1,13 +1,19 @@
 """Stages, approvals and budgets hold when failover, pruning, moves and policy changes happen during a rollout."""
 
+import asyncio
+
 import pytest
 
-from federation.api.resources import PLACEMENTS
+from cluster.api.resources import NAMESPACES
+from cluster.machinery.objects import Key
+from federation.api.resources import CLUSTERS, PLACEMENTS
+from federation.controllers.placement.effective_policy import REBALANCE
 from federation.controllers.placement.fleet import RECOVERY_DISTRUST
 from federation.placement.rollout.phases import FAILED_PHASES, TRANSITIONS, Phase, Trigger, next_phase
 from federation.placement.rollout.requests import APPROVE, FAST_ROLLBACK, RETRY
 from federation.placement.status.events import event_entries
 from federation.placement.status.holds import holds_of
+from federation.placement.tenancy import allowed_clusters
 from tests.unit.federation.rollout_simulation import (
     APPROVED,
     CANARY,
@@ -22,6 +28,7 @@ from tests.unit.federation.rollout_simulation import (
 )
 
 POLICY = "PropagationPolicy"
+MAINTENANCE = [{"key": "maintenance", "effect": "NoExecute"}]
 WIDE = {"rollingUpdate": {"maxUnavailable": 3, "maxSurge": 3}}
 """A budget that would not stop a bad revision."""
 
@@ -210,6 +217,35 @@ def test_a_pruned_config_map_stays_while_a_cluster_runs_a_revision_that_needs_it
     simulate(story)
 
 
+def test_an_undo_keeps_the_pruned_config_map_that_it_returns_to() -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        world.put("ConfigMap", data={"value": "1"})
+        await deploy(world)
+        world.put("Deployment", spec={"template": {"spec": {"volumes": None}}})
+        world.delete("ConfigMap")
+        await world.settle(5)
+        await deploy(world)
+        assert configs(world) == ["1"] * 3
+
+    simulate(story)
+
+
+@pytest.mark.parametrize(
+    ("spec", "phase"),
+    [
+        ({"suspended": True}, "Suspended"),
+        ({"suspendedIn": ["east"]}, "Suspended"),
+        ({"fault": "the policy is invalid"}, "PlacementFault"),
+        ({"unplaced": 2}, "Unplaced"),
+        ({"evicting": [{"name": "east", "reason": "NotSelected"}]}, "Moving"),
+        ({"clusters": [{"name": "east", "surge": 1}]}, "Moving"),
+    ],
+)
+def test_the_status_lists_whatever_holds_a_change(spec: dict, phase: str) -> None:
+    assert [hold["phase"] for hold in holds_of({"spec": {"template": {}, **spec}})] == [phase]
+
+
 def test_a_workload_without_stages_does_not_wait_for_the_approval_of_another() -> None:
     async def story(world: Simulation) -> None:
         set_stages(world, CANARY, APPROVED)
@@ -275,5 +311,165 @@ def test_a_move_waits_while_a_pod_is_unavailable() -> None:
         world.members["east"].pods[0].config = ""
         await world.settle(25)
         assert (world.fewest_available(), world.images(SET)) == (5, ["v1", "v1", ""])
+
+    simulate(story)
+
+
+@pytest.mark.parametrize("trouble", [{"taints": MAINTENANCE}, {"nodes": 0}], ids=["taint", "no nodes"])
+def test_a_stage_waits_until_the_replicas_are_back_in_its_cluster(trouble: dict) -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY)
+        world.put("ConfigMap", data={"value": "1"})
+        await deploy(world)
+        world.set_phase("west", "Ready", **trouble)
+        await world.settle(40)
+        world.set_phase("west", "Ready")
+        world.put("ConfigMap", data={"value": "2"}, metadata={"labels": {"version": "2"}})
+        await world.settle(15)
+        world.set_image("v2")
+        await world.settle(15)
+        assert (world.images(), configs(world)[:2]) == (["v1", "v1", ""], ["1", "1"])
+        assert "federate rebalance" in world.rollout()["message"]
+        world.annotate(REBALANCE, "1")
+        await world.settle(45)
+        assert (world.images(), configs(world)) == (["v2"] * 3, ["2"] * 3)
+
+    simulate(story)
+
+
+@pytest.mark.parametrize("moment", ["before", "during"])
+def test_a_stage_without_pods_does_not_pass_silently(moment: str) -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY)
+        await deploy(world, strategy=ONE_AT_A_TIME)
+        if moment == "during":
+            world.set_image("bad")
+        await world.settle(5)
+        weights = [{"clusters": {"clusterNames": [name]}, "weight": int(name != "west")} for name in NAMES]
+        world.put(POLICY, spec={"placement": {"replicaScheduling": {"weights": weights, "rebalance": True}}})
+        await world.settle(15)
+        if moment == "during":
+            assert world.images() == ["v1", "v1", ""]
+            return
+        world.set_image("v2")
+        await world.settle(20)
+        assert (world.images(), "StageSkipped" in reasons(world)) == (["v2", "v2", ""], True)
+
+    simulate(story)
+
+
+def test_removing_a_lost_cluster_does_not_pass_its_stage() -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY)
+        await deploy(world, strategy=WIDE)
+        world.set_image("bad")
+        await world.settle(5)
+        world.set_phase("west", "Unreachable")
+        await world.settle(45)
+        world.api.of(CLUSTERS).remove(Key("", "west"))
+        await world.settle(10)
+        assert (world.images(), world.rollout()["phase"]) == (["v1", "v1"], "Halted")
+
+    simulate(story)
+
+
+@pytest.mark.parametrize("cluster", ["misspelled", "west"])
+def test_an_approval_is_still_needed_after_the_object_was_placed_elsewhere(cluster: str) -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        await deploy(world)
+        world.set_image("v2")
+        await world.settle(10)
+        place_in(world, cluster, kind="Deployment")
+        await world.settle(10)
+        place_in(world, *NAMES, kind="Deployment")
+        await world.settle(1)
+        world.annotate(REBALANCE, "1")
+        await world.settle(15)
+        assert (world.images(), world.rollout()["phase"]) == (["v1", "v1", "v2"], "AwaitingApproval")
+
+    simulate(story)
+
+
+def test_an_object_that_was_never_placed_starts_at_its_latest_revision() -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        place_in(world, "misspelled", kind="Deployment")
+        await world.settle(1)
+        await deploy(world)
+        world.set_image("v2")
+        await world.settle(2)
+        place_in(world, *NAMES, kind="Deployment")
+        await world.settle(5)
+        assert world.images() == ["v2"] * 3
+
+    simulate(story)
+
+
+def test_an_override_that_fits_only_the_new_revision_does_not_release_it() -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        place_in(world, "east", "west", kind="Deployment")
+        await deploy(world, 4)
+        world.set_image("v2")
+        world.put("Deployment", spec={"template": {"spec": {"nodeSelector": {"disk": "ssd"}}}})
+        override(world, "/spec/template/spec/nodeSelector/zone", "a")
+        await world.settle(15)
+        place_in(world, "north", "west", kind="Deployment")
+        await world.settle(15)
+        assert world.images() == ["", "v1", "v2"]
+
+    simulate(story)
+
+
+def test_no_replicas_go_to_a_cluster_that_lacks_a_pruned_config_map() -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        world.put(POLICY, spec={"placement": {"replicaScheduling": {"rebalance": True}}})
+        world.set_phase("north", "Ready", unschedulable=True)
+        await world.settle(1)
+        world.put("ConfigMap", data={"value": "1"})
+        await deploy(world)
+        world.set_image("v2")
+        world.put("Deployment", spec={"template": {"spec": {"volumes": None}}})
+        world.delete("ConfigMap")
+        await world.settle(5)
+        world.set_phase("north", "Ready")
+        await world.settle(10)
+        assert world.images() == ["v1", "", "v2"]
+        assert "ConfigMap web" in world.placement()["spec"]["passedOver"][0]["why"]
+        approve(world)
+        await world.settle(30)
+        assert world.images() == ["v2"] * 3
+
+    simulate(story)
+
+
+def test_a_move_that_waits_does_not_keep_pods_in_a_disallowed_cluster() -> None:
+    async def story(world: Simulation) -> None:
+        await deploy(world, 3, SET)
+        world.members["east"].pods[0].config = "bad"
+        await world.settle(2)
+        metadata = {"name": "default", "annotations": {allowed_clusters.NAMES: "east,north"}}
+        world.api.put(NAMESPACES, {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+        await asyncio.sleep(1)
+        world.annotate("example.com/replan", "1", SET)
+        await world.settle(5)
+        assert world.members["west"].pods
+        world.epoch_seconds += allowed_clusters.GRACE_SECONDS
+        await world.settle(10)
+        assert not world.members["west"].pods
+
+    simulate(story)
+
+
+def test_a_move_is_paced_after_the_policy_has_selected_no_cluster() -> None:
+    async def story(world: Simulation) -> None:
+        await deploy(world, 5, SET)
+        place_in(world, "misspelled")
+        await world.settle(5)
+        place_in(world, "east")
+        await world.settle(45)
+        assert (world.fewest_available(), world.images(SET)) == (4, ["v1", "", ""])
 
     simulate(story)

@@ -16,7 +16,7 @@ def test_stages_hold_failures_do_not_spread_and_revisions_keep_what_they_need(se
     run_rollout_history(seed)
 
 
-async def no_user(*_: object) -> None:
+async def no_user(*_: object, **__: object) -> None:
     return None
 
 

@@ -75,6 +75,7 @@ class Configuration:
             versions=versions_of(staged),
             approved_stages=frozenset(rollout.stage for rollout in current if _is_approved_and_waiting(rollout)),
             skipped_stages=frozenset(stage for rollout in current for stage in rollout.skipped_stages),
+            emptied=frozenset(cluster for user in staged for cluster in user.rollout.emptied),
         )
 
     def _is_current(self, user: Related) -> bool:

@@ -24,11 +24,12 @@ class HeldDependencies:
     store: PlacementStore
     dependencies: Dependencies
 
-    async def user_of(self, ref: Ref) -> Ref | None:
+    async def user_of(self, ref: Ref, *, is_held: bool) -> Ref | None:
         """
         Return a workload that no longer refers to the object, but has a revision in use that does. Raises ApiError.
 
         Deleting an object that the current revision refers to is deliberate, and takes effect as in one cluster.
+        But one that `is_held` already stays if an undo makes the earlier revision the current one.
         """
         reference = Reference("v1", ref.kind, ref.namespace, ref.name)
         for user in sorted(self.dependencies.dependents(ref)) if ref.namespace and not ref.group else ():
@@ -38,7 +39,7 @@ class HeldDependencies:
             ):
                 continue
             # A tool that prunes changes the workload first, but the cache may not have that change yet.
-            if reference not in dependencies_of(template) or not await self._refers_live(user, reference):
+            if is_held or reference not in dependencies_of(template) or not await self._refers_live(user, reference):
                 return user
         return None
 

@@ -9,6 +9,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.tolerations import first_untolerated
 from federation.controllers.assignments import APPLIED, CONFLICT, FAILED
 from federation.controllers.placement.fleet import LEAVING
+from federation.controllers.placement.paced_moves import planned_clusters
 from federation.controllers.placement.reports import NO_REPORT, Report, is_ready
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.placement.members import Member
@@ -40,6 +41,8 @@ class Observer:
     overrides: Sequence[OverridePolicy]
     stages: Stages
     unconfirmed: Collection[str]
+    unfit: Collection[str]
+    """The clusters in which none of the object's Pods can run."""
 
     def version(self, assignment: Assignment, revision: str, content: Object) -> tuple[Version, int | None] | None:
         """Return a cluster's version of a revision and its replicas after overrides, or None if these fail."""
@@ -53,6 +56,15 @@ class Observer:
         replicas = (result.obj.get("spec") or {}).get("replicas")
         patch = patch_between(content, content_of(result.obj))
         return Version(revision, patch, partition), replicas if isinstance(replicas, int) else None
+
+    def with_overrides_that_fit(self, assignment: Assignment, content: Object) -> "Observer":
+        """Leave out the overrides that fail on this content, because they were written for a later revision."""
+        fitting = replace(self, overrides=())
+        for policy in self.overrides:
+            candidate = replace(self, overrides=(*fitting.overrides, policy))
+            if candidate.version(assignment, "", content) is not None:
+                fitting = candidate
+        return fitting
 
     def copy(self, assignment: Assignment, entry: ClusterRollout, revision: str, content: Object) -> Copy:
         member = self.members[assignment.cluster]
@@ -85,23 +97,56 @@ class Observer:
         return copy
 
     def evacuated(self) -> dict[str, str]:
-        """Return the stage of each cluster that the policy selects, but that lost its copy by failover or a taint."""
-        record, policy = self.record, self.info.policy
+        """Return the stage of each cluster that should run the object, but has lost its copy or its replicas."""
+        names = {*self._troubled(), *self.emptied()}
+        return {name: self.stages.stage_of(self.members[name]).name for name in names}
+
+    def emptied(self) -> tuple[str, ...]:
+        """
+        Return the clusters that lost their replicas by trouble or during their stage, and have not got any back.
+
+        Replicas need not return when the trouble ends. A rebalance that gives a cluster none ends the wait for it.
+        """
+        before = self.info.before
+        if before is None or before.rollout is None or not (vacant := self._vacant()):
+            return ()
+        old, troubled = before.rollout, self._troubled()
+        names = set(old.emptied)
+        if self.record.rebalanced != before.rebalanced and not old.approved:
+            names &= {*troubled, *self.unfit, *_running(planned_clusters(self.record))}
+        for name in vacant & _running(before.clusters):
+            if name in troubled or name in self.unfit or self.stages.stage_of(self.members[name]).name == old.stage:
+                names.add(name)
+        return tuple(sorted(names & vacant))
+
+    def _vacant(self) -> set[str]:
+        """Return the clusters that a policy with stages selects, but that run nothing of the object."""
+        return {
+            name
+            for name in (self.members.keys() - _running(self.record.clusters) if self.stages else ())
+            if self.members[name].phase != LEAVING
+            if any(group.matches(self.members[name]) for group in self.info.policy.affinities)
+        }
+
+    def _troubled(self) -> set[str]:
+        """Return the clusters that are vacant because of a failover or a taint."""
+        record, tolerations = self.record, self.info.policy.tolerations
         moved = {displaced.cluster for displaced in record.displaced}
         moved |= {eviction.cluster for eviction in record.evicting if eviction.reason in FAILOVER_REASONS}
         moved |= {tombstone.cluster for tombstone in record.tombstones if tombstone.why == EVICTED}
-        running = {assignment.cluster for assignment in record.clusters if assignment.replicas != 0}
         return {
-            name: self.stages.stage_of(member).name
-            for name, member in (self.members.items() if self.stages else ())
-            if name not in running and member.phase != LEAVING
-            if name in moved or first_untolerated(policy.tolerations, member.taints, ["NoExecute"])
-            if any(group.matches(member) for group in policy.affinities)
+            name
+            for name in self._vacant()
+            if name in moved or first_untolerated(tolerations, self.members[name].taints, ["NoExecute"])
         }
 
     def report(self, cluster: str) -> Report:
         report = self.info.reports.get(cluster, NO_REPORT)
         return report if report.uid == self.record.uid else NO_REPORT
+
+
+def _running(assignments: Sequence[Assignment]) -> set[str]:
+    return {assignment.cluster for assignment in assignments if assignment.replicas != 0}
 
 
 def first_ordinal(template: Object) -> int:

@@ -119,7 +119,10 @@ class Rollouts:
         overrides = self.index.overrides_for(template) if record.overrides_hash else ()
         unconfirmed, _ = self.fleet.unconfirmed(assignment.cluster for assignment in record.clusters)
         strategy, members = strategy_of(template), self.fleet.members
-        update = Update(Observer(info, template, strategy, record, members, overrides, policy.rollout, unconfirmed))
+        unfit = self.fleet.unfit(info.ref) if policy.rollout else frozenset()
+        update = Update(
+            Observer(info, template, strategy, record, members, overrides, policy.rollout, unconfirmed, unfit)
+        )
         if strategy.is_configuration:
             relations = self._follow_users(info.ref, update, policy)
         else:

@@ -34,7 +34,9 @@ class Update:
         content = content_of(self._template, record.paths)
         target = revision_name(record.uid, content)
         self.old = self._before.rollout if self._before is not None else None
-        rollout = self.old or Rollout(stable=target, number=self._requests.approved_number)
+        rollout = self.old or Rollout(number=self._requests.approved_number)
+        if not rollout.clusters and not rollout.proven and not rollout.stage:  # it is new to all clusters
+            rollout = structs.replace(rollout, stable=target)
         text = "" if self._strategy.is_configuration else rollout.contents.get(target) or text_of(content)
         rollout = structs.replace(rollout, target=target).with_contents({**rollout.contents, target: text})
         self._ranges = self._ordinals(rollout)
@@ -56,17 +58,19 @@ class Update:
 
     def advanced(self, now: dt.datetime, relations: Relations, policy: str, *, policy_lost: bool) -> Rollout:
         """Return the next state. See RolloutInputs for the arguments."""
-        rollout = self._rollout
+        observer = self._observer
+        rollout = structs.replace(self._rollout, emptied=observer.emptied())
+        unused = {copy.cluster: copy.stage.name for copy in self.copies if copy.cluster in relations.emptied}
         inputs = RolloutInputs(
             now=now,
             workload=self._workload(),
             copies=self.copies,
             relations=relations,
             requests=replace(self._requests, paused=self._requests.paused or self._strategy.paused),
-            stages=self._observer.stages,
+            stages=observer.stages,
             policy=policy,
             policy_lost=policy_lost,
-            evacuated=self._observer.evacuated(),
+            evacuated=observer.evacuated() | unused,
             attempt=digest_of(rollout.target, self._requests.retry),
             release=digest_of(rollout.target, self._overrides),
             min_soak_seconds=self._strategy.min_soak_seconds,
@@ -115,6 +119,10 @@ class Update:
         is due to get the same as it.
         """
         version = self._version(rollout, added, rollout.stable)
+        if version is None and self._version(rollout, added, rollout.target) is not None:
+            content = orjson.loads(rollout.contents[rollout.stable])
+            rendered = self._observer.with_overrides_that_fit(added, content).version(added, rollout.stable, content)
+            return rendered[0] if rendered is not None else None
         peers = (entry for entry in rollout.clusters if entry.cluster in self._observer.members)
         for peer in peers if version is not None and rollout.phase != Phase.COMPLETE else ():
             same = self._version(rollout, replace(added, cluster=peer.cluster), rollout.stable) == version
