@@ -162,9 +162,6 @@ class Trial:
         self.kubectl("apply", "--server-side", "-f", "-", stdin="\n---\n".join(json.dumps(obj) for obj in APPLICATION))
         everywhere = {region.name for region in self.regions}
         try:
-            self.wait("a member serves the application", lambda: bool(self.serving()))
-            # The first placement can miss a member that has only just joined, and replicas do not move by themselves.
-            self.federate("rebalance", "deployment/web", f"--federation={self.name}")
             self.wait("every member serves the application", lambda: self.serving() == everywhere)
         except TrialError as error:
             raise TrialError(f"{error}\n{self.describe()}") from error
