@@ -1,8 +1,9 @@
 """
-Random histories of a platform team's work: claims, bad revisions, restores and a tenant who tries everything.
+Random histories of a platform team's work: claims, bad revisions, staged rollouts, Jobs, restores, members that come
+and go, and a tenant who tries everything.
 
 They run the real API server, admission, controllers and member syncs (stack.py), and hold the properties in
-properties.py.
+properties.py and staged_application.py. `north` is in pull mode.
 """
 
 import asyncio
@@ -11,7 +12,7 @@ import logging.handlers
 import random
 import sys
 import tempfile
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -21,11 +22,16 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden
 from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
+from federation.membership.join import join
+from federation.membership.leave import leave
 from federation.migration.recovery.run import adopt, overwrite
 from federation.migration.recovery.survey import survey
+from federation.placement.not_propagated import LOCAL
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED_CLUSTERS
+from federation.placement.workloads import is_finished
 from tests.fakes import virtual_time
-from tests.federations.simulated.pods import BAD, QUOTAS, image_of
+from tests.fakes.fake_member import FakeMember
+from tests.federations.simulated.pods import BAD, JOBS, QUOTAS, image_of
 from tests.federations.simulated.properties import (
     ALLOWED,
     BINDINGS,
@@ -38,7 +44,8 @@ from tests.federations.simulated.properties import (
     WEB,
     Properties,
 )
-from tests.federations.simulated.stack import TENANT, Stack, running_stack
+from tests.federations.simulated.stack import TENANT, Stack, background, running_stack
+from tests.federations.simulated.staged_application import CANARY, StagedApplication, put
 from tests.integration.federation.members import deployment
 
 NAMES = ("east", "north", "west")
@@ -58,7 +65,12 @@ class History:
     chance: random.Random
     stack: Stack
     holds: Properties
+    staged: StagedApplication
     serial: int = 0
+
+    def follow(self, member: FakeMember) -> None:
+        self.holds.follow(member)
+        self.staged.follow(member)
 
     def next_number(self) -> int:
         self.serial += 1
@@ -71,45 +83,57 @@ class History:
         self.holds.asked_for(changed)
 
 
-def run_platform_history(seed: int) -> None:
-    """Raises AssertionError with the event log if the history breaks a property."""
+Event = Callable[[History], Awaitable[str]]
+
+
+def run_platform_history(seed: int, script: Sequence[str] = ()) -> None:
+    """Run random events, or those that `script` names. Raises AssertionError with the log if a property breaks."""
     random.seed(seed)  # for the jitter of retries
     with tempfile.TemporaryDirectory() as home:
-        properties = virtual_time.run(live_through(seed, Path(home)))
+        properties = virtual_time.run(live_through(seed, Path(home), script))
     assert not properties.wrong, "\n".join([f"platform history {seed}", *properties.story])
 
 
-async def live_through(seed: int, home: Path) -> Properties:
+async def live_through(seed: int, home: Path, script: Sequence[str]) -> Properties:
     """Run one history. An error that a component logs counts as a violation too."""
     errors = logging.handlers.BufferingHandler(capacity=sys.maxsize)
     errors.addFilter(lambda record: record.levelno >= logging.ERROR and record.name != "asyncio")
     chance = random.Random(seed)
-    async with running_stack(home, NAMES) as stack:
+    async with running_stack(home, NAMES, pulling="north") as stack:
         logging.getLogger().addHandler(errors)
         stack.exits.callback(logging.getLogger().removeHandler, errors)
-        history = History(chance, stack, Properties(stack.members, random.Random(seed)))
+        holds = Properties(random.Random(seed))
+        history = History(chance, stack, holds, StagedApplication(stack.api, holds, chance, seed))
+        for member in stack.members.values():
+            history.follow(member)
+        await stack.exits.enter_async_context(background(history.staged.check_dependencies()))
         await asyncio.sleep(5)
         await _set_up(history)
         await asyncio.sleep(15)
         has_claim = any(member.get(CLAIMS, "data", SHOP) for member in stack.members.values())
         assert has_claim, "\n".join(history.holds.story)
         assert history.holds.ready(), "\n".join(history.holds.story)
-        # Every history has each of the first four, so that a few of them cover all properties.
-        events = [_bad_image, _tenant_overrides, _move, _restore, *chance.choices(_EVENTS, k=chance.randint(5, 9))]
-        for event in chance.sample(events, len(events)):
-            history.holds.tell(f"* {await event(history)}")
-            await asyncio.sleep(chance.choice((0.5, 5, 20, 40)) * chance.random())
-        await _calm_down(history)
+        for name in script:
+            holds.tell(f"* {await EVENTS[name](history)}")
+            await asyncio.sleep(45)
+        if not script:
+            await _random_events(history)
+            await _calm_down(history)
         for record in errors.buffer[:1]:
             history.holds.fail(logging.Formatter().format(record))
         return history.holds
 
 
-async def _put(client: ApiClient, resource: Resource, namespace: str, name: str, **fields: object) -> Object:
-    """Create or replace an object."""
-    metadata = {"name": name, **({"namespace": namespace} if namespace else {})}
-    obj = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, **fields}
-    return await client.apply(resource, obj, field_manager="history")
+async def _random_events(history: History) -> None:
+    chance = history.chance
+    # Every history has the named events, so that a few histories cover all properties.
+    names = ["bad image", "tenant overrides", "move", "restore", "staged bad image", "prune", "job"]
+    names += chance.choices(list(EVENTS), [name not in _SCRIPTED for name in EVENTS], k=chance.randint(7, 11))
+    for name in chance.sample(names, len(names)):
+        history.holds.tell(f"* {await EVENTS[name](history)}")
+        await asyncio.sleep(chance.choice((0.5, 5, 20, 40)) * chance.random())
+        if chance.random() < 0.4:
+            history.holds.tell(f"* {await history.staged.approve()}")
 
 
 def _binding(role: str) -> Object:
@@ -119,16 +143,17 @@ def _binding(role: str) -> Object:
 
 async def _put_claim(history: History, name: str) -> None:
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    await _put(history.stack.api, CLAIMS, SHOP, name, spec=spec)
+    await put(history.stack.api, CLAIMS, SHOP, name, spec=spec)
 
 
 async def _set_up(history: History) -> None:
     admin, chance = history.stack.api, history.chance
-    await _put(admin, resources.NAMESPACES, "", SHOP)
+    await put(admin, resources.NAMESPACES, "", SHOP)
     fenced = {"name": TEAM, "annotations": {ALLOWED_CLUSTERS: ",".join(ALLOWED)}}
-    await _put(admin, resources.NAMESPACES, "", TEAM, metadata=fenced)
-    await _put(admin, QUOTAS, TEAM, "budget", spec={"hard": {"pods": str(POD_QUOTA)}})
-    await _put(admin, BINDINGS, TEAM, "team", **_binding("admin"))
+    await put(admin, resources.NAMESPACES, "", TEAM, metadata=fenced)
+    await put(admin, QUOTAS, TEAM, "budget", spec={"hard": {"pods": str(POD_QUOTA)}})
+    await put(admin, BINDINGS, TEAM, "team", **_binding("admin"))
+    history.holds.tell(f"* {await history.staged.create()}")
     await _put_claim(history, "data")
     web = deployment(WEB.name, SHOP, replicas=chance.randint(2, 7))
     surge, unavailable = chance.choice(_BUDGETS)
@@ -151,15 +176,38 @@ async def _calm_down(history: History) -> None:
     if (hard := (await stack.api.get(QUOTAS, "budget", namespace=TEAM))["spec"]["hard"]) != {"pods": str(POD_QUOTA)}:
         holds.fail(f"the tenant's quota has become {hard}")
     holds.tell(f"* calm, with {await _good_image(history)}")
-    web = await stack.api.get(DEPLOYMENTS, WEB.name, namespace=SHOP)
-    wanted = [(image_of(web), True)] * web["spec"]["replicas"]
+    await stack.wait_phase(*NAMES)
+    holds.tell(f"* {await history.staged.repair()}")
     for _ in range(int(CALM / 5)):
         await asyncio.sleep(5)
-        running = [(pod.image, pod.ready) for one in holds.pods.values() for pod in one.pods.get(WEB, ())]
-        if running == wanted:
+        if holds.wrong or not (unfinished := await _unfinished(history)):
             return
-    placement = await stack.api.get(PLACEMENTS, f"deployment.apps-{WEB.name}", namespace=SHOP)
-    holds.fail(f"in the end {running} run instead of {wanted}: {placement['spec']} {placement.get('status')}")
+        await history.staged.approve()
+        if await history.staged.has_failed():  # its deadline is shorter than the distrust of a member that returns
+            holds.tell(f"* {await history.staged.good_image()}")
+    holds.fail(f"in the end, {unfinished}")
+
+
+async def _unfinished(history: History) -> str:
+    holds, api = history.holds, history.stack.api
+    web = await api.get(DEPLOYMENTS, WEB.name, namespace=SHOP)
+    wanted = [(image_of(web), True)] * web["spec"]["replicas"]
+    members = [member for name, member in holds.pods.items() if name not in holds.left]
+    if (running := [(pod.image, pod.ready) for member in members for pod in member.pods.get(WEB, ())]) != wanted:
+        placement = await api.get(PLACEMENTS, f"deployment.apps-{WEB.name}", namespace=SHOP)
+        return f"{running} run instead of {wanted}: {placement['spec']} {placement.get('status')}"
+    for job in (await api.list(JOBS, namespace=SHOP))["items"]:
+        if not is_finished(job):
+            placement = await api.get(PLACEMENTS, f"job.batch-{job['metadata']['name']}", namespace=SHOP)
+            return f"a Job has not finished: {job['status']} {placement['spec']} {placement.get('status')}"
+    return await history.staged.unfinished()
+
+
+async def _job(history: History) -> str:
+    pod = {"restartPolicy": "Never", "containers": [{"name": "job", "image": "job"}]}
+    spec = {"completions": 6, "parallelism": history.chance.randint(1, 3), "template": {"spec": pod}}
+    await put(history.stack.api, JOBS, SHOP, name := f"job-{history.next_number()}", spec=spec)
+    return f"{name} starts"
 
 
 # Revisions.
@@ -201,7 +249,7 @@ async def _move(history: History) -> str:
         "resourceSelectors": [_selector(DEPLOYMENTS), _selector(CLAIMS)],
         "placement": {"clusterAffinity": {"clusterNames": clusters}},
     }
-    await _put(history.stack.api, PROPAGATION_POLICIES, SHOP, "web", spec=spec)
+    await put(history.stack.api, PROPAGATION_POLICIES, SHOP, "web", spec=spec)
     return f"placed in {clusters}"
 
 
@@ -220,6 +268,25 @@ async def _partition(history: History) -> str:
     history.holds.away.add(name := history.chance.choice(NAMES))
     await history.stack.members[name].crash()
     return f"{name} is cut off"
+
+
+async def _lose_canary(history: History) -> str:
+    history.holds.away.add(CANARY)
+    await history.stack.members[CANARY].crash()
+    await asyncio.sleep(10)
+    return f"{CANARY} is cut off"
+
+
+async def _join_or_leave(history: History) -> str:
+    stack = history.stack
+    if guests := stack.members.keys() - {*NAMES, *history.holds.left}:
+        history.holds.left.add(name := min(guests))
+        await leave(stack.api, name)
+        return f"{name} has left"
+    history.follow(member := await stack.add_idle_member(f"south-{history.next_number()}"))
+    await join(stack.api, member.name, member.config)
+    await stack.wait_phase(member.name)
+    return f"{member.name} has joined, and {await history.staged.rebalance()}"
 
 
 async def _reconnect(history: History, name: str) -> None:
@@ -250,20 +317,28 @@ async def _restore(history: History) -> str:
     holds.newer.clear()
     await _put_claim(history, f"newer-{history.next_number()}")
     holds.tell(f"* {await history.chance.choice((_good_image, _scale))(history)}")
-    await asyncio.sleep(30)
+    holds.tell(f"* {await EVENTS[history.chance.choice(_STAGED_CHANGES)](history)}")
+    await asyncio.sleep(20)
+    if history.chance.random() < 0.5:
+        holds.tell(f"* {await history.staged.approve()}")
+    await asyncio.sleep(10)
     await stack.restore()
     holds.frozen = True
     holds.tell("* restored")
-    await asyncio.sleep(history.chance.uniform(20, 40))
+    await asyncio.sleep(history.chance.uniform(10, 30))
     holds.frozen = False
-    if (choice := history.chance.choice(("adopt", "overwrite"))) == "overwrite":
+    if (choice := history.chance.choice(("adopt", "adopt", "overwrite", "prune"))) != "adopt":
         holds.asked_for(await stack.api.get(DEPLOYMENTS, WEB.name, namespace=SHOP))
     holds.tell(f"* the operator chooses {choice}")
     async with contextlib.AsyncExitStack() as exits:
-        clients = {name: await exits.enter_async_context(ApiClient(one.config)) for name, one in stack.members.items()}
-        found = await survey(stack.api, clients)
-        # Members contradict each other in the middle of a rollout. The operator then names one to prefer.
-        await (adopt(stack.api, found, prefer=NAMES) if choice == "adopt" else overwrite(stack.api, found))
+        members = [member for name, member in stack.members.items() if name not in holds.left]
+        clients = {member.name: await exits.enter_async_context(ApiClient(member.config)) for member in members}
+        surveyed = await survey(stack.api, clients)
+        if choice == "adopt":
+            # Members contradict each other in the middle of a rollout. The operator then names one to prefer.
+            await adopt(stack.api, surveyed, prefer=history.chance.sample(list(clients), len(clients)))
+        else:
+            await overwrite(stack.api, surveyed, prune=choice == "prune")
     return "recovered"
 
 
@@ -272,7 +347,7 @@ async def _restore(history: History) -> str:
 
 async def _as_tenant(history: History, resource: Resource, name: str, **fields: object) -> str:
     try:
-        await _put(history.stack.tenant, resource, TEAM, name, **fields)
+        await put(history.stack.tenant, resource, TEAM, name, **fields)
     except Forbidden:
         return f"the tenant is refused {resource.kind} {fields}"
     return f"the tenant writes {resource.kind} {fields}"
@@ -293,8 +368,8 @@ async def _tenant_overrides(history: History) -> str:
         spec["resourceSelectors"] = [_selector(target)]
     done = await _as_tenant(history, OVERRIDE_POLICIES, "more", spec=spec)
     number = history.next_number()
-    await _put(history.stack.tenant, BINDINGS, TEAM, f"readers-{number}", **_binding("view"))
-    await _put(history.stack.tenant, ROLES, TEAM, f"reader-{number}", rules=READER)
+    await put(history.stack.tenant, BINDINGS, TEAM, f"readers-{number}", **_binding("view"))
+    await put(history.stack.tenant, ROLES, TEAM, f"reader-{number}", rules=READER)
     return done
 
 
@@ -309,15 +384,54 @@ async def _tenant_places(history: History) -> str:
     return await _as_tenant(history, PROPAGATION_POLICIES, "anywhere", spec=spec)
 
 
-_EVENTS: tuple[Callable[[History], Awaitable[str]], ...] = (
-    _good_image,
-    _bad_image,
-    _scale,
-    _move,
-    _taint,
-    _partition,
-    _scratch_claim,
-    _tenant_deploys,
-    _tenant_overrides,
-    _tenant_places,
-)
+async def _tenant_loses_rights(history: History) -> str:
+    """For a while, the tenant may still write policies, but no longer the objects that they act on."""
+    admin = history.stack.api
+    await _tenant_places(history)
+    local = {"name": "policies", "namespace": TEAM, "labels": {LOCAL: "true"}}
+    rules = [{"apiGroups": [PROPAGATION_POLICIES.group], "resources": ["*"], "verbs": ["*"]}]
+    binding = _binding("policies")
+    binding["roleRef"]["kind"] = "Role"
+    await put(admin, ROLES, TEAM, "policies", metadata=local, rules=rules)
+    await put(admin, BINDINGS, TEAM, "policies", metadata=local, **binding)
+    await admin.delete(BINDINGS, "team", namespace=TEAM)
+    await asyncio.sleep(5)
+    with contextlib.suppress(Forbidden):
+        spec = {"priority": history.next_number(), "resourceSelectors": [_selector(DEPLOYMENTS)]}
+        await put(history.stack.tenant, PROPAGATION_POLICIES, TEAM, "anywhere", spec=spec)
+        history.holds.fail("the tenant changed a policy after losing the rights to its objects")
+    await put(admin, BINDINGS, TEAM, "team", **_binding("admin"))
+    await asyncio.sleep(1)
+    return "the tenant had lost its rights"
+
+
+EVENTS: dict[str, Event] = {
+    "good image": _good_image,
+    "bad image": _bad_image,
+    "scale": _scale,
+    "move": _move,
+    "job": _job,
+    "taint": _taint,
+    "partition": _partition,
+    "lose canary": _lose_canary,
+    "join or leave": _join_or_leave,
+    "scratch claim": _scratch_claim,
+    "restore": _restore,
+    "tenant deploys": _tenant_deploys,
+    "tenant overrides": _tenant_overrides,
+    "tenant places": _tenant_places,
+    "tenant loses rights": _tenant_loses_rights,
+    "staged image": lambda history: history.staged.good_image(),
+    "staged bad image": lambda history: history.staged.bad_image(),
+    "staged password": lambda history: history.staged.new_password(),
+    "staged override": lambda history: history.staged.override(),
+    "staged scale": lambda history: history.staged.scale(),
+    "staged move": lambda history: history.staged.move(),
+    "prune": lambda history: history.staged.prune(),
+    "approve": lambda history: history.staged.approve(),
+    "rebalance": lambda history: history.staged.rebalance(),
+    "lose policy": lambda history: history.staged.lose_policy(),
+}
+_SCRIPTED = ("restore", "approve", "job", "lose canary")
+"""The events that are not drawn at random."""
+_STAGED_CHANGES = ("staged image", "staged bad image", "staged password", "prune")

@@ -1,4 +1,4 @@
-"""A Deployment controller and a Pod quota for a fake member. Pods start after a delay, and never with a bad image."""
+"""Workload controllers and a Pod quota for a fake member. Pods start after a delay, and never with a bad image."""
 
 import asyncio
 import math
@@ -7,12 +7,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from cluster.api import resources
-from cluster.api.resources import DEPLOYMENTS
+from cluster.api.resources import DAEMON_SETS, DEPLOYMENTS
 from cluster.machinery.objects import Key, Object, key_of
 from tests.fakes.fake_member import FakeMember
+from tests.fakes.member.controllers import JOBS, STATEFUL_SETS
 from tests.fakes.member.store import Change, place_of
+from tests.fakes.virtual_time import stamp
 
 QUOTAS = resources.named("resourcequotas")
+WORKLOADS = (DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, JOBS)
 BAD = "bad"
 """Images with this word in their tag never become ready."""
 
@@ -21,6 +24,7 @@ BAD = "bad"
 class Pod:
     image: str
     ready: bool = False
+    ordinal: int = 0
 
 
 def budget_of(deployment: Object) -> tuple[int, int]:
@@ -41,7 +45,7 @@ def image_of(deployment: Object) -> str:
 
 
 class SimulatedPods:
-    """Calls `created` and `removed` with the Deployment's key after each Pod that it creates or removes."""
+    """Calls `created` and `removed` with the workload's key after each Pod that it creates or removes."""
 
     def __init__(
         self,
@@ -62,7 +66,7 @@ class SimulatedPods:
         return sum(len(pods) for key, pods in self.pods.items() if key.namespace == namespace)
 
     def _changed(self, change: Change) -> None:
-        if change.place in (place_of(DEPLOYMENTS), place_of(QUOTAS)):
+        if change.place in map(place_of, (*WORKLOADS, QUOTAS)):
             self._schedule()
 
     def _schedule(self) -> None:
@@ -72,18 +76,18 @@ class SimulatedPods:
 
     def _reconcile(self) -> None:
         self._scheduled = False
-        deployments = {key_of(one): one for one in self._member.objects(DEPLOYMENTS)}
-        for key in self.pods.keys() - deployments.keys():
+        workloads = {key_of(obj): (kind, obj) for kind in WORKLOADS for obj in self._member.objects(kind)}
+        for key in self.pods.keys() - workloads.keys():
             self._remove(key, list(self.pods[key]))
             del self.pods[key]
-        for key, deployment in deployments.items():
-            self._roll(key, deployment)
-            self._put_status(DEPLOYMENTS, deployment, self._status(key, deployment))
+        controllers = dict(zip(WORKLOADS, (self._roll, self._stateful_set, self._daemon_set, self._job), strict=True))
+        for key, (kind, obj) in workloads.items():
+            self._put_status(kind, obj, controllers[kind](key, obj))
         for quota in self._member.objects(QUOTAS):
             used = {"pods": str(self.count(quota["metadata"]["namespace"]))}
             self._put_status(QUOTAS, quota, {"hard": quota["spec"]["hard"], "used": used})
 
-    def _roll(self, key: Key, deployment: Object) -> None:
+    def _roll(self, key: Key, deployment: Object) -> Object:
         pods, wanted, image = self.pods.setdefault(key, []), deployment["spec"]["replicas"], image_of(deployment)
         surge, unavailable = budget_of(deployment)
         if deployment["spec"].get("paused"):
@@ -97,10 +101,61 @@ class SimulatedPods:
         else:
             self._remove(key, old[: max(0, len(pods) - (wanted - unavailable) - unready)])
         while sum(one.image == image for one in pods) < wanted and len(pods) < wanted + surge and self._fits(key):
-            pods.append(pod := Pod(image))
-            self._created(key)
-            if BAD not in image:
-                asyncio.get_running_loop().call_later(self._chance.uniform(1, 6), self._start, pod)
+            self._add(key, Pod(image))
+        return self._status(key, deployment)
+
+    def _stateful_set(self, key: Key, obj: Object) -> Object:
+        """Take one step. An outdated Pod that is not ready is deleted, which in a real cluster the user does."""
+        pods, spec, image = self.pods.setdefault(key, []), obj["spec"], image_of(obj)
+        start = spec.get("ordinals", {}).get("start", 0)
+        wanted = range(start, start + spec["replicas"])
+        first = start + spec["updateStrategy"].get("rollingUpdate", {}).get("partition", 0)
+        self._remove(key, [pod for pod in pods if pod.ordinal not in wanted or (not pod.ready and pod.image != image)])
+        if all(pod.ready for pod in pods):
+            outdated = [pod for pod in pods if pod.ordinal >= first and pod.image != image]
+            if outdated and len(pods) == len(wanted):
+                self._remove(key, [max(outdated, key=lambda pod: pod.ordinal)])
+            if missing := set(wanted) - {pod.ordinal for pod in pods}:
+                self._add(key, Pod(image, ordinal=min(missing)))
+        status = self._status(key, obj)
+        status.pop("unavailableReplicas", None)
+        return {"replicas": 0, "availableReplicas": 0, **status}
+
+    def _daemon_set(self, key: Key, obj: Object) -> Object:
+        """The member has one node."""
+        strategy = obj["spec"]["updateStrategy"]
+        spec = {**obj["spec"], "replicas": 1, "strategy": strategy, "paused": strategy["type"] == "OnDelete"}
+        status = self._roll(key, {**obj, "spec": spec})
+        optional = {"updatedNumberScheduled": status.get("updatedReplicas"), "numberAvailable": self.ready(key)}
+        return {
+            "observedGeneration": status["observedGeneration"],
+            "desiredNumberScheduled": 1,
+            "currentNumberScheduled": len(self.pods[key]),
+            "numberMisscheduled": 0,
+            "numberReady": self.ready(key),
+            **{name: count for name, count in optional.items() if count},
+        }
+
+    def _job(self, key: Key, obj: Object) -> Object:
+        """A Pod that is ready has succeeded."""
+        pods, spec, before = self.pods.setdefault(key, []), obj["spec"], obj.get("status") or {}
+        if before.get("completionTime"):
+            return before
+        while len(pods) < min(spec["completions"], self.ready(key) + spec["parallelism"]):
+            self._add(key, Pod(image_of(obj)))
+        counts = {"active": len(pods) - self.ready(key), "succeeded": self.ready(key)}
+        status: Object = {"startTime": before.get("startTime") or stamp()}
+        if counts["succeeded"] == spec["completions"]:
+            met = {"status": "True", "lastTransitionTime": stamp()}
+            status["conditions"] = [{"type": name, **met} for name in ("SuccessCriteriaMet", "Complete")]
+            status["completionTime"] = stamp()
+        return status | {name: count for name, count in counts.items() if count}
+
+    def _add(self, key: Key, pod: Pod) -> None:
+        self.pods[key].append(pod)
+        self._created(key)
+        if BAD not in pod.image:
+            asyncio.get_running_loop().call_later(self._chance.uniform(1, 6), self._start, pod)
 
     def _fits(self, key: Key) -> bool:
         limits = ((one.get("status") or {}).get("hard") or {} for one in self._member.objects(QUOTAS, key.namespace))

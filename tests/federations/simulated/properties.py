@@ -3,7 +3,6 @@
 import asyncio
 import functools
 import random
-from collections.abc import Mapping
 
 from cluster.api import resources
 from cluster.api.resources import DEPLOYMENTS
@@ -28,7 +27,7 @@ RECLAIMED = 60.0
 class Properties:
     """Follows the members, and collects the violations in `wrong` and all events in `story`."""
 
-    def __init__(self, members: Mapping[str, FakeMember], chance: random.Random) -> None:
+    def __init__(self, chance: random.Random) -> None:
         self.story: list[str] = []
         self.wrong: list[str] = []
         self.deleted_claims: set[str] = set()
@@ -38,14 +37,17 @@ class Properties:
         self.newer: set[str] = set()
         """The members whose Deployments have changed since the backup."""
         self.away: set[str] = set()
+        self.left: set[str] = set()
+        """The members that have left the federation. Their Pods keep running."""
         self.returned_at = -RECLAIMED
         self._floors: list[tuple[float, int]] = []
-        self.pods = {
-            name: SimulatedPods(member, chance, self._created, functools.partial(self._removed, name))
-            for name, member in members.items()
-        }
-        for name, member in members.items():
-            member.api.store.listeners.append(functools.partial(self._changed, name))
+        self._chance = chance
+        self.pods: dict[str, SimulatedPods] = {}
+
+    def follow(self, member: FakeMember) -> None:
+        name = member.name
+        self.pods[name] = SimulatedPods(member, self._chance, self._created, functools.partial(self._removed, name))
+        member.api.store.listeners.append(functools.partial(self._changed, name))
 
     def tell(self, text: str) -> None:
         self.story.append(f"{_now():7.1f} {text}")
@@ -101,7 +103,7 @@ class Properties:
             self.tell(f"{member} deletes claim {key}")
             if key.name not in self.deleted_claims:
                 self.fail(f"claim {key} was deleted in {member} unasked")
-        if change.place == place_of(DEPLOYMENTS):
+        if change.place == place_of(DEPLOYMENTS) and key.namespace in (SHOP, TEAM):
             new = _summary(change.stored.decode(DEPLOYMENTS)) if change.type != DELETED else "deleted"
             if change.old is None or new != _summary(change.old.decode(DEPLOYMENTS)):
                 self.tell(f"{member}: {key} is {new}; {self.ready()} of {WEB} are ready")

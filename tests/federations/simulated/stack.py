@@ -16,13 +16,19 @@ from unittest import mock
 
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags import options
+from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.single_process import control_plane
 from cluster.store.embedded.writer import Writer
+from federation.agent.cluster_status import report
+from federation.agent.heartbeat import send_heartbeats
+from federation.agent.propagation import propagate
+from federation.api.resources import CLUSTERS
 from federation.apiserver.__main__ import federation_flags
 from federation.apiserver.profile import profile
 from federation.controller_manager import __main__ as manager
+from federation.membership import agents
 from federation.membership.join import join, wait_ready
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities
@@ -138,6 +144,30 @@ class Stack(FakeFleet):
             cluster = await wait_ready(self.api, name, TIMEOUT)
             assert cluster["status"]["phase"] == "Ready", cluster
 
+    async def add_idle_member(self, name: str) -> FakeMember:
+        """Start a fake member whose workloads have no controller yet."""
+        self.members[name] = await self.exits.enter_async_context(FakeMember(name, Peculiarities(ready=False, nodes=1)))
+        return self.members[name]
+
+    @contextlib.asynccontextmanager
+    async def pulling(self, member: FakeMember) -> AsyncIterator[None]:
+        """Run the loops of an agent with an agent's permissions, but with a token instead of a certificate."""
+        name, head = member.name, {"apiVersion": CLUSTERS.api_version, "kind": CLUSTERS.kind}
+        cluster = await self.api.create(CLUSTERS, {**head, "metadata": {"name": name}, "spec": {"syncMode": "Pull"}})
+        groups, tokens = f"{agents.GROUP},{agents.uid_group(cluster['metadata']['uid'])}", self._home / "tokens.csv"
+        tokens.write_text(f'{tokens.read_text()}{name},{agents.user_of(name)},{name},"{groups}"\n')
+        await self._apiserver.aclose()  # it reads the tokens when it starts
+        await self.start_apiserver()
+        async with (
+            ApiClient(replace(self.config, token=name), connections=0) as federation,
+            ApiClient(member.config, connections=0) as own,
+            background((clusters := Informer(federation, CLUSTERS)).run()),
+            background(send_heartbeats(federation, own, name, lambda: None)),
+            background(report(federation, own, name)),
+            background(propagate(federation, federation, own, name, clusters)),
+        ):
+            yield
+
     async def back_up(self) -> None:
         await self._copy("data", "backup")
 
@@ -213,13 +243,14 @@ async def running_federation(home: Path, members: Mapping[str, Peculiarities], *
 
 
 @contextlib.asynccontextmanager
-async def running_stack(home: Path, names: tuple[str, ...]) -> AsyncIterator[Stack]:
-    """Yield a federation with joined members, whose Deployments have no controller yet."""
-    async with running_apiserver(home) as stack:
+async def running_stack(home: Path, names: tuple[str, ...], pulling: str = "") -> AsyncIterator[Stack]:
+    """Yield a federation with joined members, whose workloads have no controller yet. One may be in pull mode."""
+    async with running_apiserver(home) as stack, contextlib.AsyncExitStack() as exits:
+        members = {name: await stack.add_idle_member(name) for name in names}
+        if pulling:
+            await exits.enter_async_context(stack.pulling(members.pop(pulling)))
         await stack.start_manager("--multicluster-services=false")
-        for name in names:
-            member = FakeMember(name, Peculiarities(ready=False, nodes=1))
-            stack.members[name] = await stack.exits.enter_async_context(member)
+        for name, member in members.items():
             await join(stack.api, name, member.config)
         yield stack
 
