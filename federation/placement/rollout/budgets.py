@@ -71,7 +71,9 @@ def grants_for(
         surge = min(wish.surge, max(workload.budget.surge - surging, old.surge if old else 0))
         if not unavailable and workload.budget.unavailable and holder.pods.missing:
             others = [(copy, grants[copy.cluster]) for copy in counted if copy.cluster in grants and copy is not holder]
-            starts = holder.cluster in moving or not holder.confirms(entries[holder.cluster])
+            # Each new grant is unconfirmed for a moment, so that state must not bring back one that was just withdrawn.
+            awaits_report = bool(old and old.unavailable) and not holder.confirms(entries[holder.cluster])
+            starts = holder.cluster in moving or awaits_report
             unavailable = int(
                 holder.cluster in reverting or _may_repair(holder, others, starts=starts, new=old is None)
             )

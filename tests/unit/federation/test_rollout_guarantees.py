@@ -9,8 +9,11 @@ from cluster.machinery.objects import Key
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.controllers.placement.effective_policy import REBALANCE
 from federation.controllers.placement.fleet import RECOVERY_DISTRUST
+from federation.placement.rollout.budgets import ROLLING, Workload, grants_for
+from federation.placement.rollout.copies import Copy, Pods
 from federation.placement.rollout.phases import FAILED_PHASES, TRANSITIONS, Phase, Trigger, next_phase
 from federation.placement.rollout.requests import APPROVE, FAST_ROLLBACK, RETRY
+from federation.placement.rollout.state import Budget, ClusterRollout, Version
 from federation.placement.status.events import event_entries
 from federation.placement.status.holds import holds_of
 from federation.placement.tenancy import allowed_clusters
@@ -95,6 +98,14 @@ def test_a_cluster_that_updates_alone_shares_the_budget_when_another_returns() -
         assert (world.images(), world.fewest_available()) == (["", "v2", "v2"], 3)
 
     simulate(story)
+
+
+@pytest.mark.parametrize("step", [0, 1], ids=["unconfirmed", "confirmed"])
+def test_a_withdrawn_grant_does_not_return_while_the_member_takes_note(step: int) -> None:
+    copies = [Copy(cluster=name, target=Version(), pods=Pods(2, 3, 2, 1), step=step) for name in NAMES]
+    entries = {name: ClusterRollout(name, grant=Budget(0, 1)) for name in NAMES}
+    grants = grants_for(Workload(ROLLING, 6, Budget(1, 3), divided=True), copies, entries, (), ())
+    assert grants == dict.fromkeys(NAMES, Budget(0, 1))
 
 
 def test_a_lost_stage_still_needs_its_approval() -> None:
