@@ -55,7 +55,7 @@ PARTS = {
     "controller-interruptions": _soak("controller_interruptions"),
     "api-histories": _soak("long_history"),
     "placement-histories": _soak("placement", "placement_histories"),
-    "federation-histories": _soak("platform_histories"),
+    "federation-histories": Part(("soak/test_platform_histories.py",), ("-n2",)),
     "federation-chaos": _soak("federation_chaos"),
     "federation-dns": _soak("federation_dns", "federation_dns_attacks"),
     "upstream-member": _soak("upstream_member"),
