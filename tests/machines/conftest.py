@@ -202,9 +202,10 @@ def ansible_of(home: pathlib.Path) -> list[str]:
     commands = []
     for process in pathlib.Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has exited
-            if f"HANSE_HOME={home}".encode() in (process / "environ").read_bytes().split(b"\0"):
-                commands.append((process / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace"))
-    return [argv for argv in commands if "ansible" in argv]
+            argv = (process / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace")
+            if "ansible" in argv and f"HANSE_HOME={home}".encode() in (process / "environ").read_bytes().split(b"\0"):
+                commands.append(argv)
+    return commands
 
 
 @dataclasses.dataclass(frozen=True)

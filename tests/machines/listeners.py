@@ -4,9 +4,11 @@ import contextlib
 import pathlib
 import threading
 
+import psutil
+
 
 class Listeners:
-    """Records the arguments and environment of every process on this machine, including its local machines."""
+    """Records the arguments and environment of every process of this test run, including its local machines."""
 
     def __init__(self) -> None:
         self.heard: set[bytes] = set()
@@ -22,9 +24,11 @@ class Listeners:
         self._thread.join()
 
     def _listen(self) -> None:
+        # Machines and SSH masters detach from pytest, and tests/run.py adopts them.
+        parent = psutil.Process().parent()
+        root = parent if "tests.run" in parent.cmdline() else psutil.Process()
         while not self._ended.wait(0.1):
-            for process in pathlib.Path("/proc").iterdir():
-                if process.name.isdigit():
-                    with contextlib.suppress(OSError):  # the process has exited
-                        self.heard.add((process / "cmdline").read_bytes())
-                        self.heard.add((process / "environ").read_bytes())
+            for process in root.children(recursive=True):
+                with contextlib.suppress(OSError):  # the process has exited
+                    for name in ("cmdline", "environ"):
+                        self.heard.add(pathlib.Path(f"/proc/{process.pid}/{name}").read_bytes())
