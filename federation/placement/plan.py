@@ -6,8 +6,9 @@ a member in `lost` once its toleration has expired.
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from operator import attrgetter
 
 from cluster.machinery.objects import Object
 from federation.placement import shares, workloads
@@ -205,59 +206,55 @@ def _plan_with_overflow(
     """
     homes = {member.name: _group_index(member, policy) for member in members}
     plans: list[Plan] = []
-    errors = []
     total = left = workloads.replicas_of(template)
     last = len(policy.affinities) - 1
     for index, group in enumerate(policy.affinities):
-        held = tuple(assignment for assignment in plan_input.held if homes.get(assignment.cluster) == index)
         # The last group also handles clusters in no group, so that they get a reason and are evicted.
-        foreign = {index, None} if index == last else {index}
-        existing = [member for member in members if homes[member.name] in foreign]
-        strays = tuple(
-            assignment for assignment in plan_input.held if index == last and homes.get(assignment.cluster) is None
+        handled = (index, None) if index == last else (index,)
+        held = tuple(share for home in handled for share in plan_input.held if homes.get(share.cluster) == home)
+        group_request = replace(request, held=frozenset(assignment.cluster for assignment in held))
+        selection = select(
+            group_request, [member for member in members if homes[member.name] in handled], policy, group
         )
-        group_request = replace(request, held=frozenset(assignment.cluster for assignment in (*held, *strays)))
-        selection = select(group_request, existing, policy, group)
-        wanted = left
-        if not policy.failover.failback:
-            later = sum(
-                assignment.replicas or 0
-                for assignment in plan_input.held
-                if (homes.get(assignment.cluster) or 0) > index
-            )
-            wanted = min(left, max(sum(assignment.replicas or 0 for assignment in held), left - later))
+        wanted = left if policy.failover.failback else _without_failback(left, index, homes, plan_input.held)
         if index and not wanted and not selection.fault:
             selection = _idle(selection, group_request)
         part = _with_replicas(template, wanted, total - left)
-        group_input = replace(
-            plan_input,
-            held=(*held, *strays),
-            displaced=tuple(d for d in plan_input.displaced if homes.get(d.cluster) == index),
-        )
-        spills = index < last
+        displaced = tuple(entry for entry in plan_input.displaced if homes.get(entry.cluster) == index)
+        group_input = replace(plan_input, held=held, displaced=displaced)
         group_plan = _build_plan(
-            part, selection, policy, group_input, divided=True, demand=demand, key=request.key, spills=spills
+            part, selection, policy, group_input, divided=True, demand=demand, key=request.key, spills=index < last
         )
-        if group_plan.fault:
-            errors.append(group_plan.fault)
-        left -= sum(share.replicas or 0 for share in group_plan.assignments)
+        left -= _replicas(group_plan.assignments)
         plans.append(_with_group_prefix(group_plan, group))
+    return _combined(plans, plan_input, policy, max(0, left), demand)
+
+
+def _replicas(assignments: Iterable[Assignment]) -> int:
+    return sum(assignment.replicas or 0 for assignment in assignments)
+
+
+def _without_failback(left: int, index: int, homes: Mapping[str, int | None], held: Sequence[Assignment]) -> int:
+    """Return how many of the replicas that are left a group may take, if later groups keep theirs."""
+    own = _replicas(share for share in held if homes.get(share.cluster) == index)
+    later = _replicas(share for share in held if (homes.get(share.cluster) or 0) > index)
+    return min(left, max(own, left - later))
+
+
+def _combined(
+    plans: Sequence[Plan], plan_input: PlanInput, policy: PropagationPolicy, unplaced: int, demand: Demand
+) -> Plan:
+    """Join the plans of the groups. A group's fault counts only if no other group takes replicas."""
+    errors = [result.fault for result in plans if result.fault]
     if errors and not any(result.assignments for result in plans if not result.fault):
         return _keep_current_plan(plan_input, policy, errors[0])
+    by_cluster = attrgetter("cluster")
     return Plan(
-        assignments=tuple(
-            sorted(
-                (share for result in plans for share in result.assignments), key=lambda assignment: assignment.cluster
-            )
-        ),
-        evictions=tuple(
-            sorted((gone for result in plans for gone in result.evictions), key=lambda eviction: eviction.cluster)
-        ),
-        displaced=tuple(
-            sorted((lost for result in plans for lost in result.displaced), key=lambda entry: entry.cluster)
-        ),
+        assignments=tuple(sorted((share for result in plans for share in result.assignments), key=by_cluster)),
+        evictions=tuple(sorted((gone for result in plans for gone in result.evictions), key=by_cluster)),
+        displaced=tuple(sorted((lost for result in plans for lost in result.displaced), key=by_cluster)),
         passed_over={name: why for result in plans for name, why in result.passed_over.items()},
-        unplaced=max(0, left),
+        unplaced=unplaced,
         policy=policy.key,
         demand=demand,
     )
