@@ -40,13 +40,13 @@ SAFEGUARDS = {
     "controllers.member_sync.guards.write_guard.WriteGuard.blocks_writes": (
         lambda _: "",
         "by a restored store",
-        ["restore"],
+        ["restore", "restore"],
     ),
     "controllers.placement.effective_policy.restricted": (lambda policy, *_: policy, "has the tenant's", ["approve"]),
     "controller_manager.share_quotas.next_shares": (
         lambda total, members: dict.fromkeys(members, total),
         "Pods with a quota",
-        ["tenant deploys"] * 3,
+        ["tenant exceeds quota"],
     ),
     "apiserver.admission.policy_authors.PolicyAuthors._allows": (
         mock.AsyncMock(return_value=True),

@@ -353,8 +353,8 @@ async def _as_tenant(history: History, resource: Resource, name: str, **fields: 
     return f"the tenant writes {resource.kind} {fields}"
 
 
-async def _tenant_deploys(history: History) -> str:
-    wanted = deployment(history.chance.choice(("app", "batch")), TEAM, replicas=history.chance.randint(0, 6))
+async def _tenant_deploys(history: History, least: int = 0) -> str:
+    wanted = deployment(history.chance.choice(("app", "batch")), TEAM, replicas=history.chance.randint(least, 6))
     wanted["spec"]["template"]["spec"]["containers"][0].pop("resources")
     await history.stack.tenant.apply(DEPLOYMENTS, wanted, field_manager="history")
     return f"the tenant asks for {wanted['spec']['replicas']} of {wanted['metadata']['name']}"
@@ -418,6 +418,7 @@ EVENTS: dict[str, Event] = {
     "scratch claim": _scratch_claim,
     "restore": _restore,
     "tenant deploys": _tenant_deploys,
+    "tenant exceeds quota": lambda history: _tenant_deploys(history, POD_QUOTA + 1),
     "tenant overrides": _tenant_overrides,
     "tenant places": _tenant_places,
     "tenant loses rights": _tenant_loses_rights,
@@ -432,6 +433,6 @@ EVENTS: dict[str, Event] = {
     "rebalance": lambda history: history.staged.rebalance(),
     "lose policy": lambda history: history.staged.lose_policy(),
 }
-_SCRIPTED = ("restore", "approve", "job", "lose canary")
+_SCRIPTED = ("restore", "approve", "job", "lose canary", "tenant exceeds quota")
 """The events that are not drawn at random."""
 _STAGED_CHANGES = ("staged image", "staged bad image", "staged password", "prune")
