@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import os
+from functools import partial
 
 from cluster.api import resources
 from cluster.client.informer import Informer
@@ -17,7 +18,6 @@ from federation.agent.login import USER_AGENT, AgentOptions, Login
 from federation.agent.peer_probes import observe
 from federation.agent.propagation import propagate
 from federation.agent.tunnel_client import serve_tunnels
-from federation.api.resources import CLUSTERS
 from federation.membership.health import LEAVING
 
 log = logging.getLogger(__name__)
@@ -46,7 +46,7 @@ async def run(invited: AgentOptions, member_config: ClientConfig) -> None:
     ):
         login = Login(invited, member, (federation, heartbeats, reading))
         await login.get(await _identity(member))
-        clusters = Informer(reading, CLUSTERS)
+        watchers = (partial(observe, federation, invited.cluster), partial(_until_leaving, name=invited.cluster))
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(login.run(), name="login")
@@ -55,12 +55,9 @@ async def run(invited: AgentOptions, member_config: ClientConfig) -> None:
                     send_heartbeats(heartbeats, member_probe, invited.cluster, login.refused), name="heartbeat"
                 )
                 tasks.create_task(report(federation, member, invited.cluster), name="facts")
-                tasks.create_task(clusters.run(), name="clusters")
-                tasks.create_task(propagate(reading, federation, own, invited.cluster, clusters), name="propagation")
+                tasks.create_task(propagate(reading, federation, own, invited.cluster, watchers), name="propagation")
                 if invited.tunnel:
                     tasks.create_task(serve_tunnels(federation, own, invited.cluster), name="tunnel")
-                tasks.create_task(observe(federation, invited.cluster, clusters), name="second opinions")
-                tasks.create_task(_until_leaving(clusters, invited.cluster), name="leaving")
         except* LeavingError:
             await depart(federation, member, invited.cluster)
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine, Sequence
 
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
@@ -18,6 +18,7 @@ from federation.controllers.member_sync.sources import Sources, informers
 from federation.controllers.templates import Templates
 
 POLL_SECONDS = 2.0  # seconds between checks of the sync's conditions
+ClusterWatcher = Callable[[Informer], Coroutine[None, None, None]]
 log = logging.getLogger(__name__)
 
 
@@ -26,7 +27,7 @@ class _OutdatedCachesError(Exception):
 
 
 async def propagate(
-    reading: ApiClient, writing: ApiClient, member: ApiClient, cluster: str, clusters: Informer
+    reading: ApiClient, writing: ApiClient, member: ApiClient, cluster: str, watchers: Sequence[ClusterWatcher]
 ) -> None:
     """
     Run propagation until cancelled.
@@ -37,7 +38,7 @@ async def propagate(
     Args:
         reading: Federation client with enough connections for one watch per kind and per placed Secret.
         writing: Federation client for status updates.
-        clusters: Informer of Clusters, run by the caller.
+        watchers: The other tasks that read Clusters. They restart with each new informer.
     """
     is_restored = False
 
@@ -49,7 +50,7 @@ async def propagate(
 
     while True:
         try:
-            await _propagate(reading, writing, member, cluster, clusters, on_restore=on_restore)
+            await _propagate(reading, writing, member, cluster, watchers, on_restore=on_restore)
         except* _OutdatedCachesError:
             log.info("the federation's store was restored; reading it again")
 
@@ -59,11 +60,11 @@ async def _propagate(
     writing: ApiClient,
     member: ApiClient,
     cluster: str,
-    clusters: Informer,
+    watchers: Sequence[ClusterWatcher],
     *,
     on_restore: Callable[[bool], None],
 ) -> None:
-    read = informers(reading)
+    read, clusters = informers(reading), Informer(reading, CLUSTERS)
 
     def informer_of(resource: Resource, managed_fields: bool) -> Informer:
         if resource.qualified == "secrets":
@@ -75,8 +76,10 @@ async def _propagate(
     reporter = AgentReporter(writing, cluster, sources)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(templates.run(), name="templates")
-        for informer in read.values():
+        for informer in (clusters, *read.values()):
             tasks.create_task(informer.run(), name=informer.resource.qualified)
+        for watch in watchers:
+            tasks.create_task(watch(clusters))
         tasks.create_task(reporter.run(), name="reports")
         await sources.wait_synced()
         while True:
