@@ -6,6 +6,7 @@ from cluster.machinery.objects import Object
 from federation.api.owners import COLLECTED, is_collected, owners_of
 from federation.api.resources import CLUSTERS
 from federation.apiserver.extensions import API_SERVICES, CALLED, WEBHOOK_CONFIGURATIONS
+from federation.apiserver.views.member_request import TIMEOUT_ANNOTATION, annotated_timeout
 from federation.placement.members import member_of
 from federation.placement.tenancy.allowed_clusters import allowed_clusters, restriction_of
 from federation.placement.tenancy.quota_shares import CLUSTER, FEDERATION, SCOPE, SHARES
@@ -34,6 +35,8 @@ class FederationAnnotations(Plugin):
         kind = request.resource.qualified
         if kind == "namespaces":
             self._check_allowed_clusters(request)
+        elif kind == CLUSTERS.qualified:
+            _check_response_timeout(request)
         elif kind == "resourcequotas":
             _require_one_of(request, SCOPE, FEDERATION, CLUSTER)
         elif kind == API_SERVICES or kind in WEBHOOK_CONFIGURATIONS:
@@ -51,6 +54,12 @@ class FederationAnnotations(Plugin):
             request.warnings.append(f"these allowed clusters are not members: {', '.join(unknown)}")
         if not any(map(allowed.matches, members)):
             request.warnings.append("no member cluster is allowed, so nothing in the namespace is placed or moved")
+
+
+def _check_response_timeout(request: AdmissionRequest) -> None:
+    value = annotation_of(request.obj, TIMEOUT_ANNOTATION)
+    if value is not None and annotated_timeout(request.obj or {}) is None:
+        raise refuse(request, f"annotation {TIMEOUT_ANNOTATION} must be a positive duration such as 30s, not {value!r}")
 
 
 def _require_one_of(request: AdmissionRequest, key: str, *values: str) -> None:

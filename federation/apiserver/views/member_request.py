@@ -7,6 +7,7 @@ from http import HTTPStatus
 import aiohttp
 import orjson
 
+from cluster.apiserver.configuration.durations import duration
 from cluster.apiserver.negotiation import OBJECT, TABLE, View
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, from_status
@@ -17,6 +18,8 @@ RESPONSE_TIMEOUT = 10
 """Default timeout in seconds for the response headers. A distant or busy member can need several seconds."""
 NOT_READY_TIMEOUT = 0.9
 """The timeout for a member that is not Ready, so that a dead member delays a client by less than a second."""
+TIMEOUT_ANNOTATION = "federation.hanse.io/response-timeout"
+"""Annotation on a Cluster: a duration that extends the timeout for this member while it is Ready."""
 BODY_SECONDS = 30.0
 BROKEN = (aiohttp.ClientError, OSError, TimeoutError)
 
@@ -36,7 +39,18 @@ def is_not_ready(cluster: Object) -> bool:
 
 def response_timeout(cluster: Object, ready_timeout: float) -> float:
     """Return the seconds to wait for the member's response headers."""
-    return min(NOT_READY_TIMEOUT, ready_timeout) if is_not_ready(cluster) else ready_timeout
+    if is_not_ready(cluster):
+        return min(NOT_READY_TIMEOUT, ready_timeout)
+    return max(ready_timeout, annotated_timeout(cluster) or 0.0)
+
+
+def annotated_timeout(cluster: Object) -> float | None:
+    """Return the seconds in the Cluster's annotation, or None unless it is a duration that is greater than zero."""
+    annotations = (cluster.get("metadata") or {}).get("annotations") or {}
+    try:
+        return duration(annotations.get(TIMEOUT_ANNOTATION, "0")) or None
+    except ValueError:
+        return None
 
 
 def accept(view: View, *, many: bool) -> str:

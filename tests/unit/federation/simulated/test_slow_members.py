@@ -5,8 +5,10 @@ import pytest
 from cluster.api.resources import PODS
 from cluster.apiserver.flags import options
 from cluster.client.rest import ApiClient
+from cluster.machinery.status_errors import Forbidden
 from federation.api.resources import CLUSTERS
 from federation.apiserver.__main__ import federation_flags
+from federation.apiserver.views.member_request import TIMEOUT_ANNOTATION
 from federation.host.fleet import Fleet
 from federation.host.objects import Query, get
 from federation.membership.member_clients import Member
@@ -46,6 +48,18 @@ async def test_list_waits_according_to_readiness(tmp_path, ready, latency, secon
     async with running_apiserver(tmp_path, seconds) as stack:
         await add_members(stack, ready, latency)
         assert names((await stack.api.list(PODS))["items"]) == expected
+
+
+async def test_annotation_extends_the_wait_for_one_member(stack):
+    async def annotate(value):
+        await stack.api.patch(CLUSTERS, "slow", {"metadata": {"annotations": {TIMEOUT_ANNOTATION: value}}})
+
+    await add_members(stack, "True", 12)
+    await annotate("20s")
+    for value in ("", "0s", "20", "-1s", "soon"):
+        with pytest.raises(Forbidden, match="must be a positive duration"):
+            await annotate(value)
+    assert names((await stack.api.list(PODS))["items"]) == BOTH
 
 
 async def test_get_and_watch_wait_for_a_slow_member(stack):
