@@ -82,7 +82,7 @@ async def serve(settings: DnsServerSettings, client: ApiClient) -> None:
     notifier = Notifier(zone, settings.secondaries, settings.bind_address, keys.first)
     limit = RateLimit(settings.rate_limit)
     responder = FederationResponder(zone, limit, keys, _may_transfer(settings), notifier.served)
-    record_sets = Informer(client, DNS_RECORD_SETS)
+    record_sets = Informer(client, DNS_RECORD_SETS, last_backoff=RETRY)  # records are stale until it reconnects
     zone_file = ZoneFile(settings.state_dir, zone, settings.servers) if settings.state_dir else None
     if zone_file is not None:
         zone_file.load()

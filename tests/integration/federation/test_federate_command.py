@@ -93,7 +93,7 @@ async def check_that_names_outlive_the_api_server(
     operator: Operator, services: Processes, port: int, name: str
 ) -> None:
     saved = operator.folder / "dns" / "fed.example.com.json"
-    await until(lambda: saved.exists() and name in saved.read_text(), "the zone is saved")
+    await until(lambda: saved.exists() and "*.apps" in saved.read_text(), "the zone is saved")
     services.stop("apiserver")
     services.start(supervisor_of(services))
     name_server = services.running("dns-server")
@@ -104,6 +104,8 @@ async def check_that_names_outlive_the_api_server(
     (where := operator.home / "resolver").mkdir()
     async with resolver(where, port) as resolver_port:
         await until_resolves(resolver_port, name, ["192.0.2.1"])
+        for host in ("fed.example.com", "shop.apps.fed.example.com"):
+            await until_resolves(resolver_port, host, ["192.0.2.2"])
         await until_resolves(resolver_port, f"other.{name}", [], dns.rcode.NXDOMAIN)
     assert services.running("apiserver") is None
 
@@ -144,6 +146,13 @@ def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     message = operator.run("dns", "status").stdout
     assert message == "web.shop.prod.svc.fed.example.com 5 A 192.0.2.1 (east)  [stale: serving last known targets]\n"
 
+    hosts = [
+        {"name": host, "type": "A", "ttl": 5, "targets": [{"value": "192.0.2.2"}]}
+        for host in ("fed.example.com", "*.apps.fed.example.com")
+    ]
+    api.did(
+        "create", "-f", "-", stdin=json.dumps(record_set | {"metadata": {"name": "hosts"}, "spec": {"records": hosts}})
+    )
     asyncio.run(check_that_names_outlive_the_api_server(operator, services, described["dns_port"], record["name"]))
     assert operator.json("init", "prod")["started"] == ["apiserver", "controller-manager"]
 
