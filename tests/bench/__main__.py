@@ -14,6 +14,7 @@ from tests.bench import (
     claims,
     federation,
     federation_dns,
+    federation_scale,
     fleet,
     hand_written,
     limits,
@@ -38,6 +39,7 @@ from tests.bench.simulated_hosts import suite as provisioning_at_size
 SUITES = {
     "federation": federation.measure,
     "federation-dns": federation_dns.measure,
+    "federation-scale": federation_scale.measure,
     "store": store.measure,
     "apiserver": apiserver.measure,
     "hand-written": hand_written.measure,
