@@ -106,7 +106,7 @@ def federation_of_servers(home: pathlib.Path, etcd: str, count: int) -> Iterator
     with contextlib.ExitStack() as stack:
         servers = []
         for url in urls:
-            own = (f"--etcd-servers={etcd}", f"--etcd-prefix=/{home.name}", f"--secure-port={url.rpartition(':')[2]}")
+            own = (f"--etcd-servers={etcd}", f"--secure-port={url.rpartition(':')[2]}")
             servers.append(Server(url, stack.enter_context(_apiserver(made, url, [*argv["apiserver"], *own]))))
         manager = [*argv["controller-manager"], f"--kubeconfig={made.kubeconfig}"]
         stack.enter_context(process(made.folder / "manager.log", *manager))

@@ -12,13 +12,14 @@ from cluster.api import resources
 from cluster.testing import ControlPlane
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership import agents
+from tests.integration.conftest import etcd_program
 from tests.integration.federation.agents import Federation, Server, agent, federation_of_servers
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
 from tests.integration.federation.working_member import LINES, working_member
 from tests.long_runs import long_run
 from tests.waiting import eventually
 
-pytestmark = NEEDS_KUBECTL
+pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(300)]
 
 LEASES = resources.named("leases.coordination.k8s.io")
 PROXY = "/apis/federation/v1beta1/clusters/edge/proxy"
@@ -28,6 +29,14 @@ PROXY = "/apis/federation/v1beta1/clusters/edge/proxy"
 def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
     with working_member(tmp_path_factory.mktemp("member")) as plane:
         yield plane
+
+
+@pytest.fixture
+def empty_etcd(etcd_url: str) -> str:
+    """The module's etcd, without the federation of an earlier test."""
+    etcdctl = Path(etcd_program()).with_name("etcdctl")
+    subprocess.run([etcdctl, f"--endpoints={etcd_url}", "del", "--prefix", "/"], check=True, capture_output=True)
+    return etcd_url
 
 
 def kubectl(world: Federation, server: Server, *arguments: str) -> "subprocess.CompletedProcess[str]":
@@ -48,9 +57,9 @@ def last_heartbeat(world: Federation) -> str:
 
 @pytest.mark.parametrize("count", [2, pytest.param(3, marks=long_run)])
 def test_every_server_reaches_the_member_and_survives_the_loss_of_other_servers(
-    etcd_url: str, member: ControlPlane, tmp_path: Path, count: int
+    empty_etcd: str, member: ControlPlane, tmp_path: Path, count: int
 ) -> None:
-    with federation_of_servers(tmp_path, etcd_url, count) as (world, servers):
+    with federation_of_servers(tmp_path, empty_etcd, count) as (world, servers):
         invited = world.federate("join", "edge", "--pull")
         with agent(tmp_path / "agent.log", member.kubeconfig, invited["arguments"]):
             eventually(lambda: world.cluster("edge").get("phase") == "Ready", "the member is ready")
