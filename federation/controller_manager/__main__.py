@@ -14,6 +14,7 @@ from pathlib import Path
 
 from cluster.client.component import add_bool, add_component_flags, go_duration, parse_flags, run_component
 from cluster.client.rest import ApiClient
+from cluster.process.environment import collect_garbage_rarely
 from federation.dns.flags import add_name_servers_flag
 from federation.dns.key_files import KeyFileError
 from federation.dns.providers.choose import EMBEDDED, PROVIDERS, OptionsError, ProviderOptions, check_options
@@ -126,6 +127,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     async def lead(client: ApiClient) -> None:
         await run_controllers(client, options, epochs[-1] if epochs else None)
 
+    collect_garbage_rarely()
     return run_component(options, "federation-controller-manager", lead, elected=epochs.append)
 
 

@@ -78,6 +78,11 @@ class PriorityQueue(WorkQueue[K]):
         elif not self._closed and key not in self._dirty and self._slow.add(key):
             self._wake()
 
+    async def get(self) -> K:
+        if len(self):
+            await asyncio.sleep(0)  # a resync needs no I/O, and would delay the probes of members until they time out
+        return await super().get()
+
     def is_worked_on(self, key: K) -> bool:
         return key in self._working
 

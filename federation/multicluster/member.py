@@ -115,8 +115,7 @@ class MulticlusterMember:
         while True:
             try:
                 for definition in definitions():
-                    with contextlib.suppress(AlreadyExists):
-                        await self.client.create(DEFINITIONS, definition)
+                    await self._create_if_missing(definition)
                 self.owner = await self._owner()
                 await self.client.list(EXPORTS, limit=1)
                 await self.client.list(IMPORTS, limit=1)
@@ -125,6 +124,13 @@ class MulticlusterMember:
                 await asyncio.sleep(RETRY_SECONDS if error.http_code != 404 else 0.2)
             else:
                 return
+
+    async def _create_if_missing(self, definition: Object) -> None:
+        try:
+            await self.client.get(DEFINITIONS, definition["metadata"]["name"])
+        except NotFound:
+            with contextlib.suppress(AlreadyExists):
+                await self.client.create(DEFINITIONS, definition)
 
     async def _owner(self) -> list[Object]:
         try:

@@ -226,6 +226,7 @@ class MemberSync:
                 ref = await self._queue.get()
             except ShutDown:
                 return
+            await self._sources.wait_turn()
             dirty = ref in self._dirty
             self._dirty.discard(ref)
             try:

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from cluster.client.rest import ApiClient
+from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object
 from federation.controllers.assignments import DELETING, GONE, PENDING
 
@@ -46,6 +47,10 @@ class MemberStatus:
         if self.message:
             entry["message"] = self.message[:MESSAGE_LIMIT]
         return entry
+
+    def is_in(self, entry: Object | None) -> bool:
+        """Return whether the stored entry already says the same."""
+        return entry is not None and json_equal(self.entry(entry["name"], entry), entry)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,7 @@ The federation objects that syncs read: templates, Placements, override policies
 Shared by all syncs in a process. Each change is read once and dispatched to the affected syncs.
 """
 
+import asyncio
 import logging
 import math
 from collections.abc import Iterator
@@ -30,6 +31,7 @@ log = logging.getLogger(__name__)
 
 PRIORITY_SECONDS = 5.0
 """Seconds for which an object that a user changed has priority, including resulting Placement changes."""
+SYNCS_PER_ITERATION = 32
 
 
 class Listener(Protocol):
@@ -70,6 +72,7 @@ class Sources:
         """Namespaced objects with tombstones in a ClusterPlacement. There are few, and the lookup is frequent."""
         self._edited: dict[Ref, float] = {}
         """Times of recent user changes, oldest first."""
+        self._turns = asyncio.Semaphore(SYNCS_PER_ITERATION)
         templates.listen(self._template_changed)
         for informer in (placements, cluster_placements):
             informer.add_handler(self._placement_added, self._placement_changed, self._placement_gone)
@@ -89,6 +92,16 @@ class Sources:
 
     def forget(self, cluster: str) -> None:
         self._listeners.pop(cluster, None)
+
+    async def wait_turn(self) -> None:
+        """
+        Limit how many objects all syncs together start in one iteration of the event loop.
+
+        Otherwise an iteration takes seconds with 100 members, and their probes time out. A turn does not include any
+        request, so a slow member delays no other.
+        """
+        async with self._turns:
+            await asyncio.sleep(0)
 
     # Reading.
 

@@ -70,6 +70,8 @@ class StatusReporter:
         if base is None:
             return
         before = _entry(base, cluster)
+        if member_status is not None and self._is_settled(home, base) and member_status.is_in(before):
+            return
         pending = self._found.setdefault(home, {})
         pending[cluster] = member_status
         since = asyncio.get_running_loop().time() - self._written.get(home, 0.0)
@@ -159,6 +161,12 @@ class StatusReporter:
         if newest is None or cached is None or newest["metadata"]["uid"] != cached["metadata"]["uid"]:
             return cached
         return newest if _version(newest) > _version(cached) else cached
+
+    def _is_settled(self, home: Key, placement: Object) -> bool:
+        """Return whether the status describes the current spec, and no write of it is pending or in progress."""
+        observed = (placement.get("status") or {}).get("observedGeneration")
+        is_current = observed == placement["metadata"].get("generation")
+        return is_current and home not in self._found and not self._queue.is_worked_on(home)
 
     def _note_schedule(self, placement: Object) -> None:
         """Enqueue a Placement whose Scheduled condition is outdated. No sync reports on an unplaced object."""

@@ -42,6 +42,7 @@ from federation.placement.record import (
     labels_hash,
 )
 from federation.placement.rollout.job_limits import with_parallelism
+from federation.placement.status.passed_over import summarized
 from federation.placement.tenancy.allowed_clusters import GRACE_SECONDS
 from federation.placement.workloads import JOB, STATEFUL_SET, group_kind, pod_template, replicas_of
 
@@ -147,7 +148,7 @@ def decide(
         evicting=evicting,
         tombstones=merge_tombstones(kept, tombstones),
         displaced=tuple(assignment for assignment in plan.displaced if assignment.cluster in inputs.members),
-        passed_over={name: why for name, why in plan.passed_over.items() if name not in inputs.follows},
+        passed_over=summarized({name: why for name, why in plan.passed_over.items() if name not in inputs.follows}),
         unplaced=plan.unplaced,
         fault=plan.fault,
         lazy_policy=policy.lazy_spec,

@@ -181,7 +181,11 @@ class Planning:
         members = self._members(info)
         if not uses_capacity(info.template, info.policy):
             return plan(info.template, members, info.policy, plan_input)
-        result = plan(info.template, self.reservations.less(members, self.clock()), info.policy, plan_input)
+        groups = with_annotations(info.policy, info.template).affinities
+        by_name = {member.name: member for member in members}
+        selected = [member for member in by_name.values() if any(group.matches(member) for group in groups)]
+        by_name |= {member.name: member for member in self.reservations.less(selected, self.clock())}
+        result = plan(info.template, by_name.values(), info.policy, plan_input)
         self.reservations.reserve(info.ref, plan_input.held, result.assignments, result.demand, plan_input.running)
         return result
 

@@ -7,6 +7,7 @@ happens every thirty seconds. Pure; the time is passed in.
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from itertools import groupby
 from types import MappingProxyType
 
 from federation.api.refs import Ref
@@ -86,6 +87,6 @@ class Reservations:
             if reservation.kept is not None and now - reservation.kept > SEEN_AFTER
         ]:
             del reservations[ref]
-        for active in reservations.values():
-            member = member.less(active.target - active.seen, active.demand)
+        for demand, alike in groupby(reservations.values(), key=lambda reservation: reservation.demand):
+            member = member.less(sum(active.target - active.seen for active in alike), demand)
         return member

@@ -16,7 +16,6 @@ from unittest import mock
 
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags import options
-from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.single_process import control_plane
@@ -161,10 +160,9 @@ class Stack(FakeFleet):
         async with (
             ApiClient(replace(self.config, token=name), connections=0) as federation,
             ApiClient(member.config, connections=0) as own,
-            background((clusters := Informer(federation, CLUSTERS)).run()),
             background(send_heartbeats(federation, own, name, lambda: None)),
             background(report(federation, own, name)),
-            background(propagate(federation, federation, own, name, clusters)),
+            background(propagate(federation, federation, own, name, ())),
         ):
             yield
 
