@@ -37,6 +37,8 @@ USER_AGENT = "hanse-federation-controller-manager"
 FACTS_INTERVAL, FACTS_SECONDS = 30.0, 15.0
 """Seconds between fact collections, and the timeout of each."""
 MAX_BACKOFF = 2.0  # maximum backoff in seconds while the API server is down
+STATUS_WRITERS = 16
+"""Concurrent status writes. No member is probed until all of a round are done."""
 RENEW_INTERVAL = 60.0
 """Seconds between attempts to renew a token that is due."""
 
@@ -74,7 +76,7 @@ class ClusterStatusController:
         """
         Whether the federation considers itself cut off from its members.
 
-        Stays true until all recovered Clusters show Ready. They are updated one at a time, and other controllers must
+        Stays true until all recovered Clusters show Ready. They are updated separately, and other controllers must
         not act on a partial update.
         """
         return self._isolation.isolated or any(self._status_lags(name) for name in self._returning)
@@ -157,9 +159,14 @@ class ClusterStatusController:
         before, self._isolation = self._isolation, isolation_of(self._isolation, self._health, self._clock())
         if before.isolated and not self._isolation.isolated:
             self._returning = frozenset(before.doubtful)
-        for name, cluster in present.items():
-            await self._update_status(name)
-            self._collect_if_due(name, cluster, tasks)
+        remaining = iter(present.items())
+
+        async def update_statuses() -> None:
+            for name, cluster in remaining:
+                await self._update_status(name)
+                self._collect_if_due(name, cluster, tasks)
+
+        await asyncio.gather(*(update_statuses() for _ in range(min(STATUS_WRITERS, len(present)))))
         await self._clients.close_unused(push)
 
     def _collect_if_due(self, name: str, cluster: Object, tasks: asyncio.TaskGroup) -> None:

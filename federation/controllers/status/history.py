@@ -22,6 +22,7 @@ from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.patches import merge_patch
 from cluster.machinery.status_errors import NotFound
+from federation.api.owners import COLLECTED
 from federation.api.refs import Ref
 from federation.controllers.status.controller import changes
 from federation.controllers.status.shadow_replica_sets import SHADOW, owner_reference, shadow_of, status_for
@@ -141,7 +142,9 @@ class RevisionHistory:
         self, ref: Ref, resource: Resource, record: Object, annotations: Object, fields: Object
     ) -> Object:
         patch = {} if json_equal(merge_patch.apply(record, fields), record) else dict(fields)
-        if changed := changes(record["metadata"].get("annotations") or {}, annotations):
+        changed = changes(record["metadata"].get("annotations") or {}, annotations)
+        changed.pop(COLLECTED, None)  # admission maintains it
+        if changed:
             patch["metadata"] = {"annotations": changed}
         if patch:
             record = await self._patch(resource, record, patch)

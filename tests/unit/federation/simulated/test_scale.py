@@ -5,6 +5,7 @@ from collections import Counter
 from unittest import mock
 
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, NAMESPACES
+from cluster.client import request_metrics
 from federation.api.resources import PLACEMENTS
 from federation.controllers.member_sync import apply, sources, status_reporter
 from federation.controllers.priority_queue import PriorityQueue
@@ -13,7 +14,7 @@ from federation.placement.status.passed_over import MAX_PER_REASON, UNLISTED, su
 from federation.placement.tenancy.allowed_clusters import NAMES
 from tests.bench.arrivals import config_map, deployment
 from tests.bench.federation_propagation import revision
-from tests.fakes.member.peculiarities import WRITES, Peculiarities
+from tests.fakes.member.peculiarities import Peculiarities
 from tests.federations.simulated.stack import running_federation
 
 MEMBERS, OBJECTS = MAX_PER_REASON + 2, 8
@@ -69,6 +70,7 @@ async def check_restart(stack):
 
     await stack.stop_manager()
     with (
+        mock.patch.object(request_metrics, "count") as count_request,
         mock.patch.object(sources, "SYNCS_PER_ITERATION", 2),
         mock.patch.object(apply, "render_for_member", wraps=apply.render_for_member, side_effect=count_sync),
         mock.patch.object(status_reporter, "status_with", wraps=status_reporter.status_with) as merge_status,
@@ -76,7 +78,7 @@ async def check_restart(stack):
         await stack.start_manager()
         await asyncio.sleep(5)
     requests = take_requests(stack)
-    assert [request for request in requests if request[0] in WRITES] == []
+    assert {call.args[0] for call in count_request.call_args_list} == {"GET"}
     assert (await revision(stack), requests["get", "configmaps"], merge_status.call_count) == (before, 0, 0)
     assert sum(batches) >= MEMBERS * OBJECTS
     assert max(batches) <= 2
