@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from cluster.api.resources import NAMESPACES
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags import options
 from cluster.client.kubeconfig import ClientConfig
@@ -23,6 +24,7 @@ from cluster.store.embedded.writer import Writer
 from federation.agent.cluster_status import report
 from federation.agent.heartbeat import send_heartbeats
 from federation.agent.propagation import propagate
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.apiserver.__main__ import federation_flags
 from federation.apiserver.profile import profile
@@ -155,6 +157,8 @@ class Stack(FakeFleet):
         cluster = await self.api.create(CLUSTERS, {**head, "metadata": {"name": name}, "spec": {"syncMode": "Pull"}})
         groups, tokens = f"{agents.GROUP},{agents.uid_group(cluster['metadata']['uid'])}", self._home / "tokens.csv"
         tokens.write_text(f'{tokens.read_text()}{name},{agents.user_of(name)},{name},"{groups}"\n')
+        # The agent's manifest creates this Namespace, whose mark shows whether the store was restored.
+        member.put(NAMESPACES, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": SYSTEM_NAMESPACE}})
         await self._apiserver.aclose()  # it reads the tokens when it starts
         await self.start_apiserver()
         async with (
