@@ -77,6 +77,7 @@ async def execute_plan(
     slots = asyncio.Semaphore(concurrency)
     ended = {action.id: asyncio.Event() for action in plan}
     performed: dict[str, bool] = {}
+    cancelled: set[asyncio.Task[None]] = set()  # `Task.cancelling` can also be left over from a step's TaskGroup
     phase = current_phase()
     phase.expect(action.host for action in plan)
 
@@ -91,8 +92,8 @@ async def execute_plan(
                     performed[action.id] = await _perform(action, steps[action.id], ledger, on_entry)
         except Exception:
             for task in tasks if cancel_on_failure else ():
-                if task is not asyncio.current_task() and not task.cancelling():
-                    task.cancel()
+                if task is not asyncio.current_task() and task not in cancelled and task.cancel():
+                    cancelled.add(task)
             raise
         finally:
             ended[action.id].set()
@@ -104,7 +105,7 @@ async def execute_plan(
         if isinstance(result, ProvisionError):
             result.host = result.host or action.host
             failures.append(result)
-        elif result is not None and not isinstance(result, _NotReachedError) and not task.cancelling():
+        elif result is not None and not isinstance(result, _NotReachedError) and task not in cancelled:
             raise result
     if failures:
         raise_together(failures, len(plan))

@@ -215,6 +215,21 @@ async def test_repeated_connection_loss_fails_the_run() -> None:
     assert tries == MAX_CONNECTION_LOSSES + 1
 
 
+async def test_failure_in_the_task_group_of_a_step_is_raised(tmp_path):
+    async def fail() -> None:
+        raise a_loss()
+
+    async def do() -> None:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(fail())
+
+    plan = ActionPlan("grow", "c", (Action("a", "fail"),))
+    with pytest.raises(ExceptionGroup) as raised:
+        await execute_plan(plan, {"a": self_checking(do)}, Ledger(tmp_path / "ledger", "grow"), cancel_on_failure=True)
+
+    assert raised.group_contains(ConnectionLostError)
+
+
 async def test_failure_can_cancel_the_actions_that_are_running(tmp_path):
     world, plan = World(), a_plan()
     world.broken = {"a"}
