@@ -12,7 +12,7 @@ import os
 import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -59,10 +59,8 @@ class Archive:
 
 def is_portable(name: str) -> bool:
     """Return whether a relative path belongs in an archive. This also excludes paths outside the state directory."""
-    path = PurePosixPath(name)
-    if not path.parts or path.is_absolute() or path.parts[0] in _LOCAL_ONLY or path.parts[0].startswith("tmp"):
-        return False
-    return not any(part.startswith(".") for part in path.parts)
+    parts = name.split("/")
+    return parts[0] not in _LOCAL_ONLY and not name.startswith("tmp") and all(part and part[0] != "." for part in parts)
 
 
 def read_files(home: ClusterHome) -> dict[str, bytes]:
@@ -152,7 +150,7 @@ def decrypt(data: bytes, key: StateKey, source: str) -> Archive:
 def _names(root: Path) -> list[str]:
     names = []
     for folder, folders, files in os.walk(root):
-        relative = Path(folder).relative_to(root)
-        folders[:] = [name for name in folders if is_portable(str(relative / name))]
-        names += [str(relative / name) for name in files if is_portable(str(relative / name))]
+        prefix = f"{folder}/".removeprefix(f"{root}/")
+        folders[:] = [name for name in folders if is_portable(prefix + name)]
+        names += [prefix + name for name in files if is_portable(prefix + name)]
     return names
