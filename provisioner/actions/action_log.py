@@ -1,11 +1,13 @@
 """Helpers for commands that execute plans: the admin API client and action logging."""
 
 import asyncio
+from collections.abc import Mapping
 
 from cluster.client.rest import ApiClient
 from cluster.stored_formats import LEDGER, header_line
-from provisioner.execution.execute import EntryCallback
-from provisioner.execution.ledger import HOST_LEDGER, Entry, line_of
+from provisioner.execution.actions import ActionPlan
+from provisioner.execution.execute import EntryCallback, Step, execute_plan
+from provisioner.execution.ledger import HOST_LEDGER, Entry, Ledger, line_of
 from provisioner.run import Run
 from provisioner.state import ClusterHome
 
@@ -44,3 +46,10 @@ def log_actions(run: Run) -> EntryCallback:
             await transport.run(append, stdin=line_of(entry).encode())
 
     return log_entry
+
+
+async def run_plan(run: Run, plan: ActionPlan, steps: Mapping[str, Step], *, phase: str, description: str) -> None:
+    """Execute the plan as one phase on the display and one run in the ledger. Raises ProvisionError."""
+    ledger = Ledger(run.home.ledger, plan.verb)
+    with run.progress.phase(phase), ledger.running(description):
+        await execute_plan(plan, steps, ledger, on_entry=log_actions(run))

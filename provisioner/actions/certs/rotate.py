@@ -10,21 +10,23 @@ from collections.abc import Sequence
 
 from cluster.clock import utc_now
 from inventory.model import HostSpec
-from provisioner.actions.action_log import log_actions
+from provisioner.actions.action_log import run_plan
 from provisioner.actions.certs.status import require_valid_authorities
 from provisioner.actions.kubeconfig_files import refresh_kubeconfig
 from provisioner.actions.write_files import are_written, write_files
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, chain
-from provisioner.execution.execute import Step, execute_plan
+from provisioner.execution.execute import Step
 from provisioner.execution.fan_out import failures_in, raise_together
-from provisioner.execution.ledger import Ledger, read_entries
+from provisioner.execution.ledger import read_entries
 from provisioner.facts.ownership import raise_if_foreign
 from provisioner.phases.connect import connect_hosts, locked_hosts, skewed_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates, pending_certificates
 from provisioner.report.runs import open_runs, runs_in
 from provisioner.run import Run
+
+VERB = "certs rotate"
 
 CONNECT_TIMEOUT = 30.0
 """Seconds until a host counts as unreachable."""
@@ -60,8 +62,8 @@ async def renew_certificates(run: Run, *, only_due: bool) -> int:
     # Unless most hosts agree with it, the wrong clock may be this machine's.
     if (failures and not only_due) or (skewed and 2 * len(skewed) >= len(reachable)):
         raise_together(failures, len(run.spec.hosts))
-    now, ledger = utc_now(), Ledger(run.home.ledger, "certs rotate")
-    resumes = ledger.verb in open_runs(runs_in(read_entries(ledger.path)))
+    now = utc_now()
+    resumes = VERB in open_runs(runs_in(read_entries(run.home.ledger)))
     if only_due and not resumes and not pending_certificates(run.spec, pki, now):
         return 0
     require_valid_authorities(run.home, now)
@@ -86,10 +88,9 @@ async def renew_certificates(run: Run, *, only_due: bool) -> int:
 
     actions = [Action("issue", "issue certificates"), Action("files", "install the certificates")]
     steps = {"issue": Step(issue, is_issued), "files": Step(lambda: write_files(run, outdated), are_installed)}
+    plan = ActionPlan(VERB, run.spec.name, chain(actions))
     async with locked_hosts(served, any_clock=True):  # their clocks were read above
-        with run.progress.phase("Renew certificates"), ledger.running("renew certificates"):
-            plan = ActionPlan(ledger.verb, run.spec.name, chain(actions))
-            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
+        await run_plan(run, plan, steps, phase="Renew certificates", description="renew certificates")
     if failures and pending_certificates(run.spec, pki, now):
         raise_together(failures, len(run.spec.hosts))
     return issued or 0

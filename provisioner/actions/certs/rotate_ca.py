@@ -14,16 +14,15 @@ from cluster.clock import utc_now
 from cluster.pki.service_account_key import PUBLIC_FILE, key_ids
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import log_actions
+from provisioner.actions.action_log import run_plan
 from provisioner.actions.certs.plan_rotate_ca import plan_rotation, starts_new_rotation
 from provisioner.actions.certs.rotation_gates import running_pods, wait_settled
 from provisioner.actions.kubeconfig_files import refresh_kubeconfig
 from provisioner.actions.write_files import are_written, write_files
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, execute_plan
+from provisioner.execution.execute import Step
 from provisioner.execution.fan_out import for_each
-from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import ETCD_UNIT
 from provisioner.operation_record import CaRotation, Stage, record_operation
 from provisioner.operations import etcd
@@ -63,7 +62,6 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
     progress = read_rotation(run.home)
     plan = plan_rotation(run.spec, progress, stages, dead=dead)
     await connect_hosts(run, run.spec.hosts, booting=False)
-    ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run):
         await gather_facts(run, run.spec.hosts)
         if not dead:
@@ -71,8 +69,13 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
         new_rotation = not back and starts_new_rotation(progress, stages)
         await asyncio.to_thread(begin, run.spec, run.home, utc_now(), new_rotation=new_rotation)
         work = _CaRotationSteps(run, back=back, dead=dead)
-        with run.progress.phase("Rotate the CAs"), ledger.running(f"rotate to stage {stages[-1]}" if stages else ""):
-            await execute_plan(plan, work.steps(stages), ledger, on_entry=log_actions(run))
+        await run_plan(
+            run,
+            plan,
+            work.steps(stages),
+            phase="Rotate the CAs",
+            description=f"rotate to stage {stages[-1]}" if stages else "",
+        )
     return plan
 
 

@@ -5,12 +5,11 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from cluster.wording import are
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import log_actions
+from provisioner.actions.action_log import run_plan
 from provisioner.actions.etcd.plan_repair import NOSPACE, MemberSpace, plan_repair, require_free_space
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, execute_plan
-from provisioner.execution.ledger import Ledger
+from provisioner.execution.execute import Step
 from provisioner.facts.ownership import ForeignHostError
 from provisioner.operations import etcd
 from provisioner.operations.etcd_members import connected_members
@@ -41,10 +40,8 @@ async def repair_etcd(run: Run, plan: ActionPlan) -> None:
     reached = connected_members(run.spec, run.transports)
     has_nospace_alarm = any(action.id == "etcd/disarm" for action in plan)
     steps = _RepairSteps(run, reached, has_nospace_alarm=has_nospace_alarm).steps()
-    ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, reached):
-        with run.progress.phase("Repair etcd"), ledger.running("repair etcd"):
-            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
+        await run_plan(run, plan, steps, phase="Repair etcd", description="repair etcd")
 
 
 async def _member_space(run: Run, host: HostSpec) -> MemberSpace:

@@ -9,13 +9,12 @@ import dataclasses
 from collections.abc import Awaitable, Callable
 
 from inventory.model import ClusterSpec, HostSpec, Role
-from provisioner.actions.action_log import log_actions
+from provisioner.actions.action_log import run_plan
 from provisioner.actions.describe import hosts_named
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference, chain
-from provisioner.execution.execute import Step, execute_plan
-from provisioner.execution.ledger import Ledger
+from provisioner.execution.execute import Step
 from provisioner.facts.host_facts import ETCD_UNIT
 from provisioner.operations import etcd, etcd_members
 from provisioner.operations.etcd_members import Quorum
@@ -86,13 +85,11 @@ async def replace_member(run: Run, record: ClusterRecord, plan: ActionPlan, quor
     host = _member_host(run.spec, name)
     run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
     reached = etcd_members.connected_members(run.spec, run.transports)
-    ledger = Ledger(run.home.ledger, plan.verb)
     steps = _ReplaceSteps(run, host, quorum.ids.get(name, "")).steps()
     async with locked_hosts(run, reached):
         # From now on, a member that starts without data joins the existing cluster.
         run.home.write_record(dataclasses.replace(record, quorum_formed=True))
-        with run.progress.phase("Replace an etcd member"), ledger.running(f"replace {name}"):
-            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
+        await run_plan(run, plan, steps, phase="Replace an etcd member", description=f"replace {name}")
 
 
 def _member_host(spec: ClusterSpec, name: str) -> HostSpec:

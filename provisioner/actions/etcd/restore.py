@@ -18,16 +18,15 @@ from cluster.process.atomic_file import write_atomically
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.seal import SealError, label_of, opened
 from inventory.model import HostSpec, Role, url_host
-from provisioner.actions.action_log import log_actions
+from provisioner.actions.action_log import run_plan
 from provisioner.actions.etcd.plan_restore import plan_restore
 from provisioner.actions.etcd.restore_release import Releasing
 from provisioner.actions.write_files import are_written, write_files
 from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, execute_plan
+from provisioner.execution.execute import Step
 from provisioner.execution.fan_out import for_each
-from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, FEDERATION_UNITS
 from provisioner.operation_record import Restore, end_operation, read_operation, record_operation
 from provisioner.operations import etcd
@@ -122,11 +121,9 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
     await connect_hosts(run, hosts, booting=False)
     restore = await _with_live_revision_floor(run, restore)
     steps = _RestoreSteps(run, snapshot, key, restore).steps() | (Releasing(run, release).steps() if release else {})
-    ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, hosts):
         record_operation(run.home, restore)
-        with run.progress.phase("Restore etcd"), ledger.running(f"restore {snapshot.name}"):
-            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
+        await run_plan(run, plan, steps, phase="Restore etcd", description=f"restore {snapshot.name}")
     if release:
         await asyncio.to_thread(keep_release, run.home, release)
     end_operation(run.home, Restore)

@@ -12,15 +12,14 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import NotFound
 from cluster.wording import pluralize
 from inventory.model import HostSpec
-from provisioner.actions.action_log import admin_client, log_actions
+from provisioner.actions.action_log import admin_client, run_plan
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
 from provisioner.actions.os_update.plan import OsState, plan_os_update
 from provisioner.actions.upgrade.steps import KEPT_SNAPSHOTS
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, execute_plan
+from provisioner.execution.execute import Step
 from provisioner.execution.fan_out import for_each
-from provisioner.execution.ledger import Ledger
 from provisioner.machines.base import MachineState
 from provisioner.operations import drain, reboot
 from provisioner.operations.packages.detect import package_manager_of
@@ -76,15 +75,11 @@ async def update_os(
         ProvisionError: An update, reboot or health check failed. The remaining hosts were not changed.
     """
     plan = plan_os_update(run.spec, states, reboot=boot, batch_percent=batch_percent)
-    ledger = Ledger(run.home.ledger, plan.verb)
     async with HostLocks(run) as locks, admin_client(run) as client:
         await locks.take(run.spec.hosts)
         work = _UpdateSteps(run, client, locks, states, drain_timeout)
-        with (
-            run.progress.phase("Update the operating system"),
-            ledger.running(f"update packages on {pluralize(len(states), 'host')}"),
-        ):
-            await execute_plan(plan, work.steps(), ledger, on_entry=log_actions(run))
+        description = f"update packages on {pluralize(len(states), 'host')}"
+        await run_plan(run, plan, work.steps(), phase="Update the operating system", description=description)
     return plan
 
 

@@ -18,14 +18,13 @@ from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.net import connection_errors
 from cluster.pki import encryption_config
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import admin_client, log_actions
+from provisioner.actions.action_log import admin_client, run_plan
 from provisioner.actions.secrets.plan_rotate_key import plan_key_rotation, target_of
 from provisioner.actions.write_files import are_written, write_files
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, execute_plan
+from provisioner.execution.execute import Step
 from provisioner.execution.fan_out import for_each
-from provisioner.execution.ledger import Ledger
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import operator_tls
 from provisioner.operations.secret_key_usage import KeyUsage, scan_secrets
@@ -72,12 +71,16 @@ async def rotate_key(run: Run, plan: ActionPlan, target: str) -> None:
     Raises:
         ProvisionError: A step failed. All needed keys remain active, and the same command resumes.
     """
-    ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run), admin_client(run) as client:
         await require_no_alarm(run)
         work = _KeyRotationSteps(run, client, target)
-        with run.progress.phase("Rotate the Secret encryption key"), ledger.running("rotate the Secret encryption key"):
-            await execute_plan(plan, work.steps(), ledger, on_entry=log_actions(run))
+        await run_plan(
+            run,
+            plan,
+            work.steps(),
+            phase="Rotate the Secret encryption key",
+            description="rotate the Secret encryption key",
+        )
 
 
 def masters_of(run: Run) -> list[HostSpec]:
