@@ -63,6 +63,14 @@ class Operation:
         """`typed` is the command line in the ledger, if it has one."""
         return getattr(self, "command", "") or typed or home.command(self.verb)
 
+    def needed_hosts(self, masters: Collection[str]) -> set[str]:
+        """Return the hosts that must be up before an exclusive operation resumes."""
+        return set()
+
+    def undo_command(self, home: ClusterHome) -> str:
+        """Return the command that undoes it, if that is not `provision cluster`."""
+        return ""
+
     def next_step(self, command: str) -> str:
         return f"`{command}` resumes it"
 
@@ -149,6 +157,9 @@ class Restore(Operation):
     def summary(self, home: ClusterHome) -> str:
         return "an etcd restore is unfinished"
 
+    def needed_hosts(self, masters: Collection[str]) -> set[str]:
+        return {*masters} - {*self.without}
+
     def resume_command(self, home: ClusterHome, typed: str = "") -> str:
         source = f"--from-data-dir {self.salvaged}" if self.salvaged else self.snapshot
         return typed or " ".join([home.command(self.verb), source, *(f"--without {host}" for host in self.without)])
@@ -168,6 +179,12 @@ class MasterChange(Operation):
 
     def summary(self, home: ClusterHome) -> str:
         return f"masters of cluster {home.name} are being changed"
+
+    def needed_hosts(self, masters: Collection[str]) -> set[str]:
+        return {*masters, *self.going} - {*self.dead}
+
+    def undo_command(self, home: ClusterHome) -> str:
+        return "" if self.going else " ".join([home.command("nodes remove"), *self.coming])
 
 
 @dataclass(frozen=True)
@@ -260,13 +277,14 @@ def unfinished_operations(home: ClusterHome, hosts: Collection[str] = ()) -> lis
 
 
 def require_may_start(home: ClusterHome, verb: str, command: str = "", hosts: Collection[str] = ()) -> None:
-    """Raise ProvisionError if an operation must be finished first, unless the command line `command` resumes it."""
+    """Raise ProvisionError if an operation must be finished first, unless `command` resumes or undoes it."""
     for operation in unfinished_operations(home, hosts):
-        resume = operation.resume_command(home)
-        if command == resume:
+        resume, undo = operation.resume_command(home), operation.undo_command(home)
+        if command == resume or (undo and sorted(command.split()) == sorted(undo.split())):
             return
         if operation.blocks(verb):
             other = f", or `{home.reconcile_command}`" if operation.is_ended_by_reconcile else ""
+            other += f", or undo it with `{undo}`" if undo else ""
             raise ProvisionError(
                 operation.summary(home),
                 why="an earlier run did not finish",

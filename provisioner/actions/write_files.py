@@ -8,8 +8,12 @@ from collections.abc import Sequence
 from itertools import groupby
 
 from inventory.model import HostSpec, Role
-from provisioner.phases.configure_hosts import configure_hosts, read_recorded, wanted_inputs
+from provisioner.phases.configure_hosts import configure_hosts, read_recorded, wanted_inputs, write_recorded
 from provisioner.run import Run
+from provisioner.state import ClusterHome
+
+_MISSED = ("", "")
+"""Takes the place of a host's hashes until its files are installed again."""
 
 
 async def write_files(run: Run, hosts: Sequence[HostSpec]) -> None:
@@ -26,6 +30,16 @@ def are_written(run: Run, hosts: Sequence[HostSpec]) -> bool:
         if any(recorded.get(host.name) != (inputs[host.name], run.facts_of(host).files_hash) for host in batch):
             return False
     return True
+
+
+def record_missed_change(home: ClusterHome, hosts: Sequence[HostSpec]) -> None:
+    """Record that a command went on without these hosts, so that `provision status` reports them."""
+    if hosts:
+        write_recorded(home, read_recorded(home) | {host.name: _MISSED for host in hosts})
+
+
+def hosts_that_missed_a_change(home: ClusterHome) -> set[str]:
+    return {name for name, hashes in read_recorded(home).items() if hashes == _MISSED}
 
 
 def with_etcd_as_it_runs(run: Run) -> Run:

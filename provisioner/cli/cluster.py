@@ -110,6 +110,7 @@ NAME = click.argument("name", default="dev")
     "previous setting, or off).",
 )
 @DRY_RUN_PLAN
+@YES
 @JSON
 @click.option("--no-merge", is_flag=True, help="Do not merge the credentials into your kubeconfig.")
 @ACCEPT_NEW_HOST_KEYS
@@ -136,6 +137,7 @@ def cluster(
     cloud_disks: bool | None,
     dry_run: bool,
     digest: str,
+    sure: bool,
     as_json: bool,
     no_merge: bool,
     accept_new_host_keys: bool,
@@ -166,7 +168,15 @@ def cluster(
             cloud_disks=cloud_disks,
         )
         changes = lifecycle.reconcile(
-            home, options, progress, connection, digest=digest, dry_run=dry_run, as_json=as_json, merge=not no_merge
+            home,
+            options,
+            progress,
+            connection,
+            digest=digest,
+            dry_run=dry_run,
+            as_json=as_json,
+            merge=not no_merge,
+            sure=sure,
         )
         if dry_run:
             return

@@ -13,6 +13,8 @@ from provisioner.actions.cluster.destroy import destroy_cluster
 from provisioner.actions.cluster.machines import kill_machine, start_machine
 from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options
 from provisioner.actions.hooks import EVENTS, require_playbooks
+from provisioner.actions.nodes.new_inventory import removed_host_warnings
+from provisioner.actions.pools.plan import losses
 from provisioner.actions.reconcile import reconciling
 from provisioner.actions.status.read import read_status
 from provisioner.actions.status.text import status_json, status_lines
@@ -54,6 +56,7 @@ def reconcile(
     dry_run: bool = False,
     as_json: bool = False,
     merge: bool = False,
+    sure: bool = False,
 ) -> int:
     """
     Execute the plan, or print it in a dry run, and return the number of its changes.
@@ -61,12 +64,15 @@ def reconcile(
     Args:
         digest: If given, any other plan is rejected.
         merge: Whether to also update the user's kubeconfig.
+        sure: Whether to delete the machines of pools without asking.
     """
     if not dry_run:
         home.remove_remains()
     existed = home.path.exists()
     described = describe_options(home, options)
     _check_inventory(described.spec, progress, connection)
+    for warning in removed_host_warnings(home, described.record) if options.inventory else ():
+        progress.line(warning)
     zone_keys, operator_files = _zone_keys(options), _operator_files(described.spec, options, progress)
 
     def runs(cluster: DescribedCluster) -> Run:
@@ -81,6 +87,8 @@ def reconcile(
                 progress.end()
                 _print_plan(home, work.plan, cost, as_json=as_json)
             else:
+                if consequences := losses(work.plan):
+                    confirm(progress, consequences, sure=sure, as_json=as_json)
                 await work.execute()
             return len(work.plan.effects)
 
@@ -194,8 +202,8 @@ def destroy(
     """Destroy a cluster. On a terminal, the user must confirm by typing its name unless `sure` is set."""
     exists = home.read_record() is not None
     if exists:
-        losses = _losses(home, read_cluster(home).spec, purge=purge)
-        confirm(progress, losses, sure=sure, as_json=as_json, name=home.name)
+        consequences = _losses(home, read_cluster(home).spec, purge=purge)
+        confirm(progress, consequences, sure=sure, as_json=as_json, name=home.name)
     done_before = home.remove_remains()  # left by a run that was killed while deleting local files
     if exists:
         with locked_state(home, progress):

@@ -9,7 +9,7 @@ import click
 
 from inventory.model import HostSpec
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_placement
-from provisioner.actions.describe import DescribedCluster, hosts_named
+from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
 from provisioner.actions.nodes.add import add_nodes
 from provisioner.actions.nodes.begin_change import (
     change_with_fallback_placement,
@@ -19,6 +19,7 @@ from provisioner.actions.nodes.begin_change import (
     without,
 )
 from provisioner.actions.nodes.change_control_plane import Plan
+from provisioner.actions.nodes.new_inventory import removed_host_warnings
 from provisioner.actions.nodes.plan import check_addition, plan_addition, plan_removal
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange
 from provisioner.actions.nodes.remove import remove_nodes
@@ -96,7 +97,7 @@ def add(
     ask_become_pass: bool,
     skipped: tuple[str, ...],
 ) -> None:
-    """Add workers or masters. Adding masters reconfigures every host; adding workers changes no other host."""
+    """Add workers or masters. Adding masters reconfigures every host, and the first worker taints the masters."""
     connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     command_line = _command_line(
         "add", name, *(("--control-plane",) if control_plane else ()), count=count, inventory=inventory
@@ -148,8 +149,11 @@ def remove(
     connection = ConnectionOptions(False, sudo_password(ask_become_pass))
     command_line = _command_line("remove", name, *hosts)
     with working_on(name, as_json, connection, command=command_line) as work:
-        home, (spec, record) = work.home, work.cluster
-        if pending := read_operation(home, MasterChange):
+        home, pending = work.home, read_operation(work.home, MasterChange)
+        if pending and pending.undo_command(home):
+            work.cluster, pending = DescribedCluster(describe_record(home, pending.after), pending.after), None
+        spec, record = work.cluster
+        if pending:
             change, names = resumed_change(home, spec, "nodes remove", pending, dead=dead), list(pending.going)
         else:
             leaving = hosts_named(spec, hosts)
@@ -314,6 +318,8 @@ def _add_new(
     Add hosts and return their names, or an empty list if the plan was not approved. `cluster` includes the new hosts.
     """
     check_addition(cluster.spec, new)
+    for warning in removed_host_warnings(work.home, cluster.record):
+        work.progress.line(warning)
     change, begins = first_change(
         work.home, work.cluster.spec, "nodes add", cluster.record, new, (), dead=False, command=command_line
     )

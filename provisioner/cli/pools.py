@@ -14,7 +14,7 @@ from inventory.pools.model import NodePool
 from provisioner.actions.action_log import save_state
 from provisioner.actions.nodes.add import require_clock_of_a_master
 from provisioner.actions.pools.apply import PoolUpdater
-from provisioner.actions.pools.plan import pool_summary
+from provisioner.actions.pools.plan import losses, pool_summary
 from provisioner.cli.frame import JSON, YES, CommandContext, ConnectionOptions, print_json, run_to_end, working_on
 from provisioner.cli.nodes import DELETE_VOLUMES, DRAIN_TIMEOUT
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
@@ -218,9 +218,8 @@ def _change(
         run_to_end(updater.plan_pool(builder, record, pool))
         if not should_execute_plan(builder.plan, digest, dry_run=dry_run, as_json=as_json):
             return
-        summary = pool_summary(record.pools, pool, recorded_context(name, record))
-        if min(summary["nodes"], summary["updated"]) < len(summary["members"]):
-            work.confirm(f"This deletes machines of pool {pool.name}, with their data.", sure=sure)
+        if consequences := losses(builder.plan):
+            work.confirm(consequences, sure=sure)
         run_to_end(builder.execute(f"change pool {pool.name}", save_state(work.home)))
         members = [member.name for member in updater.record.pools.members_of(pool.name)]
         text = f"Pool {pool.name} has {pluralize(len(members), 'node')}"

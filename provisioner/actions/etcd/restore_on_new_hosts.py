@@ -24,13 +24,14 @@ from provisioner.actions.describe import describe_record, free_subnet, with_inve
 from provisioner.actions.etcd.restore import check_snapshot, restore_etcd, resume_or_start_restore
 from provisioner.actions.immutable_fields import reject_immutable_changes
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
+from provisioner.actions.nodes.new_inventory import store_new_files
+from provisioner.actions.nodes.remove import forget_hosts
 from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.fan_out import for_each
 from provisioner.machines.base import MachineState
 from provisioner.operation_record import MasterChange, Move, end_operation, read_operation, record_operation
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.units import restart_units
-from provisioner.phases.configure_hosts import forget_configured
 from provisioner.phases.gather_facts import find_releases
 from provisioner.phases.require_dead import login_responses
 from provisioner.progress import Progress
@@ -194,9 +195,7 @@ async def _remove_hosts(old: Run, move: Move, kept: Sequence[HostSpec]) -> None:
                 await old.provider.remove(lost, old.progress.line)
             else:
                 await old.provider.destroy(old.progress.line)
-    for host in lost:
-        forget_configured(old.home, host.name)
-        await asyncio.to_thread(old.home.forget_host, host.name)
+    await forget_hosts(old, [host.name for host in lost])
 
 
 def _place(record: ClusterRecord) -> ClusterRecord:
@@ -232,6 +231,7 @@ async def restore_on_new_hosts(run: Run, move: Move, snapshot: Path) -> Sequence
 
 
 async def _restore(run: Run, snapshot: Path) -> list[str]:
+    store_new_files(run.home, run.spec, run.spec.hosts)
     await install_hosts(run)
     await restore_etcd(run, snapshot, resume_or_start_restore(run, snapshot))
     with run.progress.phase("Reconcile Nodes"):

@@ -10,18 +10,18 @@ from cluster.clock import utc_now
 from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec
 from provisioner import operation_record
-from provisioner.actions.action_log import admin_client, log_actions
+from provisioner.actions.action_log import admin_client, run_plan
 from provisioner.actions.hooks import with_hooks
+from provisioner.actions.nodes.master_taints import master_taint_steps
+from provisioner.actions.nodes.new_inventory import store_new_files
 from provisioner.actions.nodes.plan import plan_addition
 from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, execute_plan
+from provisioner.execution.execute import Step
 from provisioner.execution.fan_out import raise_together
-from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import RUNTIME_UNITS, units_of
 from provisioner.machines.base import MachineState
 from provisioner.machines.cloud.machines import CloudMachines
-from provisioner.operations.node_taints import taint_steps
 from provisioner.phases.configure_hosts import BatchedFiles, expecting_files
 from provisioner.phases.connect import connect_hosts, connect_reachable_hosts, locked_hosts, require_matching_clocks
 from provisioner.phases.gather_facts import gather_facts
@@ -56,7 +56,6 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord, co
         command: The command line that resumes the addition; empty for a pool, which has its own record.
     """
     plan = plan_addition(run.spec, new)
-    ledger = Ledger(run.home.ledger, plan.verb)
     if isinstance(run.provider, CloudMachines):
         await asyncio.to_thread(run.provider.require_quota, run.spec.hosts)
     if run.spec.provider.makes_machines:
@@ -68,18 +67,19 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord, co
         with contextlib.suppress(NotFound):  # no host can join unless the API responds
             await client.get(resources.NODES, new[0].name)
         bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
+        store_new_files(run.home, run.spec, new)
         if command:
             operation_record.record_operation(
                 run.home, operation_record.Joining(command, tuple(host.name for host in new))
             )
         run.home.write_record(record)
-        steps = taint_steps(client, plan)
+        steps = master_taint_steps(run, client, plan.actions)
         files, sender = BatchedFiles(lambda: run, bundle.digest), ReleaseSender(run, bundle, new)
         for host in new:
             steps |= Joining(run, bundle, host, client, locks, files=files, sender=sender).steps()
-        with run.progress.phase("Add nodes"), ledger.running(f"add {', '.join(host.name for host in new)}"):
-            async with sender:
-                await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
+        names = ", ".join(host.name for host in new)
+        async with sender:
+            await run_plan(run, plan, steps, phase="Add nodes", description=f"add {names}")
     return plan
 
 

@@ -11,10 +11,13 @@ from provisioner.actions.cluster.cloud import next_placement_record, record_with
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named, machine_provider
 from provisioner.actions.kubeconfig_files import write_kubeconfig
 from provisioner.actions.nodes.add import check_existing_hosts
-from provisioner.actions.nodes.change_control_plane import Plan, change_control_plane, forget_hosts, plan_control_plane
+from provisioner.actions.nodes.change_control_plane import Plan, change_control_plane, plan_control_plane
+from provisioner.actions.nodes.new_inventory import require_same_settings, store_new_files
 from provisioner.actions.nodes.plan import roles_of
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, check_change
-from provisioner.operation_record import MasterChange, end_operation, record_operation
+from provisioner.actions.nodes.remove import forget_hosts
+from provisioner.actions.write_files import record_missed_change
+from provisioner.operation_record import MasterChange, end_operation, read_operation, record_operation
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import connect_hosts, require_matching_clocks
@@ -46,12 +49,14 @@ def first_change(
         command: The command line that repeats this command, without --dead.
 
     Raises:
-        InventoryError: The result would not be a valid cluster.
+        InventoryError: The result would not be a valid cluster, or has other settings.
     """
     names = tuple(host.name for host in leaving)
     pending = MasterChange(command, tuple(host.name for host in joining_hosts), names, names if dead else (), record)
     change = _change(home, before, verb, pending)
     check_change(change)
+    if joining_hosts and (stored := home.read_record()) and stored.inventory != record.inventory:
+        require_same_settings(home, stored, record)
     return change, pending
 
 
@@ -114,7 +119,7 @@ async def execute_change(
         wanted: Approves or rejects the plan.
         drain_timeout: Seconds to wait for Pods to be evicted.
         delete_volumes: Whether claims whose data is on the removed hosts may be deleted.
-        resumed: Whether an earlier run started the change.
+        resumed: Whether an earlier run started the change. If not, it undoes any unfinished one.
 
     Before changing anything, raises InventoryError if a host declared dead responds, and ProvisionError if data would
     be lost without consent.
@@ -127,7 +132,8 @@ async def execute_change(
         leaving = [host.name for host in change.going]
         data = await claims_to_delete(run.home.path / "admin.conf", leaving, wanted=delete_volumes)
         change = dataclasses.replace(change, data=data)
-    plan = await plan_control_plane(run, change, resumed=resumed)
+    undone = None if resumed else read_operation(run.home, MasterChange)
+    plan = await plan_control_plane(run, change, resumed=resumed or undone is not None)
     if not wanted(plan):
         return None
     if change.coming and not resumed and not run.spec.provider.makes_machines:
@@ -137,9 +143,15 @@ async def execute_change(
     has_member = any(host.has(Role.ETCD) and host.name in run.transports for host in change.staying)
     needed = change.after.hosts if has_member else (*change.after.hosts, *change.going)
     await require_matching_clocks(run, [host for host in needed if host.name in run.transports])
+    store_new_files(run.home, change.after, change.coming)
+    if undone:  # its hosts leave like any others
+        run.home.write_record(undone.after)
+    pending = dataclasses.replace(pending, dead=tuple(sorted(change.dead)))
     record_operation(run.home, pending)
     plan, pending, next_run = await _with_endpoints(run, plan, pending)
     await change_control_plane(run, next_run, plan, drain_timeout=drain_timeout)
+    if change.concerns_masters:
+        record_missed_change(run.home, [host for host in change.staying if host.name not in run.transports])
     run.home.write_record(pending.after)
     await forget_hosts(run, pending.going)
     await update_kubeconfigs(next_run)

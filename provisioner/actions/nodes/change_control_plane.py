@@ -8,13 +8,14 @@ membership step, the members are queried again and the step is checked for safet
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from cluster.client.kubeconfig import ClientConfig, load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import log_actions
+from provisioner.actions.action_log import run_plan
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.nodes.add import Joining
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, plan_change
@@ -22,8 +23,7 @@ from provisioner.actions.nodes.remove import Leaving
 from provisioner.bundle.model import Bundle
 from provisioner.errors import HostUnreachableError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, execute_plan
-from provisioner.execution.ledger import Ledger
+from provisioner.execution.execute import Step, self_checking
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, ETCD_UNIT
 from provisioner.machines.base import MachineState
 from provisioner.operations import etcd_members
@@ -39,7 +39,7 @@ from provisioner.operations.membership import (
 )
 from provisioner.operations.node_taints import taint_steps
 from provisioner.operations.units import start_units, stop_units
-from provisioner.phases.configure_hosts import configure_hosts, forget_configured, read_recorded, wanted_inputs
+from provisioner.phases.configure_hosts import configure_hosts, read_recorded, wanted_inputs
 from provisioner.phases.connect import HostLocks, connect_reachable_hosts, disconnect
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.join_nodes import start_node_services, start_runtime
@@ -49,6 +49,8 @@ from provisioner.phases.start_etcd import start_etcd
 from provisioner.releases import bundle_of
 from provisioner.run import Run
 from provisioner.transports.base import Transport
+
+ItemT = TypeVar("ItemT")
 
 KEPT_SNAPSHOTS = 48
 
@@ -118,7 +120,6 @@ async def change_control_plane(run: Run, next_run: Run, plan: Plan, *, drain_tim
     """
     change = plan.change
     bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
-    ledger = Ledger(run.home.ledger, plan.actions.verb)
     # Removed hosts are locked by the cleanup step.
     reached = [host for host in change.staying if host.name in run.transports]
     async with (
@@ -131,15 +132,7 @@ async def change_control_plane(run: Run, next_run: Run, plan: Plan, *, drain_tim
             client, plan.actions
         )
         names = ", ".join(host.name for host in (*change.coming, *change.going))
-        with run.progress.phase("Change masters"), ledger.running(f"{change.verb} {names}"):
-            await execute_plan(plan.actions, steps, ledger, on_entry=log_actions(run))
-
-
-async def forget_hosts(run: Run, names: Sequence[str]) -> None:
-    """Delete the keys and records of removed hosts."""
-    for name in names:
-        forget_configured(run.home, name)
-        await asyncio.to_thread(run.home.forget_host, name)
+        await run_plan(run, plan.actions, steps, phase="Change masters", description=f"{change.verb} {names}")
 
 
 def _client_config(run: Run, change: ControlPlaneChange) -> ClientConfig:
@@ -148,12 +141,8 @@ def _client_config(run: Run, change: ControlPlaneChange) -> ClientConfig:
     dead = change.dead | {host.name for host in change.before.hosts if host.name not in run.transports}
     order = [host for host in change.staying if host.name not in dead]
     order += [host for host in (*change.going, *change.coming, *change.staying) if host not in order]
-    servers = [_url(host) for host in order if host.has(Role.CONTROL_PLANE) and host.name not in change.dead]
+    servers = [host.api_url for host in order if host.has(Role.CONTROL_PLANE) and host.name not in change.dead]
     return dataclasses.replace(config, servers=tuple(servers))
-
-
-def _url(host: HostSpec) -> str:
-    return host.api_url
 
 
 class _ControlPlaneSteps:
@@ -177,13 +166,12 @@ class _ControlPlaneSteps:
         self._client = client
         self._locks = locks
         self._drain_timeout = drain_timeout
-        self._snapshot = False
         self._revoking = asyncio.Lock()
         self._pki = run.home.pki
 
     def steps(self) -> dict[str, Step]:
         steps: dict[str, Step] = {
-            "snapshot": Step(self._take_snapshot, self._has_snapshot),
+            "snapshot": self_checking(self._take_snapshot),
             "clients": Step(self._reconfigure_hosts, self._hosts_reconfigured),
         }
         for host in self._change.coming:
@@ -203,10 +191,8 @@ class _ControlPlaneSteps:
                 f"{host.name}/revoke": _step(self._revoke, self._is_revoked, host),
             }
         for step in self._plan.membership:
-            steps[f"etcd/{step.kind} {step.member}"] = _membership_step(
-                self._apply_membership_step, self._is_step_applied, step
-            )
-            steps[f"{step.member}/lead"] = _lead_step(self._transfer_leadership, self._is_not_leader, step.member)
+            steps[f"etcd/{step.kind} {step.member}"] = _step(self._apply_membership_step, self._is_step_applied, step)
+            steps[f"{step.member}/lead"] = _step(self._transfer_leadership, self._is_not_leader, step.member)
         return steps
 
     # --- etcd ----------------------------------------------------------------------------------------------
@@ -281,10 +267,6 @@ class _ControlPlaneSteps:
         hosts = (*sorted(self._run.spec.hosts, key=lambda host: host.name in leaving), *self._change.coming)
         requested = [host for host in hosts if host.name in self._run.transports]
         await take_snapshot(self._run.narrowed(requested), keep=KEPT_SNAPSHOTS)
-        self._snapshot = True
-
-    async def _has_snapshot(self) -> bool:
-        return self._snapshot
 
     # --- masters -------------------------------------------------------------------------------------------
 
@@ -297,7 +279,7 @@ class _ControlPlaneSteps:
         facts = self._run.facts_of(host)
         if not all(facts.unit(unit).active and not facts.unit(unit).stale for unit in CONTROL_PLANE_UNITS):
             return False
-        return not await readiness(_url(host), operator_tls(self._pki))
+        return not await readiness(host.api_url, operator_tls(self._pki))
 
     async def _stop(self, host: HostSpec) -> None:
         """Stop kube-proxy first, so that it hands over the virtual IP while the apiserver still responds."""
@@ -356,19 +338,5 @@ def _with_etcd(host: HostSpec, *, member: bool) -> HostSpec:
     return dataclasses.replace(host, roles=roles)
 
 
-def _step(
-    action: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
-) -> Step:
-    return Step(lambda: action(host), lambda: done(host))
-
-
-def _membership_step(
-    action: Callable[[MembershipStep], Awaitable[None]],
-    done: Callable[[MembershipStep], Awaitable[bool]],
-    step: MembershipStep,
-) -> Step:
-    return Step(lambda: action(step), lambda: done(step))
-
-
-def _lead_step(action: Callable[[str], Awaitable[None]], done: Callable[[str], Awaitable[bool]], name: str) -> Step:
-    return Step(lambda: action(name), lambda: done(name))
+def _step(action: Callable[[ItemT], Awaitable[None]], done: Callable[[ItemT], Awaitable[bool]], item: ItemT) -> Step:
+    return Step(lambda: action(item), lambda: done(item))

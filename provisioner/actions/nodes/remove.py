@@ -2,21 +2,22 @@
 
 import asyncio
 import contextlib
+import dataclasses
 from collections.abc import Awaitable, Callable, Collection, Sequence
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, NotFound
 from inventory.model import HostSpec
-from provisioner.actions.action_log import admin_client, log_actions
+from provisioner.actions.action_log import admin_client, run_plan
+from provisioner.actions.describe import describe_record
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
+from provisioner.actions.nodes.master_taints import master_taint_steps
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, execute_plan
-from provisioner.execution.ledger import Ledger
+from provisioner.execution.execute import Step
 from provisioner.machines.base import MachineState
 from provisioner.operations import drain, node_traffic, node_volumes
-from provisioner.operations.node_taints import taint_steps
 from provisioner.phases.clean_hosts import clean_hosts
 from provisioner.phases.configure_hosts import forget_configured
 from provisioner.phases.join_nodes import not_ready
@@ -40,19 +41,25 @@ async def remove_nodes(
     Raises:
         ProvisionError: Disruption budgets block eviction, or a host cannot be cleaned. The same command resumes.
     """
-    ledger = Ledger(run.home.ledger, plan.verb)
     async with admin_client(run) as client:
-        steps = taint_steps(client, plan)
+        remaining = dataclasses.replace(run, spec=describe_record(run.home, record))
+        steps = master_taint_steps(remaining, client, plan.actions)
         names = {host.name for host in leaving}
         for host in leaving:
             keeps_data = all(action.id != f"{host.name}/volumes" for action in plan)
             steps |= Leaving(run, host, names, client, drain_timeout, keeps_data=keeps_data).steps()
-        with run.progress.phase("Remove nodes"), ledger.running(f"remove {', '.join(host.name for host in leaving)}"):
-            await execute_plan(plan, steps, ledger, on_entry=log_actions(run))
+        await run_plan(
+            run, plan, steps, phase="Remove nodes", description=f"remove {', '.join(host.name for host in leaving)}"
+        )
     run.home.write_record(record)
-    for host in leaving:
-        forget_configured(run.home, host.name)
-        await asyncio.to_thread(run.home.forget_host, host.name)
+    await forget_hosts(run, names)
+
+
+async def forget_hosts(run: Run, names: Collection[str]) -> None:
+    """Delete the keys and records of removed hosts."""
+    for name in names:
+        forget_configured(run.home, name)
+        await asyncio.to_thread(run.home.forget_host, name)
 
 
 class Leaving:

@@ -9,8 +9,9 @@ import yaml
 from cluster.wording import are, pluralize
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from inventory.sources.placement import placed_evenly
-from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named, with_inventory
+from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
+from provisioner.actions.nodes.new_inventory import with_listed_hosts
 from provisioner.actions.nodes.plan import roles_of
 from provisioner.errors import InventoryError
 from provisioner.pools.record import with_successor, without_hosts
@@ -42,7 +43,7 @@ def with_new_hosts(
     Raises:
         InventoryError, InvalidInventoryError: The options do not match the cluster, or the inventory is invalid.
     """
-    wider = _enlarged_record(cluster.record, count or 1 if inventory is None else count, inventory)
+    wider = _enlarged_record(home, cluster.record, count or 1 if inventory is None else count, inventory)
     new, kept = _new_hosts(home, cluster.spec, wider, {})
     roles: dict[str, Roles]
     if control_plane:
@@ -72,7 +73,7 @@ def with_replaced_hosts(
     for host in old:
         if record.pools.member(host.name):
             record, successors[host.name] = with_successor(home.name, record, host.name)
-    wider = _enlarged_record(record, len(old) - len(successors) if inventory is None else None, inventory)
+    wider = _enlarged_record(home, record, len(old) - len(successors) if inventory is None else None, inventory)
     leaving = {host.name: tuple(sorted(host.roles)) for host in old}
     new, kept = _new_hosts(home, cluster.spec, wider, leaving)
     if len(new) != len(old):
@@ -87,7 +88,9 @@ def with_replaced_hosts(
     return _final(home, without, {name: host_roles for name, host_roles in kept.items() if name not in leaving}, roles)
 
 
-def _enlarged_record(record: ClusterRecord, count: int | None, inventory: Path | InventoryFile | None) -> ClusterRecord:
+def _enlarged_record(
+    home: ClusterHome, record: ClusterRecord, count: int | None, inventory: Path | InventoryFile | None
+) -> ClusterRecord:
     if Provider(record.provider).makes_machines:
         if inventory is not None:
             raise InventoryError(
@@ -108,7 +111,7 @@ def _enlarged_record(record: ClusterRecord, count: int | None, inventory: Path |
             why="existing hosts must be listed in an inventory file",
             next_step="Add them to the inventory, and pass it with --inventory FILE.",
         )
-    return with_inventory(record, read_inventory(inventory))
+    return with_listed_hosts(home, record, read_inventory(inventory))
 
 
 def _new_hosts(

@@ -13,6 +13,7 @@ from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_placement
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
 from provisioner.actions.nodes.add import add_nodes
+from provisioner.actions.nodes.master_taints import master_taint_steps
 from provisioner.actions.nodes.plan import plan_removal
 from provisioner.actions.nodes.remove import remove_nodes
 from provisioner.actions.pools.plan import forget_action, join_action, leave_action, pool_action
@@ -23,7 +24,7 @@ from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, self_checking
 from provisioner.machines.base import MachineState
 from provisioner.machines.registry import cloud_of
-from provisioner.operations.node_taints import taint_actions, taint_steps
+from provisioner.operations.node_taints import taint_actions
 from provisioner.operations.node_traffic import return_to_service
 from provisioner.operations.node_volumes import find_data
 from provisioner.phases.connect import connect_reachable_hosts, disconnect
@@ -157,7 +158,7 @@ class PoolUpdater:
                 await gather_facts(run, [host for host in changed if host.name in run.transports])
                 await roll_out_settings(run, previous)
             async with admin_client(run) as client:
-                for step in taint_steps(client, taint_actions(previous, run.spec)).values():
+                for step in master_taint_steps(run, client, taint_actions(previous, run.spec)).values():
                     await step.do()
                 nodes = {node["metadata"]["name"] for node in (await client.list(resources.NODES))["items"]}
                 await label_nodes(client, run.narrowed(host for host in members if host.name in nodes).spec)

@@ -5,7 +5,7 @@ from typing import Any
 
 from inventory.pools.model import MachineSettings, MemberState, NodePool, NodePools, PoolMember
 from provisioner.actions.nodes.plan import lost_claims
-from provisioner.execution.actions import Action, Change, Difference
+from provisioner.execution.actions import Action, ActionPlan, Change, Difference
 from provisioner.pools.steps import PoolContext, is_outdated, is_settled
 
 PHASE = "Update node pools"
@@ -31,6 +31,12 @@ def leave_action(member: PoolMember, claims: Sequence[str] = ()) -> Action:
     """`claims` are deleted with the member."""
     what = "drain the node, respecting disruption budgets, and delete its machine"
     return _listed(f"{member.name}/leave", what, member.name, (lost_claims(claims),) if claims else ())
+
+
+def losses(plan: ActionPlan) -> str:
+    """Return the sentence to confirm if the plan deletes members; otherwise it is empty."""
+    hosts = ", ".join(action.host for action in plan if action.id == f"{action.host}/leave")
+    return hosts and f"This deletes these machines with their data: {hosts}."
 
 
 def forget_action(pool: NodePool) -> Action:

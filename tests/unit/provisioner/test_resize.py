@@ -91,6 +91,38 @@ def test_a_new_master_carries_the_taint_as_the_old_ones_do(
     assert {host.name for host in spec.hosts if host.taints} == {name.replace("c-5", new.name) for name in tainted}
 
 
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ("network: {service_cidr: 10.97.0.0/16}", "cannot change network.service_cidr"),
+        ("kubelet: {maxPods: 7}", "kubelet of m1"),
+        ("hardening: cis", "hardening"),
+        ("etcd: {quota_bytes: 3000000000}", "these differ: etcd"),
+    ],
+)
+def test_an_inventory_with_new_hosts_must_keep_the_settings(tmp_path: pathlib.Path, change: str, message: str) -> None:
+    home = ClusterHome(tmp_path, "c")
+    home.write_record(ClusterRecord(provider="static", inventory=listed(MASTERS[0]), quorum_formed=True))
+
+    def add(text: str) -> None:
+        (file := tmp_path / "new.yaml").write_text(text)
+        (_, record), new = with_new_hosts(home, cluster_of(home), None, file)
+        first_change(home, cluster_of(home).spec, "nodes add", record, new, (), dead=False, command="")
+
+    add(listed(MASTERS[0], f"{WORKER}, kubelet: {{maxPods: 7}}"))
+    with pytest.raises(InventoryError, match=message):
+        add(listed(MASTERS[0], WORKER) + change)
+
+
+def test_a_removed_host_returns_only_if_no_other_is_new(tmp_path: pathlib.Path) -> None:
+    home, file = ClusterHome(tmp_path, "c"), tmp_path / "new.yaml"
+    home.write_record(ClusterRecord(provider="static", inventory=listed(MASTERS[0], WORKER), absent=("w",)))
+
+    for others, added in (([], "w"), (["name: v, address: 192.0.2.8, roles: [node]"], "v")):
+        file.write_text(listed(MASTERS[0], WORKER, *others))
+        assert [host.name for host in with_new_hosts(home, cluster_of(home), None, file)[1]] == [added]
+
+
 def test_explicit_roles_apply_and_the_replaced_host_may_be_omitted(tmp_path: pathlib.Path) -> None:
     home = static(tmp_path, listed(*MASTERS[:3], WORKER))
     file = tmp_path / "new.yaml"

@@ -1,0 +1,52 @@
+"""Change the masters' control-plane taint when the first worker joins or the last one leaves."""
+
+from collections.abc import Collection
+from functools import partial
+
+from cluster.client.rest import ApiClient
+from inventory.model import HostSpec
+from provisioner.actions.write_files import are_written, record_missed_change, write_files
+from provisioner.errors import ProvisionError
+from provisioner.execution.actions import Action
+from provisioner.execution.execute import Step, self_checking
+from provisioner.operations.node_taints import taint_steps
+from provisioner.operations.units import restart_units
+from provisioner.phases.connect import connect_hosts, disconnect, locked_hosts
+from provisioner.phases.gather_facts import gather_facts
+from provisioner.run import Run
+
+
+def master_taint_steps(run: Run, client: ApiClient, actions: Collection[Action]) -> dict[str, Step]:
+    """Return the steps of the taint actions. `run` has the resulting cluster, and has not locked its masters."""
+    on_nodes, masters = taint_steps(client, actions), {host.name: host for host in run.spec.masters}
+
+    async def change(action: Action) -> None:
+        await on_nodes[action.id].do()
+        await _update_kubelet(run, masters[action.host])
+
+    def step(action: Action) -> Step:
+        once = self_checking(partial(change, action))
+
+        async def done() -> bool:
+            return await once.done() and await on_nodes[action.id].done()
+
+        return Step(once.do, done)
+
+    return {action.id: step(action) for action in actions if action.id in on_nodes}
+
+
+async def _update_kubelet(run: Run, master: HostSpec) -> None:
+    """The kubelet needs the taint only if it registers again, so a master that fails does not stop the command."""
+    try:
+        await connect_hosts(run, [master], booting=False)
+        async with locked_hosts(run, [master], any_clock=True):
+            await gather_facts(run, [master])
+            if not are_written(run, [master]):
+                await write_files(run, [master])
+            if run.facts_of(master).unit("kubelet").stale:
+                await restart_units(run.transport(master), ["kubelet"])
+    except ProvisionError as error:
+        later = f"`{run.home.reconcile_command}` will update the kubelet's taints"
+        run.progress.line(f"warning: {error.what}: {error.why}; {later}", master.name)
+        record_missed_change(run.home, [master])
+        await disconnect(run, [master])
