@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from cluster.wording import are
-from inventory.model import Role
+from inventory.model import Provider, Role
 from provisioner.actions.status.model import ClusterStatus, HostStatus
 from provisioner.actions.status.unfinished import Unfinished
 from provisioner.machines.base import MachineState
@@ -32,8 +32,8 @@ def advise(status: ClusterStatus) -> list[Advice]:
     """Return the advice, with each command once. It is empty if there is nothing to do."""
     if blocking := _lock(status) or _clocks(status):
         return blocking
-    if exclusive := [_resumption(status, work) for work in status.unfinished if work.is_exclusive]:
-        return [*_alarms(status), *exclusive]
+    if exclusive := [work for work in status.unfinished if work.is_exclusive]:
+        return [*_alarms(status), *(entry for work in exclusive for entry in _resumption(status, work))]
     lost_members = list(_lost_members(status))
     advice = [
         *_invalid_certificates(status),
@@ -70,19 +70,32 @@ def _clocks(status: ClusterStatus) -> list[Advice]:
     return [Advice(status.command("status"), reason, manual_step)]
 
 
-def _resumption(status: ClusterStatus, work: Unfinished) -> Advice:
-    """A removal cleans its hosts, so it needs them unless they were declared dead."""
-    words = work.command.split()
-    is_cleaning = words[1:3] in (["nodes", "remove"], ["nodes", "replace"]) and "--dead" not in words
-    if is_cleaning and (unknown := [host for host in status.hosts if host.is_unknown and host.name in words[4:]]):
-        check = f"Check the power, the network and the SSH access of {_names(unknown)}."
-        return Advice(work.command, work.summary, f"{check} If the loss is permanent, add --dead.")
-    return Advice(work.command, work.summary)
+def _resumption(status: ClusterStatus, work: Unfinished) -> Iterator[Advice]:
+    needed = [host for host in status.hosts if host.name in work.needed_hosts]
+    yield from _starts(status, needed, work.summary)
+    manual_step, words = "", work.command.split()
+    if unknown := [host for host in needed if host.is_unknown]:
+        manual_step = f"Check the power, the network and the SSH access of {_names(unknown)}."
+        if words[1] == "nodes" and any(host.name in words[4:] for host in unknown):
+            manual_step += " If the loss is permanent, add --dead."
+    yield Advice(work.command, work.summary, manual_step)
+
+
+def _starts(status: ClusterStatus, hosts: Iterable[HostStatus], reason: str) -> Iterator[Advice]:
+    """Advise starting the stopped machines, for cases in which `provision cluster` cannot run."""
+    stopped = [host for host in hosts if host.machine == MachineState.STOPPED]
+    if Provider(status.provider).is_local:
+        start = status.command("machines start" if status.kind == CLUSTER else "start")
+        yield from (Advice(f"{start} {host.name}", f"{reason} {host.name} is needed, but stopped.") for host in stopped)
+    elif stopped:
+        yield Advice(status.command("status"), reason, f"Start {_names(stopped)} with the provider's own tools.")
 
 
 def _resumptions(status: ClusterStatus) -> Iterator[Advice]:
-    # Only `provision cluster` starts machines, and the other commands need all hosts.
-    if status.unfinished and any(host.machine == MachineState.STOPPED for host in status.hosts):
+    # The commands need all hosts.
+    if status.upgrade:
+        yield from _starts(status, status.hosts, "An upgrade is unfinished.")
+    elif status.unfinished and any(host.machine == MachineState.STOPPED for host in status.hosts):
         yield from _stopped(status)
     yield from (Advice(work.command, work.summary) for work in status.unfinished)
 
@@ -119,10 +132,8 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
         return
     others = [host for host in members if host not in (*deleted, *empty)]
     reason = f"etcd has lost its data on {_names((*deleted, *empty))}."
-    if stopped := [host for host in others if host.machine == MachineState.STOPPED]:
-        start = "machines start" if status.kind == CLUSTER else "start"
-        for host in stopped:
-            yield Advice(f"{status.command(start)} {host.name}", f"{reason} {host.name} is needed for the recovery.")
+    if starts := list(_starts(status, others, reason)):
+        yield from starts
     elif any(host.reachable for host in others) and 2 * sum(not host.reachable for host in others) <= len(members):
         return  # the right recovery depends on the members that are unknown
     elif status.kind != CLUSTER and deleted:

@@ -5,12 +5,16 @@ The operation record takes precedence. For other commands the ledger is used, in
 its command line.
 """
 
+import os
+import shlex
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
+from inventory.model import Role
 from provisioner.actions.describe import describe_record
 from provisioner.actions.settings.roll_out import FAILED as SETTINGS_FAILED
 from provisioner.actions.upgrade.state import UpgradeState, describe_upgrade as upgrade_message
+from provisioner.actions.write_files import hosts_that_missed_a_change
 from provisioner.execution.ledger import read_entries
 from provisioner.operation_record import Operation, unfinished_operations
 from provisioner.phases.encryption_keys import active_keys
@@ -34,6 +38,8 @@ class Unfinished:
     """A sentence that names the operation, without the command."""
     is_exclusive: bool = False
     """Whether it stops services or gives up hosts on purpose, so that it must finish before any repair."""
+    needed_hosts: tuple[str, ...] = ()
+    """The hosts that must be up before exclusive work resumes."""
 
     def while_locked(self) -> "Unfinished":
         """Return the operation as it is reported while a run holds the lock, and may be working on it."""
@@ -59,9 +65,11 @@ def unfinished_work(
     history = runs_in(read_entries(home.ledger))
     runs = open_runs(history)
     record = home.read_record()
-    hosts = {host.name for host in describe_record(home, record).hosts} if record else set()
+    specs = describe_record(home, record).hosts if record else ()
+    hosts = {host.name for host in specs}
+    masters = {host.name for host in specs if host.serves_api or host.has(Role.ETCD)}
     operations = unfinished_operations(home, hosts)
-    unfinished = [_of_operation(home, operation, runs.values()) for operation in operations]
+    unfinished = [_of_operation(home, operation, runs.values(), masters) for operation in operations]
     if any(operation.replaces_hosts for operation in operations):
         return unfinished[:1]
     verbs = {operation.verb for operation in operations}
@@ -87,9 +95,28 @@ def unfinished_work(
         command = run.command or _command(home, verb)
         if verb == "converge" and SETTINGS_FAILED in next(last.why for last in reversed(history) if last.verb == verb):
             command = home.reconcile_command  # the record has the settings that worked
-        summary = f"A run to {run.what} did not finish"
-        unfinished.append(_unfinished(summary, command, run, is_exclusive=verb in ("nodes remove", "etcd replace")))
+        summary, possible = f"A run to {run.what} did not finish", _without_missing_inventory(command)
+        instead = f"its inventory file is not here, so `{possible}` applies the stored one"
+        work = _unfinished(summary, possible, run, "" if possible == command else instead)
+        if verb in ("nodes remove", "etcd replace"):
+            leaving = hosts.intersection(command.split()[4:])
+            needed = masters - leaving if "--dead" in command.split() else masters | leaving
+            work = replace(work, is_exclusive=True, needed_hosts=tuple(sorted(needed)))
+        unfinished.append(work)
+    if not unfinished and (missed := sorted(hosts & hosts_that_missed_a_change(home))):
+        unfinished.append(_unfinished(f"A change did not reach {', '.join(missed)}", home.reconcile_command, None))
     return unfinished
+
+
+def _without_missing_inventory(command: str) -> str:
+    """Leave out a file that is not on this machine. The command then applies the stored inventory."""
+    words = shlex.split(command)
+    missing = [word for word in words if word.startswith("--inventory=") and not _is_readable(word.partition("=")[2])]
+    return shlex.join(word for word in words if word not in missing) if missing else command
+
+
+def _is_readable(path: str) -> bool:
+    return path != "/dev/stdin" and os.access(path, os.R_OK)
 
 
 def _is_abandoned(removal: RecordedRun, hosts: set[str], present: Collection[str]) -> bool:
@@ -98,19 +125,20 @@ def _is_abandoned(removal: RecordedRun, hosts: set[str], present: Collection[str
     return leaving.issubset(present) or not leaving <= hosts
 
 
-def _of_operation(home: ClusterHome, operation: Operation, runs: Iterable[RecordedRun]) -> Unfinished:
+def _of_operation(
+    home: ClusterHome, operation: Operation, runs: Iterable[RecordedRun], masters: Collection[str]
+) -> Unfinished:
     run = next((run for run in reversed(list(runs)) if f" {operation.verb} " in run.command), None)
     command, summary = operation.resume_command(home, run.command if run else ""), operation.summary(home)
     summary = f"{summary[0].upper()}{summary[1:]}"
-    return _unfinished(summary, command, run, operation.next_step(command), is_exclusive=operation.is_exclusive)
+    work, needed = _unfinished(summary, command, run, operation.next_step(command)), operation.needed_hosts(masters)
+    return replace(work, is_exclusive=operation.is_exclusive, needed_hosts=tuple(sorted(needed)))
 
 
-def _unfinished(
-    summary: str, command: str, run: RecordedRun | None, next_step: str = "", *, is_exclusive: bool = False
-) -> Unfinished:
+def _unfinished(summary: str, command: str, run: RecordedRun | None, next_step: str = "") -> Unfinished:
     since, began = (f", started {_minute(run)}", run.began.isoformat()) if run else ("", "")
     said = f"{summary}{since}: {next_step or f'`{command}` resumes it'}."
-    return Unfinished(said, command, began, f"{summary}.", is_exclusive)
+    return Unfinished(said, command, began, f"{summary}.")
 
 
 def _unfinished_with_message(message: str, command: str, run: RecordedRun | None) -> Unfinished:

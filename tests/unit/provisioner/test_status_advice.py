@@ -69,6 +69,12 @@ def test_first_advice_removes_the_cause(status, command):
     assert status_json(status)["advice"][0]["command"] == first.command
 
 
+def test_stopped_cloud_instance_is_not_started_with_the_command_for_local_machines():
+    first = advise(dataclasses.replace(observed(EMPTY, STOPPED, WELL), provider="aws"))[0]
+
+    assert (first.command, first.manual_step) == ("provision status c", "Start m2 with the provider's own tools.")
+
+
 def test_healthy_cluster_needs_no_advice():
     assert advise(observed(WELL, WELL, WELL)) == []
 
