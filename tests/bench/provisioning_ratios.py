@@ -1,10 +1,11 @@
 """
 Compare `provision cluster` with an earlier release in one run: creating local machines, and a run with nothing to do.
 
-The two versions take turns, so that both see the same load. The CPU time is that of the whole machine.
+The two versions take turns, so that both see the same load. The CPU time is that of `provision` and its hosts.
 HANSE_BENCH_HOSTS lists the sizes of the clusters (default: 5,20), and HANSE_BENCH_ROUNDS sets the number of turns.
 """
 
+import contextlib
 import os
 import pathlib
 import shutil
@@ -15,7 +16,9 @@ import time
 from collections import defaultdict
 from typing import NamedTuple
 
-from tests.bench.figures import Figures, machine_cpu_seconds
+import psutil
+
+from tests.bench.figures import Figures
 from tests.bench.local_cluster import BIN, HOME
 from tests.packages import ROOT, call, installed
 
@@ -38,14 +41,25 @@ class Version(NamedTuple):
     def provision(self, *args: str) -> Cost:
         environment = {**os.environ, "HANSE_HOME": str(self.home), "KUBECONFIG": str(self.home / "kubeconfig")}
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
-        began, cpu = time.monotonic(), machine_cpu_seconds()
+        cpu, began = self._cpu_seconds(), time.monotonic()
         argv = [str(self.program), *args]
         done = subprocess.run(
             argv, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
         )
         if done.returncode:
             raise SystemExit(f"{' '.join(argv)} exited with {done.returncode}: {done.stdout}{done.stderr}")
-        return Cost(time.monotonic() - began, machine_cpu_seconds() - cpu)
+        return Cost(time.monotonic() - began, self._cpu_seconds() - cpu)
+
+    def _cpu_seconds(self) -> float:
+        """Return the CPU time of the commands that have ended, and of the running machines."""
+        seconds = os.times().children_user + os.times().children_system
+        for process in psutil.process_iter(["cmdline"]):
+            if any(word.startswith(f"--directory={self.home}/") for word in process.info["cmdline"] or ()):
+                for member in (process, *process.children(recursive=True)):
+                    with contextlib.suppress(psutil.NoSuchProcess):
+                        used = member.cpu_times()
+                        seconds += used.user + used.system + used.children_user + used.children_system
+        return seconds
 
     def apply(self, hosts: int) -> Cost:
         return self.provision("cluster", NAME, "--nodes", str(hosts), "--no-merge")
