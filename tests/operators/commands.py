@@ -130,9 +130,33 @@ def remove_worker(team: Team) -> Sequence[str]:
     return ["nodes", "remove", team.cluster, team.chance.choice(team.workers())]
 
 
+@command(Ability.EXISTING_HOSTS, failpoints=70, weight=0.5, when=Team.workers, causes_fault=True)
+def add_worker_again(team: Team) -> Sequence[str]:
+    option = team.inventory_option(team.inventory())
+    team.succeed(*remove_worker(team))
+    return ["nodes", "add", team.cluster, option]
+
+
+@command(Ability.EXISTING_HOSTS, failpoints=1, weight=0.3, is_invalid=True)
+def add_worker_with_other_settings(team: Team) -> Sequence[str]:
+    inventory = team.inventory()
+    section, field, value = team.chance.choice([("network", "service_cidr", "10.97.0.0/16"), ("kubelet", "maxPods", 7)])
+    inventory[section][field] = value
+    inventory["hosts"].append({**team.site.new_host(), "roles": WORKER})
+    return ["nodes", "add", team.cluster, team.inventory_option(inventory)]
+
+
 @command(failpoints=220, weight=0.5, when=lambda team: not _has_three_masters(team))
 def add_masters(team: Team) -> Sequence[str]:
     return ["nodes", "add", team.cluster, "--control-plane", *(_new_hosts(team, [MASTER] * 2) or ["--count=2"])]
+
+
+@command(failpoints=100, weight=0.5, when=lambda team: not _has_three_masters(team), causes_fault=True)
+def undo_adding_masters(team: Team) -> Sequence[str]:
+    adding = add_masters(team)
+    hosts = {action["host"] for action in team.succeed(*adding, "--dry-run").events[-1]["actions"]}
+    team.run(adding, team.chance.randint(1, 150))
+    return ["nodes", "remove", team.cluster, *sorted(hosts - {"", *team.hosts()})]
 
 
 @command(failpoints=130, weight=0.5, when=_has_three_masters)
@@ -195,8 +219,6 @@ def share_state(team: Team) -> Sequence[str]:
 
 @command(Ability.EXISTING_HOSTS, failpoints=70, causes_fault=True)
 def adopt(team: Team) -> Sequence[str]:
-    # `adopt` rejects pending changes, such as the taints in a master's unit after the last worker was removed.
-    team.succeed("cluster", team.cluster)
     inventory = team.inventory()
     team.note("the state is lost")
     team.operator, team.colleague, team.snapshot = next(team.numbers), None, None

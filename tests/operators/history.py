@@ -8,7 +8,14 @@ from enum import Enum
 from pathlib import Path
 
 from tests.operators.commands import COMMANDS, Command, create, take_snapshot
-from tests.operators.properties import REJECTED, check_nothing_lost, follow_advice, run_checked
+from tests.operators.properties import (
+    REJECTED,
+    check_inventory_is_applied,
+    check_nothing_lost,
+    follow_advice,
+    pinned_to_plan,
+    run_checked,
+)
 from tests.operators.simulated.site import simulated_site
 from tests.operators.site import KILLED, Ability, Failpoint, Site
 from tests.operators.team import Team
@@ -24,12 +31,27 @@ _DAY = 86400
 class Fault(Enum):
     NONE = "none"
     KILL = "kill"
+    TWO_KILLS = "two kills"
+    """The advised command is killed too."""
+    KILL_THEN_RECONCILE = "kill, then reconcile"
+    """A scheduled `provision cluster` runs before anyone has read the advice."""
     POWER_OFF = "power off"
+    OUTAGE = "power off during the command"
     OPERATOR_CLOCK = "operator's clock"
     HOST_CLOCK = "host's clock"
 
 
-_WEIGHTS = {Fault.NONE: 3, Fault.KILL: 6, Fault.POWER_OFF: 1.5, Fault.OPERATOR_CLOCK: 1, Fault.HOST_CLOCK: 0.5}
+_KILLS = (Fault.KILL, Fault.TWO_KILLS, Fault.KILL_THEN_RECONCILE)
+_WEIGHTS = {
+    Fault.NONE: 3,
+    Fault.KILL: 3,
+    Fault.TWO_KILLS: 1,
+    Fault.KILL_THEN_RECONCILE: 2,
+    Fault.POWER_OFF: 1.5,
+    Fault.OUTAGE: 2,
+    Fault.OPERATOR_CLOCK: 1,
+    Fault.HOST_CLOCK: 0.5,
+}
 
 
 @dataclass(frozen=True)
@@ -37,8 +59,10 @@ class Step:
     command: str
     """A key of `COMMANDS`."""
     fault: Fault = Fault.NONE
-    kill_at: Failpoint = 0
-    """Drawn if it is 0."""
+    at: Failpoint = 0
+    """When the kill or the outage happens. Drawn if it is 0."""
+    host: str = ""
+    """The host with the fault. Drawn if it is empty."""
 
 
 def run_simulated(seed: int, folder: Path) -> Team:
@@ -55,11 +79,12 @@ def run_history(
     with _told(team, seed):
         is_drawn, masters_and_workers = isinstance(steps, int), size or team.chance.choice(_SIZES)
         creation = Command(lambda _: create(team, *masters_and_workers), _CREATION_FAILPOINTS)
-        _run_step(team, creation, Fault.KILL if is_drawn and team.chance.random() < 0.3 else Fault.NONE)
+        _run_step(team, creation, Step("create", Fault.KILL if is_drawn and team.chance.random() < 0.3 else Fault.NONE))
         if not is_drawn or team.chance.random() < 0.5:
             take_snapshot(team)
         for step in (_draw(team) for _ in range(steps)) if is_drawn else steps:
-            _run_step(team, COMMANDS[step.command], step.fault, step.kill_at)
+            _run_step(team, COMMANDS[step.command], step)
+        check_inventory_is_applied(team)
     return team
 
 
@@ -75,22 +100,29 @@ def _told(team: Team, seed: int) -> Iterator[None]:
 def _draw(team: Team) -> Step:
     possible = {name: command.weight for name, command in COMMANDS.items() if command.is_possible(team)}
     [name] = team.chance.choices(list(possible), list(possible.values()))
-    faults = [Fault.NONE, Fault.KILL]
+    faults = [Fault.NONE, *_KILLS]
     if not COMMANDS[name].causes_fault:
         faults += [Fault.POWER_OFF, *[Fault.OPERATOR_CLOCK, Fault.HOST_CLOCK] * (Ability.CLOCKS in team.site.abilities)]
+        faults += [Fault.OUTAGE] * (Ability.TIMED_OUTAGES in team.site.abilities)
     [fault] = team.chance.choices(faults, [_WEIGHTS[fault] for fault in faults])
     return Step(name, fault)
 
 
-def _run_step(team: Team, command: Command, fault: Fault, kill_at: Failpoint = 0) -> None:
-    arguments = command.prepare(team)
-    kill_at = (kill_at or team.chance.randint(1, command.failpoints)) if fault is Fault.KILL else 0
-    _cause(team, fault)
+def _run_step(team: Team, command: Command, step: Step) -> None:
+    arguments, fault = command.prepare(team), step.fault
+    at = step.at or team.chance.randint(1, command.failpoints)
+    kill_at = at if fault in _KILLS else 0
+    if fault is Fault.NONE and not command.is_invalid and team.chance.random() < 0.5:
+        arguments = pinned_to_plan(team, arguments)
+    if fault not in (Fault.NONE, *_KILLS):
+        _cause(team, fault, step.host or team.chance.choice(team.hosts()), at)
     if arguments:
         exit_code = run_checked(team, arguments, kill_at).exit_code
-        if fault in (Fault.NONE, Fault.KILL) and exit_code != KILLED:
+        if fault in (Fault.NONE, *_KILLS) and exit_code != KILLED:
             assert exit_code in (REJECTED if command.is_invalid else (0,)), "the exit code is wrong"
-        kill_at = 0
+        kill_at = team.chance.randint(1, command.failpoints) if fault is Fault.TWO_KILLS else 0
+        if fault is Fault.KILL_THEN_RECONCILE and (team.site.state(team.operator) / "cluster.json").exists():
+            run_checked(team, ["cluster", team.cluster])
     # Only the operator who has a snapshot can restore it.
     if team.colleague is not None and not team.may_lose_writes and team.chance.random() < 0.5:
         team.hand_over()
@@ -101,13 +133,15 @@ def _run_step(team: Team, command: Command, fault: Fault, kill_at: Failpoint = 0
     team.site.write_secret(team.operator, name, team.secrets[name])
 
 
-def _cause(team: Team, fault: Fault) -> None:
+def _cause(team: Team, fault: Fault, host: str, at: Failpoint) -> None:
     if fault is Fault.POWER_OFF:
-        host = team.chance.choice(team.hosts())
         team.note(f"{host} loses power")
         team.site.power_off(host)
-    elif fault in (Fault.OPERATOR_CLOCK, Fault.HOST_CLOCK):
-        host = team.chance.choice(team.hosts()) if fault is Fault.HOST_CLOCK else ""
+    elif fault is Fault.OUTAGE:
+        team.note(f"{host} loses power during the next command")
+        team.site.schedule_outage(host, at)
+    else:
+        host = host if fault is Fault.HOST_CLOCK else ""
         days = team.chance.choice((-1, 1, 70))
         team.note(f"the clock of {host or 'the operators'} is {days} days ahead")
         team.site.skew_clock(host, days * _DAY)

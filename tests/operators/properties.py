@@ -11,6 +11,7 @@ from tests.operators.team import Team
 REJECTED = (2, 3)
 """The exit codes for invalid input and for unfit hosts."""
 MAX_ADVICE = 6
+_WITHOUT_PLAN = frozenset({"adopt", "rotate", "restore-on-new-hosts"})
 _KEY_FILES = ("ca.key", "etcd/ca.key", "front-proxy-ca.key", "sa.key", "snapshot.key")
 _NOT_STATE = ("ledger", "lock", "known_hosts", "shared-state.json", "shown.json")
 """Logs, locks and records of what was observed."""
@@ -21,11 +22,15 @@ class LostError(AssertionError):
 
 
 class RejectedChangeError(AssertionError):
-    """A command was rejected, but changed something."""
+    """A rejected command or a dry run changed something."""
 
 
 class BadAdviceError(AssertionError):
     """The advice of `provision status` does not make the cluster healthy."""
+
+
+class PendingChangeError(AssertionError):
+    """Applying the output of `provision inventory` would change a healthy cluster."""
 
 
 def fingerprint(team: Team) -> Mapping[str, object]:
@@ -38,14 +43,29 @@ def fingerprint(team: Team) -> Mapping[str, object]:
 
 
 def run_checked(team: Team, arguments: Sequence[str], kill_at: Failpoint = 0) -> Result:
-    """Run a command, and check that it changed nothing if it was rejected."""
+    """Run a command, and check that it changed nothing if it was rejected or is a dry run."""
     before = fingerprint(team)
     result = team.run(arguments, kill_at)
-    if result.exit_code in REJECTED:
+    if result.exit_code in REJECTED or "--dry-run" in arguments:
         after = fingerprint(team)
         if changed := sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name)):
-            raise RejectedChangeError(f"the rejected command changed {', '.join(changed[:8])}")
+            raise RejectedChangeError(f"the command changed {', '.join(changed[:8])}")
     return result
+
+
+def pinned_to_plan(team: Team, arguments: Sequence[str]) -> Sequence[str]:
+    """Return the arguments with the digest of their dry run, if the command has one."""
+    if not arguments or _WITHOUT_PLAN.intersection(arguments[:2]):
+        return arguments
+    result = run_checked(team, [*arguments, "--dry-run"])
+    assert result.exit_code == 0, "the dry run of a valid command fails"
+    return [*arguments, f"--plan={result.events[-1]['digest']}"]
+
+
+def check_inventory_is_applied(team: Team) -> None:
+    plan = team.succeed("cluster", team.cluster, team.inventory_option(team.inventory()), "--dry-run").events[-1]
+    if changes := [f"{change['host']}: {change['what']}" for change in plan["changes"]]:
+        raise PendingChangeError("; ".join(changes[:8]))
 
 
 def follow_advice(team: Team, kill_at: Failpoint = 0) -> None:

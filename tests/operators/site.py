@@ -22,6 +22,7 @@ class Ability(Enum):
     BUCKET = auto()
     CLOCKS = auto()
     DESTROYING_HOSTS = auto()
+    TIMED_OUTAGES = auto()
 
 
 @dataclass(frozen=True)
@@ -98,6 +99,10 @@ class Site(ABC):
 
     def destroy_host(self, host: str) -> None:
         """Requires DESTROYING_HOSTS."""
+        raise NotImplementedError
+
+    def schedule_outage(self, host: str, at: Failpoint) -> None:
+        """Switch the host off when the next command reaches the failpoint. Requires TIMED_OUTAGES."""
         raise NotImplementedError
 
     def skew_clock(self, host: str, seconds: float) -> None:

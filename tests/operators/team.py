@@ -74,5 +74,9 @@ class Team:
         return f"--inventory={path}"
 
     def hand_over(self) -> None:
+        """The colleague has no inventory file, except the one for `remedy`."""
         assert self.colleague is not None
+        for path in self.site.folder.glob("inventory-*.yaml"):
+            if f"--inventory={path}" not in self.remedy:
+                path.unlink()
         self.operator, self.colleague = self.colleague, self.operator

@@ -22,7 +22,7 @@ from botocore.exceptions import ClientError
 
 from inventory.model import HostSpec
 from provisioner.bundle.model import Bundle
-from provisioner.errors import HostUnreachableError
+from provisioner.errors import ConnectionLostError, HostUnreachableError
 from provisioner.machines.base import MachineState
 from provisioner.transports.base import CommandResult
 from tests.fakes.virtual_time import VirtualTimeLoop
@@ -72,15 +72,19 @@ class _Loop(VirtualTimeLoop):
 class _Connection:
     """Takes the place of SshTransport. Only one run exists at a time, so locks are always free."""
 
-    lost = False
-
     def __init__(self, world: World, host: Host, name: str) -> None:
         self._world, self._host, self.host = world, host, name
+
+    @property
+    def lost(self) -> bool:
+        return not self._host.is_on
 
     async def _output(self, argv: Sequence[str], stdin: bytes) -> CommandResult | bytes:
         await asyncio.sleep(0)
         self._world.require_alive()
-        output = await shell.run(self._world, self._host, argv, stdin)
+        output = None if self.lost else await shell.run(self._world, self._host, argv, stdin)
+        if self.lost:
+            raise ConnectionLostError("the connection was lost", why="timed out", next_step="", host=self.host)
         return output.encode() if isinstance(output, str) else output or b""
 
     async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = False) -> CommandResult:

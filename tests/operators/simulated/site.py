@@ -21,7 +21,7 @@ from provisioner.cli import provision
 from provisioner.execution import failpoints
 from tests.operators.simulated import api, releases
 from tests.operators.simulated.seams import Bucket, simulating
-from tests.operators.simulated.world import ETCD_DATA, UNITS, Killed, World
+from tests.operators.simulated.world import ETCD_DATA, UNITS, Host, Killed, World
 from tests.operators.site import KILLED, Ability, Failpoint, Result, Site
 
 SECRETS = "/api/v1/namespaces/default/secrets"
@@ -39,14 +39,18 @@ class _Kill:
     Its handlers have no effect: the world rejects them, and the operator's files are put back as they were.
     """
 
-    def __init__(self, world: World, home: Path, at: Failpoint) -> None:
-        self._world, self._home, self._at = world, home, at
+    def __init__(self, world: World, home: Path, at: Failpoint, outages: Mapping[Failpoint, Host]) -> None:
+        self._world, self._home, self._at, self._outages = world, home, at, outages
         self._reached = 0
         self.failpoint = ""
         self._files: dict[Path, bytes] = {}
 
     def reach(self, name: str) -> None:
         self._reached += 1
+        if host := self._outages.get(name) or self._outages.get(self._reached):
+            host.power_off()
+            self._world.changed()
+            self.failpoint = f"(power lost at {name})"
         if self._at in (name, self._reached) and not self._world.is_killed:
             self.failpoint, self._world.is_killed = name, True
             self._files = {path: path.read_bytes() for path in self._home.rglob("*") if path.is_file()}
@@ -69,7 +73,8 @@ class SimulatedSite(Site):
     def __init__(self, folder: Path, world: World, *, makes_machines: bool) -> None:
         self.folder, self._world = folder, world
         own = {Ability.MACHINES} if makes_machines else {Ability.EXISTING_HOSTS, Ability.BUCKET}
-        self.abilities = frozenset({*own, Ability.CLOCKS, Ability.DESTROYING_HOSTS})
+        self.abilities = frozenset({*own, Ability.CLOCKS, Ability.DESTROYING_HOSTS, Ability.TIMED_OUTAGES})
+        self._outages: dict[Failpoint, Host] = {}
         self._numbers = itertools.count(1)
         self._passphrase = folder / "passphrase"
         self._passphrase.touch(0o600)
@@ -83,7 +88,8 @@ class SimulatedSite(Site):
             "KUBECONFIG": str(home / "merged-kubeconfig"),
             "HANSE_STATE_PASSPHRASE_FILE": str(self._passphrase),
         }
-        kill, stdout, stderr = _Kill(world, home, kill_at), io.StringIO(), io.StringIO()
+        kill, stdout, stderr = _Kill(world, home, kill_at, self._outages), io.StringIO(), io.StringIO()
+        self._outages = {}
         try:
             with (
                 mock.patch.dict(os.environ, environment),
@@ -103,7 +109,7 @@ class SimulatedSite(Site):
             world.is_killed = False
             kill.undo_handlers()
             return Result(KILLED, "", kill.failpoint)
-        return Result(exit_code, stdout.getvalue(), stderr.getvalue())
+        return Result(exit_code, stdout.getvalue(), stderr.getvalue() + kill.failpoint)
 
     def other_release(self, operator: int) -> str:
         folder = self.home(operator) / "cache" / "imported"
@@ -164,6 +170,9 @@ class SimulatedSite(Site):
     def power_off(self, host: str) -> None:
         self._world.named(host).power_off()
         self._world.changed()
+
+    def schedule_outage(self, host: str, at: Failpoint) -> None:
+        self._outages[at] = self._world.named(host)
 
     def power_on(self) -> None:
         for host in self._world.hosts.values():

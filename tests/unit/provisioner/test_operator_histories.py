@@ -5,13 +5,23 @@ from unittest import mock
 
 import pytest
 
+from provisioner.errors import InventoryError
 from tests.operators.commands import COMMANDS
 from tests.operators.history import Fault, Step, run_history, run_simulated
-from tests.operators.properties import BadAdviceError, LostError, RejectedChangeError, follow_advice
+from tests.operators.properties import (
+    BadAdviceError,
+    LostError,
+    PendingChangeError,
+    RejectedChangeError,
+    check_inventory_is_applied,
+    follow_advice,
+    run_checked,
+)
 from tests.operators.simulated import shell
 from tests.operators.simulated.seams import replaced
 from tests.operators.simulated.site import simulated_site
 from tests.operators.simulated.world import NotSimulatedError, World
+from tests.operators.site import KILLED
 
 
 @pytest.mark.parametrize("seed", [1, 3, 4])
@@ -61,7 +71,87 @@ def test_the_removal_of_an_unreachable_worker_is_resumed_once_it_is_back(tmp_pat
     assert team.hosts() == ["host-1"]
 
 
+@pytest.mark.parametrize(
+    ("makes_machines", "size", "step", "advice"),
+    [
+        (True, (1, 0), Step("upgrade", Fault.OUTAGE, "after snapshot"), "machines start sim sim-1: exit 0"),
+        (True, (1, 0), Step("restore", Fault.OUTAGE, 30), "machines start sim sim-1: exit 0"),
+        (False, (1, 0), Step("restore", Fault.OUTAGE, 30), "An etcd restore is unfinished. Check the power"),
+        (False, (1, 1), Step("add_masters", Fault.POWER_OFF, host="host-2"), "A change did not reach host-2."),
+    ],
+)
+def test_the_advice_brings_back_a_host_that_lost_power(makes_machines, size, step, advice, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=makes_machines) as site:
+        team = run_history(site, 1, [step], size=size)
+
+    assert advice in "\n".join(team.log)
+
+
+def test_a_colleague_without_the_inventory_file_is_advised_to_apply_the_stored_one(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [Step("share_state")], size=(1, 0))
+        before = team.inventory()
+        changed = team.inventory_option(before | {"kubelet": {"maxPods": 7}})
+        assert team.run(["cluster", "sim", changed], "did host-1/settings").exit_code == KILLED
+        team.hand_over()
+        follow_advice(team)
+
+        assert team.inventory() == before
+        check_inventory_is_applied(team)
+
+
+def test_adding_masters_is_undone_after_the_new_hosts_are_lost(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [], size=(1, 0))
+        team.run(COMMANDS["add_masters"].prepare(team), "after etcd/add host-2")
+        assert "undo it with `provision nodes remove sim host-2 host-3`" in str(team.run(["cluster", "sim"]))
+        undo = ["nodes", "remove", "sim", "host-3", "host-2", "--dead"]
+        assert run_checked(team, undo).exit_code == 2
+        site.destroy_host("host-2")
+        site.destroy_host("host-3")
+
+        team.succeed(*undo)
+        follow_advice(team)
+
+    assert team.hosts() == ["host-1"]
+
+
+def test_a_removed_host_is_reported_until_it_is_added_again_with_its_own_files(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [], size=(1, 1))
+        inventory = team.inventory()
+        team.succeed("nodes", "remove", "sim", "host-2")
+        assert "host-2 is ignored" in team.succeed("cluster", "sim", team.inventory_option(inventory)).stdout
+        inventory["hosts"][1]["files"] = [{"path": "/etc/motd", "source": "motd"}]
+        add = ["nodes", "add", "sim", team.inventory_option(inventory)]
+        assert run_checked(team, add).exit_code == 2
+        (site.folder / "motd").write_text("hello")
+
+        team.succeed(*add)
+
+        assert site.fingerprint()["host-2:/etc/motd"] == b"hello"
+
+
+def test_an_inventory_that_shrinks_a_pool_asks_first(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [Step("change_pool")], size=(1, 0))
+        inventory = team.inventory()
+        inventory["machines"]["pools"]["extra"]["nodes"] = 0
+        declined = InventoryError("declined", why="", next_step="")
+
+        with mock.patch("provisioner.cli.lifecycle.confirm", side_effect=declined) as confirm:
+            assert run_checked(team, ["cluster", "sim", team.inventory_option(inventory)]).exit_code == 2
+
+    assert team.workers()[0] in confirm.call_args.args[1]
+
+
 SAFEGUARDS = {
+    "the kubelet of a master follows its taint": (
+        [Step("remove_worker")],
+        lambda: mock.patch("provisioner.actions.nodes.master_taints._update_kubelet"),
+        PendingChangeError,
+        "host-1",
+    ),
     "a replaced encryption key is kept": (
         [Step("rotate_secret_key")],
         lambda: replaced("provisioner.phases.encryption_keys:retire", lambda pki, keys: None),
