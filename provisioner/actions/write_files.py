@@ -8,7 +8,9 @@ from collections.abc import Sequence
 from itertools import groupby
 
 from inventory.model import HostSpec, Role
+from provisioner.execution.execute import Step
 from provisioner.phases.configure_hosts import configure_hosts, read_recorded, wanted_inputs, write_recorded
+from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
 from provisioner.state import ClusterHome
 
@@ -30,6 +32,14 @@ def are_written(run: Run, hosts: Sequence[HostSpec]) -> bool:
         if any(recorded.get(host.name) != (inputs[host.name], run.facts_of(host).files_hash) for host in batch):
             return False
     return True
+
+
+def files_step(run: Run, hosts: Sequence[HostSpec]) -> Step:
+    async def done() -> bool:
+        await gather_facts(run, hosts)
+        return are_written(run, hosts)
+
+    return Step(lambda: write_files(run, hosts), done)
 
 
 def record_missed_change(home: ClusterHome, hosts: Sequence[HostSpec]) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from typing import TypeVar
 
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, ActionPlan
@@ -10,6 +11,8 @@ from provisioner.execution.failpoints import reach
 from provisioner.execution.fan_out import MAX_CONCURRENT_HOSTS, raise_together, retry_on_connection_loss
 from provisioner.execution.ledger import Entry, Ledger
 from provisioner.phase_status import current_phase
+
+ItemT = TypeVar("ItemT")
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +23,11 @@ class Step:
     """Performs the action. Raises ProvisionError. May be interrupted at any point and called again by a later run."""
     done: Callable[[], Awaitable[bool]]
     """Checks the actual state, not a record. Raises ProvisionError if the state cannot be determined."""
+
+
+def step_for(do: Callable[[ItemT], Awaitable[None]], done: Callable[[ItemT], Awaitable[bool]], item: ItemT) -> Step:
+    """Return the step for one of several hosts or stages."""
+    return Step(lambda: do(item), lambda: done(item))
 
 
 def self_checking(do: Callable[[], Awaitable[object]], is_needed: Callable[[], object] = lambda: True) -> Step:

@@ -13,10 +13,10 @@ from inventory.model import HostSpec
 from provisioner.actions.action_log import run_plan
 from provisioner.actions.certs.status import require_valid_authorities
 from provisioner.actions.kubeconfig_files import refresh_kubeconfig
-from provisioner.actions.write_files import are_written, write_files
+from provisioner.actions.write_files import files_step
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, chain
-from provisioner.execution.execute import Step
+from provisioner.execution.execute import self_checking
 from provisioner.execution.fan_out import failures_in, raise_together
 from provisioner.execution.ledger import read_entries
 from provisioner.facts.ownership import raise_if_foreign
@@ -72,28 +72,21 @@ async def renew_certificates(run: Run, *, only_due: bool) -> int:
         raise_together(failures, len(run.spec.hosts))
     fresh = hosts_with_certificates(served.spec, pki, now) if only_due and not resumes else set()
     outdated = [host for host in served.spec.hosts if host.name not in fresh and run.facts_of(host).release]
-    issued = None
+    issued = 0
 
     async def issue() -> None:
         nonlocal issued
         issued = await asyncio.to_thread(issue_certificates, served.spec, pki, now, renew_all=not only_due)
         refresh_kubeconfig(run)
 
-    async def is_issued() -> bool:
-        return issued is not None
-
-    async def are_installed() -> bool:
-        await gather_facts(run, outdated)
-        return are_written(run, outdated)
-
     actions = [Action("issue", "issue certificates"), Action("files", "install the certificates")]
-    steps = {"issue": Step(issue, is_issued), "files": Step(lambda: write_files(run, outdated), are_installed)}
+    steps = {"issue": self_checking(issue), "files": files_step(run, outdated)}
     plan = ActionPlan(VERB, run.spec.name, chain(actions))
     async with locked_hosts(served, any_clock=True):  # their clocks were read above
         await run_plan(run, plan, steps, phase="Renew certificates", description="renew certificates")
     if failures and pending_certificates(run.spec, pki, now):
         raise_together(failures, len(run.spec.hosts))
-    return issued or 0
+    return issued
 
 
 def _reachable_hosts(run: Run) -> Sequence[HostSpec]:

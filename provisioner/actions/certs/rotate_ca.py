@@ -8,7 +8,7 @@ peer does not trust yet. Services reload the files themselves; only etcd restart
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from functools import partial
 
 from cluster.clock import utc_now
 from cluster.pki.service_account_key import PUBLIC_FILE, key_ids
@@ -18,10 +18,10 @@ from provisioner.actions.action_log import run_plan
 from provisioner.actions.certs.plan_rotate_ca import plan_rotation, starts_new_rotation
 from provisioner.actions.certs.rotation_gates import running_pods, wait_settled
 from provisioner.actions.kubeconfig_files import refresh_kubeconfig
-from provisioner.actions.write_files import are_written, write_files
+from provisioner.actions.write_files import files_step
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step
+from provisioner.execution.execute import Step, self_checking, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import ETCD_UNIT
 from provisioner.operation_record import CaRotation, Stage, record_operation
@@ -69,13 +69,8 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
         new_rotation = not back and starts_new_rotation(progress, stages)
         await asyncio.to_thread(begin, run.spec, run.home, utc_now(), new_rotation=new_rotation)
         work = _CaRotationSteps(run, back=back, dead=dead)
-        await run_plan(
-            run,
-            plan,
-            work.steps(stages),
-            phase="Rotate the CAs",
-            description=f"rotate to stage {stages[-1]}" if stages else "",
-        )
+        description = f"rotate to stage {stages[-1]}" if stages else ""
+        await run_plan(run, plan, work.steps(stages), phase="Rotate the CAs", description=description)
     return plan
 
 
@@ -87,21 +82,19 @@ class _CaRotationSteps:
         self._pki = run.home.pki
         self._back = back
         self._dead = dead
-        self._passed: set[Stage] = set()
-        self._tokens_checked = False
 
     def steps(self, stages: tuple[Stage, ...]) -> dict[str, Step]:
         steps: dict[str, Step] = {}
         for stage in stages:
             steps |= {
-                f"{stage}/tokens": Step(self._check_tokens, self._has_checked_tokens),
-                f"{stage}/authorities": _step(self._issue, self._is_issued, stage),
-                f"{stage}/files": Step(self._install_files, self._files_installed),
+                f"{stage}/tokens": self_checking(self._check_tokens),
+                f"{stage}/authorities": step_for(self._issue, self._is_issued, stage),
+                f"{stage}/files": files_step(self._run, self._run.spec.hosts),
                 f"{stage}/etcd": Step(self._restart_all, self._all_restarted),
-                f"{stage}/gate": _step(self._gate, self._has_passed, stage),
+                f"{stage}/gate": self_checking(partial(self._gate, stage)),
             }
             for host in self._run.spec.with_role(Role.ETCD):
-                steps[f"{stage}/etcd {host.name}"] = _host_step(self._restart, self._is_restarted, host)
+                steps[f"{stage}/etcd {host.name}"] = step_for(self._restart, self._is_restarted, host)
         return steps
 
     async def _check_tokens(self) -> None:
@@ -118,10 +111,6 @@ class _CaRotationSteps:
                 "everything else is rotated",
                 next_step="Kubelets renew tokens within 50 minutes. Run the same command again after that.",
             )
-        self._tokens_checked = True
-
-    async def _has_checked_tokens(self) -> bool:
-        return self._tokens_checked
 
     async def _issue(self, stage: Stage) -> None:
         record_operation(self._run.home, CaRotation(stage, whole=False, back=self._back))
@@ -137,13 +126,6 @@ class _CaRotationSteps:
             return False
         blind = self._dead and stage in (Stage.START, Stage.TRUST)
         return blind or not pending_certificates(self._run.spec, self._pki, utc_now())
-
-    async def _install_files(self) -> None:
-        await write_files(self._run, self._run.spec.hosts)
-
-    async def _files_installed(self) -> bool:
-        await gather_facts(self._run, self._run.spec.hosts)
-        return are_written(self._run, self._run.spec.hosts)
 
     async def _restart(self, host: HostSpec) -> None:
         await restart_member(self._run, host)
@@ -174,21 +156,7 @@ class _CaRotationSteps:
     async def _gate(self, stage: Stage) -> None:
         if not (self._dead and stage in (Stage.START, Stage.TRUST)):
             await wait_settled(self._run, stage)
-        self._passed.add(stage)
         if stage in (Stage.START, Stage.RETIRE):
             end(self._run.home)
         else:
             record_operation(self._run.home, CaRotation(stage, whole=True, back=self._back))
-
-    async def _has_passed(self, stage: Stage) -> bool:
-        return stage in self._passed
-
-
-def _step(action: Callable[[Stage], Awaitable[None]], done: Callable[[Stage], Awaitable[bool]], stage: Stage) -> Step:
-    return Step(lambda: action(stage), lambda: done(stage))
-
-
-def _host_step(
-    action: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
-) -> Step:
-    return Step(lambda: action(host), lambda: done(host))

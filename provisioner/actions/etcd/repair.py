@@ -1,7 +1,8 @@
 """`provision etcd repair`: make etcd writable again. `plan_repair` decides the steps."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
+from functools import partial
 
 from cluster.wording import are
 from inventory.model import HostSpec, Role
@@ -9,7 +10,7 @@ from provisioner.actions.action_log import run_plan
 from provisioner.actions.etcd.plan_repair import NOSPACE, MemberSpace, plan_repair, require_free_space
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step
+from provisioner.execution.execute import Step, self_checking, step_for
 from provisioner.facts.ownership import ForeignHostError
 from provisioner.operations import etcd
 from provisioner.operations.etcd_members import connected_members
@@ -79,18 +80,16 @@ class _RepairSteps:
     def __init__(self, run: Run, members: Sequence[HostSpec], *, has_nospace_alarm: bool) -> None:
         self._run = run
         self._members = members
-        self._compacted = False
-        self._defragmented: set[str] = set()
         self._has_nospace_alarm = has_nospace_alarm
 
     def steps(self) -> dict[str, Step]:
         steps = {
-            "etcd/compact": Step(self._compact, self._is_compacted),
+            "etcd/compact": self_checking(self._compact),
             "etcd/disarm": Step(self._disarm, self._is_disarmed),
         }
         for host in self._members:
-            steps[f"{host.name}/clear"] = _step(self._clear, self._is_clear, host)
-            steps[f"{host.name}/defragment"] = _step(self._defragment, self._is_defragmented, host)
+            steps[f"{host.name}/clear"] = step_for(self._clear, self._is_clear, host)
+            steps[f"{host.name}/defragment"] = self_checking(partial(self._defragment, host))
         return steps
 
     async def _clear(self, host: HostSpec) -> None:
@@ -104,16 +103,12 @@ class _RepairSteps:
             transport = self._run.transport(host)
             if (state := await etcd.state(transport)) is not None and await etcd.is_in_quorum(transport):
                 await etcd.compact(transport, state.revision)
-                self._compacted = True
                 return
         raise ProvisionError(
             "cannot compact etcd",
             why="no member is part of a quorum any more",
             next_step="Check `provision etcd status`, then run this again.",
         )
-
-    async def _is_compacted(self) -> bool:
-        return self._compacted
 
     async def _defragment(self, host: HostSpec) -> None:
         """
@@ -135,10 +130,6 @@ class _RepairSteps:
         after = await etcd.state(self._run.transport(host))
         if before and after:
             self._run.progress.line(f"freed {(before.db_bytes - after.db_bytes) / 1e6:.1f} MB", host.name)
-        self._defragmented.add(host.name)
-
-    async def _is_defragmented(self, host: HostSpec) -> bool:
-        return host.name in self._defragmented
 
     async def _disarm(self) -> None:
         spaces = await asyncio.gather(*(_member_space(self._run, host) for host in self._members))
@@ -149,9 +140,3 @@ class _RepairSteps:
     async def _is_disarmed(self) -> bool:
         states = await asyncio.gather(*(etcd.state(self._run.transport(host)) for host in self._members))
         return not any(NOSPACE in state.alarms for state in states if state is not None)
-
-
-def _step(
-    action: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
-) -> Step:
-    return Step(lambda: action(host), lambda: done(host))

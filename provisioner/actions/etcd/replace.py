@@ -6,7 +6,6 @@ must not rejoin under the same ID.
 """
 
 import dataclasses
-from collections.abc import Awaitable, Callable
 
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.action_log import run_plan
@@ -14,7 +13,7 @@ from provisioner.actions.describe import hosts_named
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference, chain
-from provisioner.execution.execute import Step
+from provisioner.execution.execute import Step, self_checking
 from provisioner.facts.host_facts import ETCD_UNIT
 from provisioner.operations import etcd, etcd_members
 from provisioner.operations.etcd_members import Quorum
@@ -117,22 +116,19 @@ class _ReplaceSteps:
         self._host = host
         self._transport = run.transport(host)
         self._old_id = old_id
-        self._snapshot = False
-        self._installed = False
 
     def steps(self) -> dict[str, Step]:
         name = self._host.name
-        table: dict[str, tuple[Callable[[], Awaitable[None]], Callable[[], Awaitable[bool]]]] = {
-            "snapshot": (self._take_snapshot, self._has_snapshot),
-            f"{name}/stop": (self._stop, self._is_stopped),
-            f"etcd/remove {name}": (self._remove, self._is_removed),
-            f"{name}/wipe": (self._wipe, self._is_wiped),
-            f"etcd/add {name}": (self._add, self._is_added),
-            f"{name}/files": (self._install_files, self._files_installed),
-            f"{name}/etcd": (self._start, self._is_running),
-            f"etcd/promote {name}": (self._promote, self._is_voting_member),
+        return {
+            "snapshot": self_checking(self._take_snapshot),
+            f"{name}/stop": Step(self._stop, self._is_stopped),
+            f"etcd/remove {name}": Step(self._remove, self._is_removed),
+            f"{name}/wipe": Step(self._wipe, self._is_wiped),
+            f"etcd/add {name}": Step(self._add, self._is_added),
+            f"{name}/files": self_checking(self._install_files),
+            f"{name}/etcd": Step(self._start, self._is_running),
+            f"etcd/promote {name}": Step(self._promote, self._is_voting_member),
         }
-        return {action: Step(perform, done) for action, (perform, done) in table.items()}
 
     async def _quorum(self, *, health: bool = False) -> tuple[Quorum, Transport]:
         return await etcd_members.find_quorum(*_query_targets(self._run, self._host.name), health=health)
@@ -143,10 +139,6 @@ class _ReplaceSteps:
             other for other in self._run.spec.hosts if other is not self._host and other.name in self._run.transports
         ]
         await take_snapshot(self._run.narrowed(others), keep=KEPT_SNAPSHOTS, despite_alarm=True)
-        self._snapshot = True
-
-    async def _has_snapshot(self) -> bool:
-        return self._snapshot
 
     async def _stop(self) -> None:
         await stop_units(self._transport, (ETCD_UNIT,))
@@ -183,10 +175,6 @@ class _ReplaceSteps:
         await gather_facts(self._run, [self._host])
         release = self._run.facts_of(self._host).release
         await configure_hosts(self._run, release, [self._host])
-        self._installed = True
-
-    async def _files_installed(self) -> bool:
-        return self._installed
 
     async def _start(self) -> None:
         await start_units(self._transport, (ETCD_UNIT,))

@@ -9,9 +9,8 @@ of the flags: etcd 3.5, `etcdutl snapshot restore --bump-revision --mark-compact
 import asyncio
 import dataclasses
 import hashlib
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from cluster.clock import utc_now
 from cluster.process.atomic_file import write_atomically
@@ -25,7 +24,7 @@ from provisioner.actions.write_files import are_written, write_files
 from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step
+from provisioner.execution.execute import Step, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, FEDERATION_UNITS
 from provisioner.operation_record import Restore, end_operation, read_operation, record_operation
@@ -42,8 +41,6 @@ from provisioner.run import Run
 from provisioner.snapshots.keys import private_key
 from provisioner.state import ClusterHome
 from provisioner.state_files import known_format
-
-ResultT = TypeVar("ResultT")
 
 BUMP = 1_000_000_000
 """Revisions added on restore; more than a cluster produces between two snapshots."""
@@ -183,11 +180,9 @@ class _RestoreSteps:
         }
         for host in self._members:
             steps |= {
-                f"{host.name}/send": Step(_bind_host(self._send, host), _bind_host(self._has_snapshot, host)),
-                f"{host.name}/restore": Step(_bind_host(self._restore, host), _bind_host(self._is_restored, host)),
-                f"{host.name}/tidy": Step(
-                    _bind_host(self._remove_snapshot_copy, host), _bind_host(self._is_snapshot_copy_removed, host)
-                ),
+                f"{host.name}/send": step_for(self._send, self._has_snapshot, host),
+                f"{host.name}/restore": step_for(self._restore, self._is_restored, host),
+                f"{host.name}/tidy": step_for(self._remove_snapshot_copy, self._is_snapshot_copy_removed, host),
             }
         return steps
 
@@ -310,7 +305,3 @@ class _RestoreSteps:
 
     async def _is_snapshot_copy_removed(self, host: HostSpec) -> bool:
         return (await self._run.transport(host).run(["test", "-e", ON_HOST])).exit_code != 0
-
-
-def _bind_host(action: Callable[[HostSpec], Awaitable[ResultT]], host: HostSpec) -> Callable[[], Awaitable[ResultT]]:
-    return lambda: action(host)

@@ -17,7 +17,7 @@ from provisioner.actions.nodes.new_inventory import store_new_files
 from provisioner.actions.nodes.plan import plan_addition
 from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step
+from provisioner.execution.execute import Step, self_checking
 from provisioner.execution.fan_out import raise_together
 from provisioner.facts.host_facts import RUNTIME_UNITS, units_of
 from provisioner.machines.base import MachineState
@@ -132,7 +132,6 @@ class Joining:
         self._client = client
         self._locks = locks
         self._locked = False
-        self._fit = False
         self._done = 0
         """The number of steps that have changed the host."""
         self._seen = -1
@@ -141,7 +140,6 @@ class Joining:
     def steps(self) -> dict[str, Step]:
         table: dict[str, tuple[Callable[[], Awaitable[None]], Callable[[], Awaitable[bool]]]] = {
             "machine": (self._create_machine, self._is_reachable),
-            "fit": (self._check, self._was_checked),
             "certificates": (self._issue, self._has_certificates),
             "release": (self._push, self._has_release),
             "files": (self._install_files, self._has_files),
@@ -149,12 +147,12 @@ class Joining:
             "services": (lambda: start_node_services(self._only), lambda: self._runs(SERVICES)),
             "ready": (self._wait_ready, self._is_ready),
         }
-        read_only = ("certificates", "fit", "ready")
+        read_only = ("certificates", "ready")
         steps = {
             name: Step(perform if name in read_only else self._counted(perform), done)
             for name, (perform, done) in table.items()
         }
-        steps["fit"] = with_hooks(self._run, self._host, steps["fit"], before="before_provision")
+        steps["fit"] = with_hooks(self._run, self._host, self_checking(self._check), before="before_provision")
         steps["ready"] = with_hooks(self._run, self._host, steps["ready"], after="after_provision")
         return {f"{self._host.name}/{name}": step for name, step in steps.items()}
 
@@ -190,10 +188,6 @@ class Joining:
                 raise_together(failures, 1)
         else:
             validate_hosts(self._only.spec, known, self._run.skipped_checks)
-        self._fit = True
-
-    async def _was_checked(self) -> bool:
-        return self._fit
 
     async def _issue(self) -> None:
         await asyncio.to_thread(issue_certificates, self._only.spec, self._run.home.pki, utc_now())

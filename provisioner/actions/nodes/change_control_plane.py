@@ -8,8 +8,6 @@ membership step, the members are queried again and the step is checked for safet
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from cluster.client.kubeconfig import ClientConfig, load_kubeconfig
 from cluster.client.rest import ApiClient
@@ -23,7 +21,7 @@ from provisioner.actions.nodes.remove import Leaving
 from provisioner.bundle.model import Bundle
 from provisioner.errors import HostUnreachableError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, self_checking
+from provisioner.execution.execute import Step, self_checking, step_for
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, ETCD_UNIT
 from provisioner.machines.base import MachineState
 from provisioner.operations import etcd_members
@@ -49,8 +47,6 @@ from provisioner.phases.start_etcd import start_etcd
 from provisioner.releases import bundle_of
 from provisioner.run import Run
 from provisioner.transports.base import Transport
-
-ItemT = TypeVar("ItemT")
 
 KEPT_SNAPSHOTS = 48
 
@@ -178,8 +174,8 @@ class _ControlPlaneSteps:
             joining = Joining(self._then, self._bundle, host, self._client, self._locks, self._install_run(host))
             steps |= joining.steps()
             steps |= {
-                f"{host.name}/etcd": _step(self._start_member, self._member_runs, host),
-                f"{host.name}/control-plane": _step(self._start_masters, self._is_serving, host),
+                f"{host.name}/etcd": step_for(self._start_member, self._member_runs, host),
+                f"{host.name}/control-plane": step_for(self._start_masters, self._is_serving, host),
             }
         names = {host.name for host in self._change.going}
         for host in self._change.going:
@@ -187,12 +183,14 @@ class _ControlPlaneSteps:
             steps |= leaving
             steps |= {
                 f"{host.name}/clean": self._cleanup_step(host, leaving[f"{host.name}/clean"]),
-                f"{host.name}/stop": _step(self._stop, self._is_stopped, host),
-                f"{host.name}/revoke": _step(self._revoke, self._is_revoked, host),
+                f"{host.name}/stop": step_for(self._stop, self._is_stopped, host),
+                f"{host.name}/revoke": step_for(self._revoke, self._is_revoked, host),
             }
         for step in self._plan.membership:
-            steps[f"etcd/{step.kind} {step.member}"] = _step(self._apply_membership_step, self._is_step_applied, step)
-            steps[f"{step.member}/lead"] = _step(self._transfer_leadership, self._is_not_leader, step.member)
+            steps[f"etcd/{step.kind} {step.member}"] = step_for(
+                self._apply_membership_step, self._is_step_applied, step
+            )
+            steps[f"{step.member}/lead"] = step_for(self._transfer_leadership, self._is_not_leader, step.member)
         return steps
 
     # --- etcd ----------------------------------------------------------------------------------------------
@@ -336,7 +334,3 @@ class _ControlPlaneSteps:
 def _with_etcd(host: HostSpec, *, member: bool) -> HostSpec:
     roles = host.roles | {Role.ETCD} if member else host.roles - {Role.ETCD}
     return dataclasses.replace(host, roles=roles)
-
-
-def _step(action: Callable[[ItemT], Awaitable[None]], done: Callable[[ItemT], Awaitable[bool]], item: ItemT) -> Step:
-    return Step(lambda: action(item), lambda: done(item))

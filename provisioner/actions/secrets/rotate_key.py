@@ -20,10 +20,10 @@ from cluster.pki import encryption_config
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import admin_client, run_plan
 from provisioner.actions.secrets.plan_rotate_key import plan_key_rotation, target_of
-from provisioner.actions.write_files import are_written, write_files
+from provisioner.actions.write_files import are_written, files_step
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step
+from provisioner.execution.execute import Step, self_checking, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import operator_tls
@@ -107,15 +107,14 @@ class _KeyRotationSteps:
         self._pki = run.home.pki
         self._client = client
         self._target = target
-        self._passed: set[str] = set()
 
     def steps(self) -> dict[str, Step]:
         steps = {"rewrite": Step(self._rewrite, self._is_rewritten)}
         for step in ("add", "use", "drop"):
             steps |= {
-                f"{step}/key": Step(partial(self._write, step), partial(self._is_written, step)),
-                f"{step}/files": Step(self._install_files, self._files_installed),
-                f"{step}/gate": Step(partial(self._gate, step), partial(self._has_passed, step)),
+                f"{step}/key": step_for(self._write, self._is_written, step),
+                f"{step}/files": files_step(self._run, masters_of(self._run)),
+                f"{step}/gate": self_checking(partial(self._gate, step)),
             }
         return steps
 
@@ -137,23 +136,11 @@ class _KeyRotationSteps:
             return self._target in names
         return names[0] == self._target and (step == "use" or len(names) == 1)
 
-    async def _install_files(self) -> None:
-        await write_files(self._run, masters_of(self._run))
-
-    async def _files_installed(self) -> bool:
-        masters = masters_of(self._run)
-        await gather_facts(self._run, masters)
-        return are_written(self._run, masters)
-
     async def _gate(self, step: str) -> None:
         """Wait until every apiserver has loaded the file. Raises ProvisionError after RELOAD_TIMEOUT."""
         content = (self._pki / encryption_config.FILE).read_bytes()
         wanted = f'hash="sha256:{hashlib.sha256(content).hexdigest()}"'
         await for_each(masters_of(self._run), lambda host: _wait_read(self._run, host, wanted))
-        self._passed.add(step)
-
-    async def _has_passed(self, step: str) -> bool:
-        return step in self._passed
 
     async def _rewrite(self) -> None:
         """Rewrite every Secret that is encrypted with another key, unchanged. Concurrent updates are preserved."""
