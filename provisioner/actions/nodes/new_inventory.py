@@ -10,7 +10,7 @@ from inventory.topology import CONTROL_PLANE_TAINT
 from inventory.yaml_tree import to_yaml
 from provisioner.actions.describe import current_inventory, describe_record, with_inventory
 from provisioner.actions.immutable_fields import reject_immutable_changes
-from provisioner.actions.inventory_file import InventoryFile
+from provisioner.actions.inventory_file import InventoryFile, values_of
 from provisioner.actions.settings.roll_out import with_settings_of
 from provisioner.errors import InventoryError
 from provisioner.phases.settings.files import local_path, read_file
@@ -65,8 +65,8 @@ def require_same_settings(home: ClusterHome, before: ClusterRecord, after: Clust
 
 def _resolved(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
     """Return the cluster in a form that is the same whether or not its inventory states the defaults."""
-    text = to_yaml(current_inventory(home, record))
-    spec = describe_record(home, dataclasses.replace(record, inventory=text, edits={}, masters=None, etcd_members=None))
+    text = to_yaml(current_inventory(home, record) | {"hosts": values_of(record.inventory)["hosts"]})
+    spec = describe_record(home, dataclasses.replace(record, inventory=text, edits={}))
     hosts = tuple(
         dataclasses.replace(host, taints=tuple(sorted({*host.taints} - {CONTROL_PLANE_TAINT}))) for host in spec.hosts
     )
