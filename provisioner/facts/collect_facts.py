@@ -206,6 +206,11 @@ def read_release_file(release: str, name: str) -> "dict[str, str]":
         return {}
 
 
+def provider_id(unit: str = "/etc/systemd/system/kubelet.service") -> str:
+    """Return the kubelet's provider ID; empty if it has none."""
+    return read_text(unit).partition("--provider-id=")[2].partition(" ")[0]
+
+
 def etcd_release() -> str:
     """Return the release in etcd's unit file; empty if there is no unit or it uses the current release."""
     try:
@@ -316,6 +321,7 @@ def main() -> None:
         "missing_programs": [name for name in PROGRAMS if shutil.which(name, path=search_path) is None],
         "release": os.path.basename(os.readlink(current)) if os.path.islink(current) else "",
         "etcd_release": etcd_release(),
+        "provider_id": provider_id(),
         "releases": {
             name: [read_release_file(os.path.join(releases, name), file) for file in ("release.json", "packages.json")]
             for name in unpacked

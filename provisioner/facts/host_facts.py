@@ -129,6 +129,8 @@ class HostFacts:
     """The release that /opt/hanse/current points to."""
     etcd_release: str = ""
     """The release that the etcd member runs. It differs from `release` until an upgrade reaches etcd."""
+    provider_id: str = ""
+    """The one in the kubelet's unit. Commands that do not call the provider keep it."""
     releases: Mapping[str, ReleaseVersions] = field(default_factory=dict)
     """The component versions of each unpacked release, by digest."""
     declared_features: Mapping[str, Sequence[str] | None] = field(default_factory=dict)
@@ -217,6 +219,7 @@ def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFac
         missing_programs=tuple(data["missing_programs"]),
         release=data["release"],
         etcd_release=data["etcd_release"] or data["release"],
+        provider_id=data.get("provider_id", ""),
         releases={digest: versions_in(release, packages) for digest, (release, packages) in data["releases"].items()},
         declared_features={digest: release.get("features") for digest, (release, _) in data["releases"].items()},
         files_hash=data["files_hash"],

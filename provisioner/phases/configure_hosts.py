@@ -61,6 +61,7 @@ def export_inventory(
         for host in hosts
         if host.address in run.facts_of(host).addresses
     }
+    installed_ids = {host.name: known for host in hosts if (known := run.facts_of(host).provider_id)}
     context = ExportContext(
         release=release,
         known_hosts=name(run.home.known_hosts),
@@ -70,7 +71,7 @@ def export_inventory(
         release_environment=unit_environment(missing_features(run, release)),
         etcd_releases=run.etcd_releases,
         renewed=[entry.path for entry in CERTIFICATES if entry.renewal is not Renewal.OPERATOR],
-        provider_ids=run.provider.provider_ids,
+        provider_ids={**installed_ids, **run.provider.provider_ids},
         log_files={path: name(file) for path, file in kept_operator_files(run.home.files, LOGS).items()},
         addons={path: name(file) for path, file in addon_files(run.spec, run.home.files).items()},
         keys={host.ssh.key: name(Path(host.ssh.key).expanduser()) for host in hosts if host.ssh.key},
