@@ -184,7 +184,9 @@ def change_pool(team: Team) -> Sequence[str]:
 def upgrade(team: Team) -> Sequence[str]:
     release = team.site.other_release(team.operator)
     has_it = team.status["hosts"][0]["release"] == release
-    return ["upgrade", team.cluster, "--back" if has_it else f"--to={release}"]
+    if not has_it:
+        team.knows_first_release = True
+    return ["upgrade", team.cluster, "--back" if has_it and team.knows_first_release else f"--to={release}"]
 
 
 @command(failpoints=30)
@@ -222,6 +224,7 @@ def adopt(team: Team) -> Sequence[str]:
     inventory = team.inventory()
     team.note("the state is lost")
     team.operator, team.colleague, team.snapshot = next(team.numbers), None, None
+    team.knows_first_release = False
     # The masters have only these.
     team.keys = {key: name for key, name in team.keys.items() if name in ("ca.key", "sa.key", "encryption.yaml")}
     team.remedy = ["adopt", team.cluster, team.inventory_option(inventory)]

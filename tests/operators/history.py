@@ -103,7 +103,7 @@ def _draw(team: Team) -> Step:
     faults = [Fault.NONE, *_KILLS]
     if not COMMANDS[name].causes_fault:
         faults += [Fault.POWER_OFF, *[Fault.OPERATOR_CLOCK, Fault.HOST_CLOCK] * (Ability.CLOCKS in team.site.abilities)]
-        faults += [Fault.OUTAGE] * (Ability.TIMED_OUTAGES in team.site.abilities)
+        faults += [Fault.OUTAGE] * (Ability.TIMED_OUTAGES in team.site.abilities and not COMMANDS[name].is_invalid)
     [fault] = team.chance.choices(faults, [_WEIGHTS[fault] for fault in faults])
     return Step(name, fault)
 

@@ -34,6 +34,8 @@ class Team:
     """The last one that an operator asked for."""
     may_lose_writes: bool = False
     """Whether the current step is entitled to go back to `snapshot`, or to a later one."""
+    knows_first_release: bool = True
+    """Whether the state has the release to go back to. An adoption cannot recover it."""
     remedy: Sequence[str] = ()
     """The command that only a person can know to be right: for a lost state, or a host that is lost for good."""
     log: list[str] = field(default_factory=list)

@@ -201,6 +201,9 @@ def _other_faults(status: ClusterStatus) -> Iterator[Advice]:
 
 
 def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
+    outdated = [host for host in status.hosts if host.has_outdated_labels]
+    if outdated and status.healthy and not status.unfinished:
+        yield Advice(status.command(RECONCILE), f"The Node labels or taints of {_names(outdated)} are outdated.")
     if late := [host for host in status.hosts if host.not_renewed]:
         yield Advice(f"{status.command('certs rotate')} --due", f"Certificates of {_names(late)} were not renewed.")
     if status.lacks_snapshot_copy:

@@ -52,6 +52,8 @@ class HostStatus:
     """Whether the stopped member's data directory was seen to be empty."""
     clock_skew: float = 0.0
     """Seconds that the host's clock is ahead of this machine's; 0 if unknown."""
+    has_outdated_labels: bool = False
+    """Whether the Node differs in labels or taints that `provision` sets, as it may after a restore."""
 
     @property
     def is_unknown(self) -> bool:

@@ -10,6 +10,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from cluster.pki import vouching
 from cluster.pki.validity import read_validity
 from cluster.snapshots.keep import snapshots_in
 from inventory.model import HostSpec, Role
@@ -32,6 +33,7 @@ from provisioner.operations.host_snapshots import HostSnapshots, freshness, read
 from provisioner.operations.prometheus_probe import Monitoring, monitoring
 from provisioner.phases.join_nodes import not_ready
 from provisioner.phases.served_certificates import in_use, record_served_certificates
+from provisioner.phases.settings.node_metadata import node_change
 from provisioner.releases import read_release_state
 from provisioner.run import Run
 from provisioner.sharing.bucket import BucketError
@@ -59,7 +61,9 @@ async def read_status(run: Run) -> ClusterStatus:
         if host.has(Role.NODE):
             status.node = why.get(host.name) or status.node or "Ready"
             status.sandboxes = sandbox_failures.get(host.name, "")
-            add_node_status(status, next((node for node in nodes or () if node["metadata"]["name"] == host.name), None))
+            node = next((node for node in nodes or () if node["metadata"]["name"] == host.name), None)
+            add_node_status(status, node)
+            status.has_outdated_labels = node is not None and _has_outdated_labels(node, host)
     await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     healthy = all(
         not s.reachable
@@ -107,6 +111,11 @@ async def read_status(run: Run) -> ClusterStatus:
         and all(now - snapshot.taken > MAX_COPY_AGE for snapshot in snapshots_in(home.snapshots)),
         unsupported_components=unsupported_components(hosts, now.date(), monitoring=bool(run.spec.monitoring)),
     )
+
+
+def _has_outdated_labels(node: Object, host: HostSpec) -> bool:
+    address = (node["metadata"].get("labels") or {}).get(vouching.LABEL)
+    return address != vouching.address_label(*host.addresses) or bool(node_change(node, host).descriptions)
 
 
 def _lacks_release(run: Run, upgrade: UpgradeState) -> bool:

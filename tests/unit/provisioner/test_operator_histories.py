@@ -87,6 +87,13 @@ def test_the_advice_brings_back_a_host_that_lost_power(makes_machines, size, ste
     assert advice in "\n".join(team.log)
 
 
+def test_a_node_that_is_newer_than_the_snapshot_gets_its_labels_back(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [Step("add_worker"), Step("restore")], size=(1, 0))
+
+    assert "-- The Node labels or taints of sim-2 are outdated." in team.log
+
+
 def test_a_colleague_without_the_inventory_file_is_advised_to_apply_the_stored_one(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=False) as site:
         team = run_history(site, 1, [Step("share_state")], size=(1, 0))
