@@ -43,7 +43,7 @@ def files_step(run: Run, hosts: Sequence[HostSpec]) -> Step:
 
 
 def record_missed_change(home: ClusterHome, hosts: Sequence[HostSpec]) -> None:
-    """Record that a command went on without these hosts, so that `provision status` reports them."""
+    """Record that a command continued without these hosts, so that `provision status` reports them."""
     if hosts:
         write_recorded(home, read_recorded(home) | {host.name: _MISSED for host in hosts})
 

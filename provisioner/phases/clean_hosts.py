@@ -2,8 +2,9 @@
 Uninstall Hanse from hosts: stop its services, remove the files that the roles recorded, and clean up runtime state.
 """
 
+import asyncio
 import inspect
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from inventory.model import HostSpec, Role
 from inventory.settings.export import bind_mounts
@@ -13,7 +14,7 @@ from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import units_of
 from provisioner.operations import clean_host, host_snapshots
 from provisioner.operations.units import stop_units
-from provisioner.phases.configure_hosts import export_inventory
+from provisioner.phases.configure_hosts import export_inventory, forget_configured
 from provisioner.phases.connect import disconnect, locked_hosts, try_connect_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
@@ -60,3 +61,10 @@ async def _clean(run: Run, host: HostSpec, step: str) -> None:
             next_step="Run the command again; it skips anything already removed.",
             host=host.name,
         )
+
+
+async def forget_hosts(run: Run, names: Collection[str]) -> None:
+    """Delete the keys and records of removed hosts."""
+    for name in names:
+        forget_configured(run.home, name)
+        await asyncio.to_thread(run.home.forget_host, name)

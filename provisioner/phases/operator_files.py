@@ -10,16 +10,18 @@ Files that the operator supplies for a cluster's hosts, by their names under `Cl
 """
 
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from cluster.machinery.log_receiver import ReceiverError, read_receiver
 from cluster.machinery.manifests import SUFFIXES, ManifestError, manifest_files, read_manifests
 from cluster.process.atomic_file import write_atomically
-from inventory.model import ClusterSpec
+from inventory.model import ClusterSpec, HostSpec
+from inventory.settings.host_file import stored_name
 from provisioner.errors import InventoryError
-from provisioner.phases.settings.files import read_settings_files, runtime_classes
+from provisioner.phases.settings.files import local_path, read_file, read_settings_files, runtime_classes
 from provisioner.phases.settings.images import wanted_archives
+from provisioner.state import ClusterHome
 
 ADDONS, LOGS = "addons", "logs"
 BUILT_IN = "hanse"
@@ -131,3 +133,12 @@ def kept_operator_files(folder: Path, below: str = "") -> dict[str, Path]:
     root = folder / below
     paths = sorted(path for path in root.rglob("*") if path.is_file() and not path.name.startswith("."))
     return {str(path.relative_to(root)): path for path in paths}
+
+
+def store_new_files(home: ClusterHome, spec: ClusterSpec, new: Sequence[HostSpec]) -> None:
+    """Store the `files` that only the new hosts have. Raises InventoryError before it stores any."""
+    sources = {file.source for host in new for file in host.settings.files if file.source}
+    paths = {home.files / stored_name(source): local_path(spec, source) for source in sources}
+    contents = {stored: read_file(local) for stored, local in paths.items() if not stored.exists()}
+    for stored, content in contents.items():
+        write_atomically(stored, content, mode=0o600)

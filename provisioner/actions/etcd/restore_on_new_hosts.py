@@ -24,15 +24,15 @@ from provisioner.actions.describe import describe_record, free_subnet, with_inve
 from provisioner.actions.etcd.restore import check_snapshot, restore_etcd, resume_or_start_restore
 from provisioner.actions.immutable_fields import reject_immutable_changes
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
-from provisioner.actions.nodes.new_inventory import store_new_files
-from provisioner.actions.nodes.remove import forget_hosts
 from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.fan_out import for_each
 from provisioner.machines.base import MachineState
 from provisioner.operation_record import MasterChange, Move, end_operation, read_operation, record_operation
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.units import restart_units
+from provisioner.phases.clean_hosts import forget_hosts
 from provisioner.phases.gather_facts import find_releases
+from provisioner.phases.operator_files import store_new_files
 from provisioner.phases.require_dead import login_responses
 from provisioner.progress import Progress
 from provisioner.run import Run

@@ -13,7 +13,6 @@ from provisioner import operation_record
 from provisioner.actions.action_log import admin_client, run_plan
 from provisioner.actions.hooks import with_hooks
 from provisioner.actions.nodes.master_taints import master_taint_steps
-from provisioner.actions.nodes.new_inventory import store_new_files
 from provisioner.actions.nodes.plan import plan_addition
 from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import ActionPlan
@@ -35,6 +34,7 @@ from provisioner.phases.join_nodes import (
     start_runtime,
     wait_nodes_ready,
 )
+from provisioner.phases.operator_files import store_new_files
 from provisioner.phases.push_bundle import ReleaseSender, push_bundle
 from provisioner.phases.ship_logs import start_log_shippers
 from provisioner.phases.validate_hosts import validate_hosts

@@ -12,16 +12,17 @@ from provisioner.actions.describe import DescribedCluster, describe_record, host
 from provisioner.actions.kubeconfig_files import write_kubeconfig
 from provisioner.actions.nodes.add import check_existing_hosts
 from provisioner.actions.nodes.change_control_plane import Plan, change_control_plane, plan_control_plane
-from provisioner.actions.nodes.new_inventory import require_same_settings, store_new_files
+from provisioner.actions.nodes.new_inventory import require_same_settings
 from provisioner.actions.nodes.plan import roles_of
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, check_change
-from provisioner.actions.nodes.remove import forget_hosts
 from provisioner.actions.write_files import record_missed_change
 from provisioner.operation_record import MasterChange, end_operation, read_operation, record_operation
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.choose_bastion import with_reachable_bastion
+from provisioner.phases.clean_hosts import forget_hosts
 from provisioner.phases.connect import connect_hosts, require_matching_clocks
 from provisioner.phases.issue_certificates import issue_certificates
+from provisioner.phases.operator_files import store_new_files
 from provisioner.phases.require_dead import require_dead
 from provisioner.pools.record import without_hosts
 from provisioner.run import Run

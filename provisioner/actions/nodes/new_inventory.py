@@ -1,11 +1,9 @@
 """Take new hosts from an inventory file, without letting it change the hosts that exist."""
 
 import dataclasses
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
-from cluster.process.atomic_file import write_atomically
 from inventory.model import ClusterSpec, HostSpec, Provider
-from inventory.settings.host_file import stored_name
 from inventory.topology import CONTROL_PLANE_TAINT
 from inventory.yaml_tree import to_yaml
 from provisioner.actions.describe import current_inventory, describe_record, with_inventory
@@ -13,7 +11,6 @@ from provisioner.actions.immutable_fields import reject_immutable_changes
 from provisioner.actions.inventory_file import InventoryFile, values_of
 from provisioner.actions.settings.roll_out import with_settings_of
 from provisioner.errors import InventoryError
-from provisioner.phases.settings.files import local_path, read_file
 from provisioner.state import ClusterHome, ClusterRecord
 
 _NOT_SETTINGS = ("hosts", "settings", "directory")
@@ -80,12 +77,3 @@ def _differences(old: ClusterSpec | HostSpec, new: ClusterSpec | HostSpec) -> li
         for field in dataclasses.fields(was)
         if field.name not in _NOT_SETTINGS and getattr(was, field.name) != getattr(now, field.name)
     ]
-
-
-def store_new_files(home: ClusterHome, spec: ClusterSpec, new: Sequence[HostSpec]) -> None:
-    """Store the `files` that only the new hosts have. Raises InventoryError before it stores any."""
-    sources = {file.source for host in new for file in host.settings.files if file.source}
-    paths = {home.files / stored_name(source): local_path(spec, source) for source in sources}
-    contents = {stored: read_file(local) for stored, local in paths.items() if not stored.exists()}
-    for stored, content in contents.items():
-        write_atomically(stored, content, mode=0o600)

@@ -18,8 +18,7 @@ from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step
 from provisioner.machines.base import MachineState
 from provisioner.operations import drain, node_traffic, node_volumes
-from provisioner.phases.clean_hosts import clean_hosts
-from provisioner.phases.configure_hosts import forget_configured
+from provisioner.phases.clean_hosts import clean_hosts, forget_hosts
 from provisioner.phases.join_nodes import not_ready
 from provisioner.run import Run
 from provisioner.state import ClusterRecord
@@ -53,13 +52,6 @@ async def remove_nodes(
         )
     run.home.write_record(record)
     await forget_hosts(run, names)
-
-
-async def forget_hosts(run: Run, names: Collection[str]) -> None:
-    """Delete the keys and records of removed hosts."""
-    for name in names:
-        forget_configured(run.home, name)
-        await asyncio.to_thread(run.home.forget_host, name)
 
 
 class Leaving:
