@@ -57,6 +57,7 @@ def test_the_documented_command_creates_machines_that_destroy_removes(libvirtd, 
     [interface] = read_seed(seed.read_bytes(), "network-config")["config"]
     assert interface["mac_address"] in libvirtd.virsh("domiflist", domain)
     assert str(40 << 30) in libvirtd.virsh("domblkinfo", domain, "vda")
+    assert "<backingStore type='file'" in libvirtd.virsh("dumpxml", domain)
     assert seed.stat().st_mode & 0o077 == 0, "it has the first host key"
     assert not descriptor_of("libvirt").is_portable(commands.cluster.record)
     commands.succeed("destroy", "prod", "--yes")

@@ -29,6 +29,17 @@ def pool_xml(name: str, uuid: str, directory: str) -> bytes:
     """.encode()
 
 
+def overlay_xml(name: str, size: int, image: str) -> bytes:
+    return f"""
+        <volume>
+          <name>{name}</name>
+          <capacity>{size}</capacity>
+          <target><format type="qcow2"/></target>
+          <backingStore><path>{escape(image)}</path><format type="qcow2"/></backingStore>
+        </volume>
+    """.encode()
+
+
 def domain_xml(
     machine: VirtualMachine, *, name: str, uuid: str, kvm: bool, disk: str, seed: str, interface: tuple[str, str]
 ) -> bytes:

@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+from provisioner.machines.libvirt.definitions import overlay_xml
 from provisioner.machines.libvirt.virsh import STDIN, Virsh
 
 
@@ -34,8 +35,9 @@ class Storage:
         """Create a disk that stores only its differences from the image, and is at least as large."""
         self._virsh.run("pool-refresh", self._pool)  # detects the format of an uploaded image
         minimum = int(self._virsh.xml("vol-dumpxml", self._pool, self._prefix + image).findtext("capacity", "0"))
-        flags = ("--format=qcow2", f"--backing-vol={self._prefix}{image}", "--backing-vol-format=qcow2")
-        self._virsh.run("vol-create-as", self._pool, self._prefix + name, str(max(gib << 30, minimum)), *flags)
+        # vol-create-as does not escape the image's path.
+        xml = overlay_xml(self._prefix + name, max(gib << 30, minimum), self.path(image))
+        self._virsh.run("vol-create", self._pool, STDIN, stdin=xml)
 
     def delete(self, *names: str) -> None:
         """Delete those of the volumes that exist, in this order."""
