@@ -2,12 +2,19 @@
 
 import pytest
 
+from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.testing import ProviderContract
 from tests.hetzner_server import hetzner_server
 from tests.long_runs import long_run
 from tests.moto_server import moto_server
 
 pytestmark = [long_run, pytest.mark.timeout(1200), pytest.mark.usefixtures("dialled")]
+
+
+@pytest.fixture(autouse=True)
+def short_waits(monkeypatch):
+    monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "visibility_timeout", 0.0)
+    monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "poll_interval", 0.01)
 
 
 class TestAws(ProviderContract):

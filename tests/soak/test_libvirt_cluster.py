@@ -21,6 +21,11 @@ EMULATED = 3600
 """Timeout in seconds for anything that the emulated machines have to do."""
 pytestmark = pytest.mark.timeout(2 * EMULATED)
 NAME = "virt"
+SLOW_MASTER = """
+control_plane:
+  extra_args:
+    controller_manager: {leader-elect-lease-duration: 90s, leader-elect-renew-deadline: 60s}
+"""
 
 
 @dataclasses.dataclass
@@ -70,8 +75,12 @@ def site(operator: Operator) -> Iterator[Site]:
         yield Site(dataclasses.replace(operator, home=home), libvirtd, image)
 
 
-def test_a_cluster_is_created(site: Site) -> None:
-    site.provision("cluster", NAME, "--provider=libvirt", f"--image={site.image}", "--instance-type=1cpu-2gb")
+def test_a_cluster_is_created(site: Site, tmp_path: Path) -> None:
+    inventory = tmp_path / "inventory.yaml"
+    inventory.write_text(SLOW_MASTER)
+    machines = ("--provider=libvirt", f"--image={site.image}", "--instance-type=1cpu-2gb")
+
+    site.provision("cluster", NAME, *machines, f"--inventory={inventory}")
 
     [domain] = site.libvirtd.virsh("list", "--name").split()
     assert "<domain type='qemu'" in site.libvirtd.virsh("dumpxml", domain)
