@@ -154,7 +154,7 @@ def booted(instances: Instances) -> Iterator[Instances]:
         stack.enter_context(instances.proxies.running())
         thread = threading.Thread(target=instances.follow, daemon=True)
         thread.start()
-        stack.callback(thread.join, 60)
+        stack.callback(thread.join)
         stack.callback(instances.end)
         yield instances
     assert not instances.complaints, instances.complaints
