@@ -6,6 +6,7 @@ Each returns what it has shown. The cluster's spec and the provider's features d
 
 import asyncio
 import contextlib
+import ssl
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 
@@ -15,6 +16,7 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import NotFound
 from cluster.net.connection_errors import why
+from cluster.net.server_verification import unverified_context
 from inventory.sources.cloud import CloudSettings, InternetAccess
 from provisioner.actions.cluster.verify import web_deployment, web_service
 from provisioner.machines.base import MachineState
@@ -53,19 +55,22 @@ async def firewall(run: Run) -> str:
     if not public:
         raise CheckSkipped("the hosts are reached at their private addresses")
     targets = [(host, port) for host in public for port in _INTERNAL_PORTS]
-    accepted = await asyncio.gather(*(_accepts(host.reached_at, port) for host, port in targets))
-    if exposed := [f"{host.name}:{port}" for (host, port), is_open in zip(targets, accepted, strict=True) if is_open]:
+    answered = await asyncio.gather(*(_answers(host.reached_at, port) for host, port in targets))
+    if exposed := [f"{host.name}:{port}" for (host, port), is_open in zip(targets, answered, strict=True) if is_open]:
         raise CheckFailed(f"reachable from outside: {', '.join(exposed)}")
     return "etcd and the kubelet are not reachable at the masters' public addresses"
 
 
-async def _accepts(address: str, port: int) -> bool:
+async def _answers(address: str, port: int) -> bool:
+    """An accepted connection proves nothing, because a proxy or VPN client on the way may accept every one."""
     try:
         async with asyncio.timeout(_CONNECT_TIMEOUT):
-            _, writer = await asyncio.open_connection(address, port)
+            _, writer = await asyncio.open_connection(address, port, ssl=unverified_context())
+    except ssl.SSLError:  # for example, the server demands a client certificate
+        return True
     except OSError:
         return False
-    writer.close()
+    writer.transport.abort()
     return True
 
 

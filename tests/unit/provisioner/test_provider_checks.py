@@ -1,7 +1,7 @@
 """The checks of `provision verify --provider` fail when the provider's network does, and follow its features."""
 
+import asyncio
 import dataclasses
-import socket
 from types import SimpleNamespace
 
 import pytest
@@ -16,14 +16,19 @@ SETTINGS = CloudSettings(
 )
 
 
-async def test_open_port_fails_the_firewall_check(monkeypatch):
-    run = SimpleNamespace(spec=cloud_cluster("c", 1, SETTINGS, "/key"))
-    with socket.socket() as server:
-        server.bind(("127.0.0.1", 0))
-        monkeypatch.setattr(checks, "_INTERNAL_PORTS", [port := server.getsockname()[1]])
+async def test_firewall_check_fails_only_if_a_server_answers(monkeypatch):
+    run, answer = SimpleNamespace(spec=cloud_cluster("c", 1, SETTINGS, "/key")), b""
+
+    async def serve(reader, writer):
+        await reader.read(65536)
+        writer.write(answer)
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        monkeypatch.setattr(checks, "_INTERNAL_PORTS", [port := server.sockets[0].getsockname()[1]])
         assert "not reachable" in await checks.firewall(run)
 
-        server.listen()
+        answer = bytes.fromhex("15030300020228")  # the TLS alert handshake_failure
         with pytest.raises(checks.CheckFailed, match=f"reachable from outside: c-1:{port}"):
             await checks.firewall(run)
 
