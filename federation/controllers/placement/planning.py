@@ -23,7 +23,7 @@ from federation.controllers.placement.replica_ownership import (
     autoscaler_decisions,
     with_running_replicas,
 )
-from federation.controllers.placement.reports import is_complete, reports_of
+from federation.controllers.placement.reports import APPLIED, is_complete, reports_of
 from federation.controllers.placement.reservations import Reservations
 from federation.controllers.placement.roles.finder import RoleFinder
 from federation.controllers.placement.store import PlacementStore
@@ -154,6 +154,7 @@ class Planning:
         for needed in sorted(self.dependencies.needed_by(info.ref)):
             stored = self.store.get(needed) if self.template(needed) is None else None
             if stored is not None and (kept := {copy.cluster for copy in record_of(stored).evicting}):
+                kept &= {name for name, report in reports_of(stored).items() if report.state == APPLIED}
                 why = f"it lacks {needed.kind} {needed.name}, which was deleted although a revision in use needs it"
                 reasons |= dict.fromkeys(self.fleet.members.keys() - kept - assigned, why)
         return reasons

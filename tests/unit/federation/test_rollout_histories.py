@@ -11,7 +11,7 @@ from tests.unit.federation.rollout_history import MISSING, SPREAD, UNADMITTED, U
 from tests.unit.federation.rollout_simulation import SET, Simulation, simulate
 
 
-@pytest.mark.parametrize("seed", range(200 if LONG else 1))
+@pytest.mark.parametrize("seed", range(200) if LONG else (0, 148, 194))
 def test_stages_hold_failures_do_not_spread_and_revisions_keep_what_they_need(seed: int) -> None:
     run_rollout_history(seed)
 

@@ -129,9 +129,9 @@ class Observer:
         }
 
     def _troubled(self) -> set[str]:
-        """Return the clusters that are vacant because of a failover or a taint."""
+        """Return the clusters that are vacant because of a failover, a taint or an unfinished move."""
         record, tolerations = self.record, self.info.policy.tolerations
-        moved = {displaced.cluster for displaced in record.displaced}
+        moved = {displaced.cluster for displaced in record.displaced} | _running(planned_clusters(record))
         moved |= {eviction.cluster for eviction in record.evicting if eviction.reason in FAILOVER_REASONS}
         moved |= {tombstone.cluster for tombstone in record.tombstones if tombstone.why == EVICTED}
         return {
