@@ -26,6 +26,7 @@ from federation.controllers.placement.replica_ownership import (
 from federation.controllers.placement.reports import APPLIED, is_complete, reports_of
 from federation.controllers.placement.reservations import Reservations
 from federation.controllers.placement.roles.finder import RoleFinder
+from federation.controllers.placement.rollouts.held_dependencies import recovered_template
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.placement.unready_pods import UnreadyPods
@@ -123,7 +124,7 @@ class Planning:
         idle, later = self.fleet.idle({assignment.cluster for assignment in held} | running.keys())
         unready, soon = self.unready_pods.evaluate(info)
         together, apart = self.colocation.evaluate(ref, template, policy)
-        lacking = self._lacking_deleted_objects(info)
+        lacking = self._lacking_lost_objects(info) | self._lacking_deleted_objects(info)
         plan_input = PlanInput(
             held=held,
             running=running,
@@ -158,6 +159,18 @@ class Planning:
                 why = f"it lacks {needed.kind} {needed.name}, which was deleted although a revision in use needs it"
                 reasons |= dict.fromkeys(self.fleet.members.keys() - kept - assigned, why)
         return reasons
+
+    def _lacking_lost_objects(self, info: TemplateInfo) -> dict[str, str]:
+        """Return the members where a new copy would wait at a recovered revision that needs an object that is lost."""
+        before = info.before
+        if before is None or (recovered := recovered_template(info.template, before)) is None:
+            return {}
+        old, new = (self.related.needed(info.ref, version, info.policy) for version in (recovered, info.template))
+        lost = min((ref for ref in old - new if self.template(ref) is None and not self.store.get(ref)), default=None)
+        if lost is None:
+            return {}
+        why = f"it may lack {lost.kind} {lost.name}, which is not in the federation although a revision in use needs it"
+        return dict.fromkeys(self.fleet.members.keys() - set(before.holders()), why)
 
     def _dropping_fields(self, info: TemplateInfo) -> dict[str, str]:
         """Return the members that cannot run a workload because they do not support some of its fields."""

@@ -6,6 +6,7 @@ import pytest
 
 from cluster.api.resources import NAMESPACES
 from cluster.machinery.objects import Key
+from cluster.machinery.patches import merge_patch
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.controllers.placement.effective_policy import REBALANCE
 from federation.controllers.placement.fleet import RECOVERY_DISTRUST
@@ -449,6 +450,32 @@ def test_no_replicas_go_to_a_cluster_that_lacks_a_pruned_config_map() -> None:
         await world.settle(10)
         assert world.images() == ["v1", "", "v2"]
         assert "ConfigMap web" in world.placement()["spec"]["passedOver"][0]["why"]
+        approve(world)
+        await world.settle(30)
+        assert world.images() == ["v2"] * 3
+
+    simulate(story)
+
+
+@pytest.mark.parametrize("is_recovered", [True, False])
+def test_a_recovered_revision_goes_to_no_new_cluster_without_its_config_map(is_recovered: bool) -> None:
+    """Without a recovery, an object that the federation does not have is one that each member provides itself."""
+
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY, APPROVED)
+        world.put(POLICY, spec={"placement": {"replicaScheduling": {"rebalance": True}}})
+        world.set_phase("north", "Ready", unschedulable=True)
+        await world.settle(1)
+        await deploy(world)
+        world.set_image("v2")
+        world.put("Deployment", spec={"template": {"spec": {"volumes": None}}})
+        await world.settle(15)
+        if is_recovered:
+            world.api.put(PLACEMENTS, merge_patch.apply(world.placement(), {"spec": {"rollout": {"proven": ["v0"]}}}))
+        await world.settle(5)
+        world.set_phase("north", "Ready")
+        await world.settle(10)
+        assert world.images() == ["v1", "" if is_recovered else "v1", "v2"]
         approve(world)
         await world.settle(30)
         assert world.images() == ["v2"] * 3

@@ -13,8 +13,18 @@ from federation.controllers.placement.dependencies import Dependencies
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.templates import Templates
 from federation.placement.dependencies import Reference, dependencies_of
-from federation.placement.record import record_of
-from federation.placement.rollout.revisions import with_content
+from federation.placement.record import Record, record_of
+from federation.placement.rollout.revisions import ROLLING_KINDS, digest_of, with_content
+from federation.placement.workloads import group_kind
+
+
+def recovered_template(template: Object, record: Record) -> Object | None:
+    """Return a staged workload at its last good revision, if a recovery found that and no known rollout produced it."""
+    rollout = record.rollout
+    if rollout is None or not rollout.stage or digest_of(rollout.stable, record.overrides_hash) in rollout.proven:
+        return None
+    content = rollout.contents.get(rollout.stable)
+    return with_content(template, orjson.loads(content)) if content and group_kind(template) in ROLLING_KINDS else None
 
 
 @dataclass(frozen=True, slots=True)
