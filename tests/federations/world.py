@@ -60,12 +60,12 @@ class FakeFleet:
         """Wait until the members reach a phase. Raises TimeoutError."""
         async with asyncio.timeout(seconds):
             while True:
-                began = time.perf_counter()
+                began = time.monotonic()
                 phases = await self.phases()
                 if all(phases.get(name) == phase for name in names):
                     return
                 # A hundred Clusters are a megabyte, so back off to keep polling from dominating the load.
-                await asyncio.sleep(max(0.05, 10 * (time.perf_counter() - began)))
+                await asyncio.sleep(max(0.05, 10 * (time.monotonic() - began)))
 
 
 @dataclass

@@ -44,11 +44,13 @@ from tests.federations.simulated.properties import (
     WEB,
     Properties,
 )
+from tests.federations.simulated.repeatable import repeatable
 from tests.federations.simulated.stack import TENANT, Stack, background, running_stack
 from tests.federations.simulated.staged_application import CANARY, StagedApplication, put
 from tests.integration.federation.members import deployment
 
 NAMES = ("east", "north", "west")
+START = 1_800_000_000  # Unix time
 CALM = 600.0
 """Seconds after the last event by which the desired state must be reached."""
 _BUDGETS = ((1, 0), (0, 1), (1, 1), (2, 1), ("25%", "25%"), ("50%", 0))
@@ -88,9 +90,8 @@ Event = Callable[[History], Awaitable[str]]
 
 def run_platform_history(seed: int, script: Sequence[str] = ()) -> None:
     """Run random events, or those that `script` names. Raises AssertionError with the log if a property breaks."""
-    random.seed(seed)  # for the jitter of retries
-    with tempfile.TemporaryDirectory() as home:
-        properties = virtual_time.run(live_through(seed, Path(home), script))
+    with tempfile.TemporaryDirectory() as home, repeatable(seed):
+        properties = virtual_time.run(live_through(seed, Path(home), script), START)
     assert not properties.wrong, "\n".join([f"platform history {seed}", *properties.story])
 
 
