@@ -130,6 +130,7 @@ class PlacementController:
             configuration=Configuration(self.store, self.dependencies, self.policies, self.template),
             budgets=DisruptionBudgets(sources.templates, self.store, self.fleet, sources.clusters),
             snapshots=Snapshots(client, sources.templates),
+            lacking_objects=self._planning.lacking_objects,
             now=now,
         )
         held = HeldDependencies(client, sources.templates, self.store, self.dependencies)

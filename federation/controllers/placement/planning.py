@@ -124,7 +124,7 @@ class Planning:
         idle, later = self.fleet.idle({assignment.cluster for assignment in held} | running.keys())
         unready, soon = self.unready_pods.evaluate(info)
         together, apart = self.colocation.evaluate(ref, template, policy)
-        lacking = self._lacking_lost_objects(info) | self._lacking_deleted_objects(info)
+        lacking = self.lacking_objects(info)
         plan_input = PlanInput(
             held=held,
             running=running,
@@ -145,6 +145,10 @@ class Planning:
         result = without_disallowed(self._run_planner(info, plan_input), policy, self.fleet.members)
         self.colocation.decided(ref, frozenset(assignment.cluster for assignment in result.assignments))
         return result, _earliest(again, soon, later, PRUNED_SECONDS if lacking else None)
+
+    def lacking_objects(self, info: TemplateInfo) -> dict[str, str]:
+        """Return the members that cannot get a copy for lack of an object that it needs, each with the reason."""
+        return self._lacking_lost_objects(info) | self._lacking_deleted_objects(info)
 
     def _lacking_deleted_objects(self, info: TemplateInfo) -> dict[str, str]:
         """Return the members where a new copy would start at a revision that needs a deleted object they lack."""

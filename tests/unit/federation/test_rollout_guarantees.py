@@ -483,6 +483,38 @@ def test_a_recovered_revision_goes_to_no_new_cluster_without_its_config_map(is_r
     simulate(story)
 
 
+@pytest.mark.parametrize("event", ["the policy is recreated", "a rebalance cannot use it"])
+def test_a_stage_keeps_waiting_for_its_emptied_cluster(event: str) -> None:
+    async def story(world: Simulation) -> None:
+        set_stages(world, CANARY)
+        world.put("ConfigMap", data={"value": "1"})
+        await deploy(world)
+        world.set_phase("west", "Ready", taints=MAINTENANCE)
+        await world.settle(15)
+        if event == "the policy is recreated":
+            world.delete(POLICY)
+            await world.settle(3)
+            set_stages(world, CANARY)
+            await world.settle(3)
+        world.set_image("v2")
+        world.put("Deployment", spec={"template": {"spec": {"volumes": None}}})
+        world.delete("ConfigMap")
+        await world.settle(3)
+        world.set_phase("west", "Ready")
+        await world.settle(3)
+        if event == "a rebalance cannot use it":
+            world.annotate(REBALANCE, "1")
+        await world.settle(10)
+        assert world.images() == ["v1", "v1", ""]
+        world.put("ConfigMap", data={"value": "1"})
+        await world.settle(3)
+        world.annotate(REBALANCE, "2")
+        await world.settle(45)
+        assert world.images() == ["v2"] * 3
+
+    simulate(story)
+
+
 def test_a_move_that_waits_does_not_keep_pods_in_a_disallowed_cluster() -> None:
     async def story(world: Simulation) -> None:
         await deploy(world, 3, SET)

@@ -108,9 +108,13 @@ class Observer:
         Replicas need not return when the trouble ends. A rebalance that gives a cluster none ends the wait for it.
         """
         before = self.info.before
-        if before is None or before.rollout is None or not (vacant := self._vacant()):
+        if before is None or (old := before.rollout) is None:
             return ()
-        old, troubled = before.rollout, self._troubled()
+        if not self.stages:  # the policy may come back
+            return tuple(name for name in old.emptied if name in self.members.keys() - _running(self.record.clusters))
+        if not (vacant := self._vacant()):
+            return ()
+        troubled = self._troubled()
         names = set(old.emptied)
         if self.record.rebalanced != before.rebalanced and not old.approved:
             names &= {*troubled, *self.unfit, *_running(planned_clusters(self.record))}

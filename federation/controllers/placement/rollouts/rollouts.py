@@ -65,6 +65,7 @@ class Rollouts:
     configuration: Configuration
     budgets: DisruptionBudgets
     snapshots: Snapshots
+    lacking_objects: Callable[[TemplateInfo], Iterable[str]]
     now: Callable[[], dt.datetime]
 
     async def with_rollout(self, info: TemplateInfo, template: Object, decision: Decision) -> Decision:
@@ -119,7 +120,7 @@ class Rollouts:
         overrides = self.index.overrides_for(template) if record.overrides_hash else ()
         unconfirmed, _ = self.fleet.unconfirmed(assignment.cluster for assignment in record.clusters)
         strategy, members = strategy_of(template), self.fleet.members
-        unfit = self.fleet.unfit(info.ref) if policy.rollout else frozenset()
+        unfit = self.fleet.unfit(info.ref).union(self.lacking_objects(info)) if policy.rollout else frozenset()
         update = Update(
             Observer(info, template, strategy, record, members, overrides, policy.rollout, unconfirmed, unfit)
         )
