@@ -13,8 +13,10 @@ from cluster.machinery.status_errors import ApiError
 from federation.api import resources as own
 from federation.api.refs import Ref, group_of, ref_of, ref_of_template
 from federation.controllers.member_sync.copies import copy_of
+from federation.controllers.member_sync.guards import write_guard
 from federation.controllers.member_sync.served_kinds import NO_OBJECT_CODES
-from federation.membership.ownership.mark import federation_id, is_behind, read_mark
+from federation.membership.agents import is_pull
+from federation.membership.ownership.mark import federation_id, hold_of, is_behind, read_mark
 from federation.membership.retention.marks import NAMESPACE
 from federation.migration.recovery.compare import Comparison, Surroundings
 from federation.migration.recovery.differences import Difference, differences_of
@@ -94,12 +96,21 @@ async def _is_held(federation: ApiClient, name: str, member: ApiClient, own_id: 
         if mark is not None and mark.is_foreign(own_id):
             raise ApiError(f"it is a member of {mark.title}")
         if is_behind(cluster, mark):
+            await _wait_for_agent(federation, cluster)
             return True
         if mark is None or mark.is_of(cluster):
             return False
         if monotonic() > deadline:
             raise ApiError("the federation has not checked it yet; see `federate status`")
         await asyncio.sleep(POLL_SECONDS)
+
+
+async def _wait_for_agent(federation: ApiClient, cluster: Object) -> None:
+    """Let a running agent notice the restore. Until then, it reverts changes to its copies from its outdated caches."""
+    deadline = monotonic() + write_guard.POLL + MEMBER_SECONDS
+    while is_pull(cluster) and member_of(cluster).reachable and not hold_of(cluster) and monotonic() < deadline:
+        await asyncio.sleep(POLL_SECONDS)
+        cluster = await federation.get(own.CLUSTERS, key_of(cluster).name)
 
 
 async def _copies(member: ApiClient, kinds: list[Resource]) -> list[tuple[Resource, Object]]:

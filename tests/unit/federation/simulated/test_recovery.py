@@ -112,3 +112,16 @@ async def test_lost_templates_and_secrets_start_from_each_members_revision(three
     await approve(three, "lost")
     await three.wait_images("lost", "east:v2", "north:v2", "west:v2")
     assert await words() == ["new"] * 3
+
+
+async def test_a_recovery_begins_when_the_agent_has_stopped_writing(three: Fleet) -> None:
+    await three.stack.back_up()
+    await three.api.put(workload("Deployment", "newer", replicas=3))
+    await asyncio.sleep(CALM)
+    await three.stack.restore()
+    surveyed = await survey(three.stack.api, {name: member.client for name, member in three.members.items()})
+    assert hold_of(await three.api.get(CLUSTERS, "east"))
+    await overwrite(three.stack.api, surveyed, prune=True)
+    await asyncio.sleep(CALM)
+    assert await three.images("newer") == []
+    assert not any(map(hold_of, await three.api.items(CLUSTERS)))
