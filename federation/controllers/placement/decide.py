@@ -15,6 +15,7 @@ from msgspec import structs
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.refs import Ref
+from federation.controllers.assignments import PENDING
 from federation.controllers.placement.ordinal_moves import (
     RECHECK_SECONDS,
     has_ordinal_ranges,
@@ -103,6 +104,7 @@ def decide(
             inputs.reports,
             inputs.rule,
             unconfirmed=inputs.unconfirmed,
+            pending=_pending_clusters(policy, inputs),
             unplaced=plan.unplaced,
         )
         waiting = {eviction.cluster: eviction.replicas or 0 for eviction in old.evicting}
@@ -159,6 +161,12 @@ def decide(
         move=move,
     )
     return Decision(record, min(again or RECHECK_SECONDS, RECHECK_SECONDS) if late else again)
+
+
+def _pending_clusters(policy: PropagationPolicy, inputs: TransitionInput) -> set[str]:
+    """Return the reachable clusters in which a write waits for something other than the end of a suspension."""
+    pending = {name for name, report in inputs.reports.items() if report.state == PENDING}
+    return set() if policy.suspended else pending - {*policy.suspended_in, *inputs.unreachable}
 
 
 def _job_transition(

@@ -25,12 +25,14 @@ def with_surge(
     rule: KindRule = NO_RULE,
     *,
     unconfirmed: Collection[str] = (),
+    pending: Collection[str] = (),
     unplaced: int = 0,
 ) -> tuple[Assignment, ...]:
     """
     Return the assignments with enough surge to keep the desired number of replicas ready, if that many were ready.
 
     Pods in `unconfirmed` clusters do not count as replacements yet. `unplaced` is the number of unassigned replicas.
+    `pending` clusters report no Pods, for example after a restore, so that any of theirs may be ready.
     StatefulSets and Jobs have no surge, because their Pods are unique and their parts do not move.
     """
     if (ref.group, ref.kind) in (JOB, STATEFUL_SET) or any(assignment.replicas is None for assignment in assigned):
@@ -43,6 +45,8 @@ def with_surge(
         existing[current.cluster] = max(
             ready[current.cluster], ready_replicas(ref, Assignment(current.cluster), report, rule)
         )
+        if current.cluster in pending and current.cluster in previous:
+            existing[current.cluster] = previous[current.cluster].running or 0
     lacking = unplaced + sum(
         max(0, (assignment.replicas or 0) - (assignment.cluster not in unconfirmed) * ready[assignment.cluster])
         for assignment in assigned

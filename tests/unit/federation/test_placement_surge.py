@@ -125,3 +125,10 @@ def test_replacement_counts_initial_replicas_that_the_cluster_has_not_seen() -> 
     assert left.least == 8
     [decided] = with_replacement_replicas(WEB, before, {}, (Assignment("east", initial=4, scaled=3),), reported)
     assert decided.least == 7
+
+
+def test_a_cluster_whose_writes_are_held_keeps_its_replicas_until_the_others_report_theirs() -> None:
+    before, assigned = shares(east=2, west=2), shares(east=2, west=0)
+    for count, surge in ((0, 2), (1, 1), (2, 0)):
+        reports = {**ready(east=count), "west": Report("Pending")}
+        assert [copy.surge for copy in with_surge(WEB, before, assigned, reports, pending={"west"})] == [0, surge]
