@@ -140,10 +140,11 @@ def test_colleague_with_an_empty_cache_adds_a_node(creator, people, both_hosts, 
         assert not re.search("not verified|Downloading|stays on its release", added.err), added.err
         assert " Ready " in colleague.kubectl("get", "node", new.name)
     finally:
-        # Unlike `nodes remove`, this leaves the master's files as the other operators' states describe them.
+        # Unlike `nodes remove`, this returns the master's files to what the other operators' states describe.
         both_hosts.machines.kill(new.name)
         colleague.kubectl("delete", "node", new.name)
         colleague.kubectl("taint", "node", master.name, f"{CONTROL_PLANE_TAINT}-")
+        creator.provision("cluster", TEAM)
 
 
 def test_new_host_key_is_accepted_by_its_fingerprint(creator, hosts):
