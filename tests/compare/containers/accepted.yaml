@@ -33,6 +33,9 @@
 - scenarios: endpoints/node
   path: node.declaredFeatures
   reason: The field is newer than 1.34.
+- scenarios: endpoints/node
+  path: node.annotations.alpha.kubernetes.io/provided-node-ip
+  reason: Upstream sets it only with an external cloud provider. Hanse always does, because its Pod network reads it.
 - scenarios: endpoints/metrics
   path: families.kubernetes_build_info
   reason: The other labels describe a Go build.
