@@ -27,7 +27,9 @@ def sshd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sshd]:
 
 async def problem_of(host: HostSpec, sshd: Sshd, folder: pathlib.Path) -> str:
     home = ClusterHome(folder, "c")
-    home.write_record(ClusterRecord(provider="static"))
+    home.write_record(
+        ClusterRecord(provider="static", inventory=f"hosts: [{{name: {host.name}, address: {host.address}}}]")
+    )
     spec = ClusterSpec(name="c", hosts=(host,), provider=Provider.STATIC)
     access, progress = sshd.access(sshd.host_key), PlainProgress(io.StringIO())
     status = await read.read_status(
