@@ -8,13 +8,13 @@ VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.set-up
 DEV_LOCK := requirements-dev.lock
-DEV_EXTRAS := operator,route53,hetzner,libvirt,proxmox,dev
+DEV_EXTRAS := operator,route53,cloudflare,hetzner,libvirt,proxmox,dev
 # Debian packages for building bundles, running local machines and testing them. `lint`, `type` and `unit` need none.
 APT_PACKAGES := python3-venv iproute2 nftables libnftables1 openssh-client openssh-server systemd-container mmdebstrap \
 	debian-archive-keyring zstd ca-certificates curl procps e2fsprogs
 # Debian packages that the integration tests run. etcd comes from the release bundle.
 TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static catatonit bind9 knot chromium tshark \
-	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients qemu-system-x86 qemu-utils dnsmasq-base iptables
+	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients qemu-system-x86 qemu-utils dnsmasq-base iptables pebble restic
 # What the long tests need to build and boot a virtual machine.
 SOAK_PACKAGES := qemu-user
 # pytest, with cleanup of leftover processes.
