@@ -37,9 +37,10 @@ from typing import Any
 
 import pytest
 
+from federation.trial import REGIONS, Region, Trial
 from provisioner.bundle.debian.fetch import unpack_packages
 from tests.docs.guides import Terminal, guide
-from tests.long_runs import long_run as long_run
+from tests.long_runs import LONG, long_run as long_run
 from tests.waiting import eventually
 
 ROOT = pathlib.Path(__file__).parents[2]
@@ -54,6 +55,7 @@ ETCDCTL = (
 """The etcdctl command line on an etcd host."""
 # Set this while working on one test, to reuse and keep the cluster of the previous run.
 KEEP = bool(os.environ.get("HANSE_TEST_KEEP"))
+TRIAL_REGIONS = REGIONS if LONG else (Region("east", 1), Region("west", 1))
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects tests
@@ -270,6 +272,22 @@ def cluster(operator: Operator) -> Iterator[Operator]:
     finally:
         if not KEEP:
             operator.provision("destroy", NAME, "--purge")
+
+
+@pytest.fixture(scope="session")
+def trial(operator: Operator) -> Iterator[Trial]:
+    """A federation on three hosts with two members. federated.py has helpers for it."""
+    name = os.environ.get("HANSE_TEST_FEDERATION", "many")
+    hosts = int(os.environ.get("HANSE_TEST_FEDERATION_HOSTS", "3"))
+    federation = Trial(name=name, zone="fed.example.com", hosts=hosts, home=operator.home, regions=TRIAL_REGIONS)
+    if not KEEP:
+        federation.destroy()
+    try:
+        federation.up()
+        yield federation
+    finally:
+        if not KEEP:
+            federation.destroy()
 
 
 @pytest.fixture(scope="session")

@@ -11,26 +11,33 @@ import json
 import os
 import pathlib
 import subprocess
-import threading
 import time
 import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
-import dns.exception
-import dns.resolver
 import pytest
 
-from federation.trial import NODE_PORT, REGIONS, REPLICAS, Region, Trial, TrialError
+from federation.trial import NODE_PORT, REPLICAS, Region, Trial, TrialError
 from tests.helm_programs import helm_program
-from tests.long_runs import LONG, long_run
-from tests.machines.conftest import BIN, KEEP, WEB, Kubectl, Operator, run, run_runbook
+from tests.long_runs import long_run
+from tests.machines.conftest import BIN, KEEP, WEB, Operator, run, run_runbook
+from tests.machines.federated import (
+    EAST,
+    WEST,
+    Answers,
+    addresses,
+    cut_off,
+    describe_after_failure as describe_after_failure,
+    federate,
+    member,
+    servers,
+)
 from tests.machines.other_releases import other_release
 from tests.machines.resolving_client import requesting
 from tests.waiting import eventually
 
 CHART = pathlib.Path(__file__).parents[1] / "charts" / "shop"
-EAST, WEST = REGIONS if LONG else (Region("east", 1), Region("west", 1))
 WIKI = f"""
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -60,76 +67,12 @@ QUICK_FAILOVER = {
 }
 
 
-@pytest.fixture(scope="module")
-def trial(operator: Operator) -> Iterator[Trial]:
-    federation_trial = Trial(name="many", zone="fed.example.com", hosts=3, home=operator.home, regions=(EAST, WEST))
-    if not KEEP:
-        federation_trial.destroy()
-    try:
-        federation_trial.up()
-        yield federation_trial
-    finally:
-        if not KEEP:
-            federation_trial.destroy()
-
-
-@pytest.fixture(autouse=True)
-def describe_after_failure(trial: Trial, request: pytest.FixtureRequest) -> Iterator[None]:
-    """Print the federation's state after a failed test, because the clusters are destroyed at the end."""
-    failed = request.session.testsfailed
+@pytest.fixture(scope="module", autouse=True)
+def destroy_afterwards(trial: Trial) -> Iterator[None]:
+    """These tests break the shared federation, so they are the last that use it."""
     yield
-    if request.session.testsfailed > failed:
-        print(trial.describe())
-
-
-class Answers:
-    """Records the changing DNS responses for the application from one name server."""
-
-    def __init__(self, trial: Trial, server: str) -> None:
-        self.seen: list[set[str]] = []
-        """The successive distinct sets of regions."""
-        self._regions = {address: region.name for region in (EAST, WEST) for address in addresses(trial, region.name)}
-        self._resolver = dns.resolver.Resolver(configure=False)
-        self._resolver.nameservers = [server]
-        self._resolver.lifetime = 20
-        self._name = trial.service_name
-        self._ended = threading.Event()
-        self._thread = threading.Thread(target=self._listen)
-
-    def now(self) -> set[str]:
-        """Return the regions of the addresses in the current response."""
-        return {self._regions[str(record)] for record in self.records()}
-
-    def records(self) -> Any:
-        try:
-            return self._resolver.resolve(self._name, "A")
-        except (dns.resolver.NoAnswer, dns.resolver.NXDOMAIN):
-            return []
-
-    def __enter__(self) -> "Answers":
-        self.seen = [self.now()]
-        self._thread.start()
-        return self
-
-    def __exit__(self, *reason: object) -> None:
-        self._ended.set()
-        self._thread.join()
-
-    def _listen(self) -> None:
-        while not self._ended.wait(0.2):
-            with contextlib.suppress(dns.exception.DNSException):  # ignore a server that is being killed
-                if (regions := self.now()) != self.seen[-1]:
-                    self.seen.append(regions)
-
-
-def addresses(trial: Trial, region: str) -> list[str]:
-    """Return the addresses of a region's nodes, from the federation's API."""
-    nodes = json.loads(trial.kubectl("get", "nodes", "-l", f"federation.hanse.io/cluster={region}", "-o", "json"))
-    return [a["address"] for n in nodes["items"] for a in n["status"]["addresses"] if a["type"] == "InternalIP"]
-
-
-def servers(trial: Trial) -> list[str]:
-    return [address for address, _ in trial.name_servers()]
+    if not KEEP:
+        trial.destroy()
 
 
 def page_of(address: str) -> bytes:
@@ -174,14 +117,6 @@ def test_kubectl_and_helm_see_one_application(trial: Trial) -> None:
     assert {pod["metadata"]["labels"]["federation.hanse.io/cluster"] for pod in pods} == {EAST.name, WEST.name}
     done = run([helm, "uninstall", "shop", "-n", "shop", "--wait", "--timeout=60s"], env=environment)
     assert done.code == 0, done.err + done.out
-
-
-def federate(trial: Trial, *arguments: str) -> str:
-    return trial.federate(*arguments, f"--federation={trial.name}")
-
-
-def member(trial: Trial, region: Region) -> Kubectl:
-    return Kubectl(trial.home / "clusters" / trial.cluster(region) / "kubeconfig")
 
 
 def test_commands_show_the_federation(trial: Trial, tmp_path: pathlib.Path) -> None:
@@ -332,22 +267,6 @@ def test_unready_cluster_leaves_dns_and_returns_without_flapping(trial: Trial) -
             trial.kubectl("exec", f"{EAST.name}:{name}", "--", "rm", "/tmp/unwell")
         eventually(lambda: responses.seen[-1] == {EAST.name, WEST.name}, "east returns")
     assert len(responses.seen) == 3, f"flapping: {responses.seen}"
-
-
-@contextlib.contextmanager
-def cut_off(addresses: list[str]) -> Iterator[None]:
-    """Drop all packets that this machine would forward to or from these addresses."""
-    table = f"hanse_test_cut_{os.getpid()}"
-    chains = "".join(
-        f"chain {hook} {{ type filter hook {hook} priority -300; ip saddr {{ {', '.join(addresses)} }} drop; "
-        f"ip daddr {{ {', '.join(addresses)} }} drop; }}\n"
-        for hook in ("input", "output", "forward")
-    )
-    subprocess.run(["nft", "-f", "-"], input=f"table inet {table} {{\n{chains}}}\n", text=True, check=True)
-    try:
-        yield
-    finally:
-        subprocess.run(["nft", "delete", "table", "inet", table], check=True)
 
 
 def test_partitioned_cluster_fails_over_and_returns_without_flapping(trial: Trial) -> None:

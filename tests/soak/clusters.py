@@ -23,12 +23,12 @@ def small_cluster(operator: Operator, machines: int) -> Iterator[None]:
             operator.provision("destroy", NAME, "--purge")
 
 
-def load_image(cluster: Operator, name: str, layers: Sequence[Layer], *, path: str) -> None:
-    """Build an image and put it on every node. `path` is its $PATH."""
+def load_image(cluster: Operator, name: str, layers: Sequence[Layer], *, path: str, into: str = NAME) -> None:
+    """Build an image and put it on every node of the cluster `into`. `path` is its $PATH."""
     cache = cluster.home / "cache"
     contents = [layer_file(cache, layer).read_bytes() for layer in layers]
     with tempfile.NamedTemporaryFile(dir=cache, suffix=".tar") as archive:
         archive.write(layer_archive(name, *contents, path=path))
         archive.flush()
-        done = cluster.provision("images", "load", NAME, archive.name, timeout=1800)
+        done = cluster.provision("images", "load", into, archive.name, timeout=1800)
     assert done.code == 0, done.err + done.out

@@ -14,8 +14,8 @@ from collections.abc import Iterable, Iterator
 import pytest
 
 from tests.machines.conftest import NAME, Operator, operator as operator
-from tests.package_layers import Debian
-from tests.soak.clusters import load_image, small_cluster
+from tests.soak.clusters import small_cluster
+from tests.soak.postgresql import load_postgresql
 from tests.waiting import eventually
 
 pytestmark = [
@@ -23,8 +23,6 @@ pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="machines need root"),
 ]
 MANIFESTS = pathlib.Path(__file__).with_name("postgresql.yaml").read_text()
-IMAGE = "hanse.local/postgresql:15"
-PROGRAMS = "/usr/lib/postgresql/15/bin"
 MACHINES = (1, 2, 3)
 PODS = tuple(f"postgresql-{number}" for number in range(3))
 LOCAL_CONNECTION = "host=/var/run/postgresql user=postgres"
@@ -32,19 +30,13 @@ PRIMARY = (
     f"host={','.join(f'{pod}.postgresql-hl' for pod in PODS)} user=postgres target_session_attrs=read-write"
     " connect_timeout=3"
 )
-SHRINK = """
-sed -i 's/^postgres:x:[0-9]*:[0-9]*/postgres:x:1001:1001/' "$1/etc/passwd"
-cd "$1/usr/lib" && rm -rf x86_64-linux-gnu/libLLVM* llvm* postgresql/*/lib/bitcode
-"""
-"""Charts run PostgreSQL as UID 1001, which `initdb` needs in /etc/passwd. JIT support is removed."""
-LAYER = Debian("bookworm", ("postgresql-15",), SHRINK)
 
 
 @pytest.fixture(scope="module")
 def cluster(operator: Operator) -> Iterator[Operator]:
     """One master and two workers, all of which run database Pods."""
     with small_cluster(operator, len(MACHINES)):
-        load_image(operator, IMAGE, [LAYER], path=f"{PROGRAMS}:/usr/bin:/bin")
+        load_postgresql(operator, NAME)
         yield operator
 
 
