@@ -1,0 +1,1 @@
+"""The kinds, labels and annotations of automatic HTTPS."""
