@@ -40,6 +40,8 @@ LAUNCHERS = {
 
 AWS_SERVICES = ("ec2", "elbv2", "route53", "s3", "sts")
 """The AWS APIs that hosts call. The models of the other APIs are nine tenths of boto3 and are deleted."""
+CLOUDFLARE_APIS = ("dns", "zones", "analytics_engine", "analytics_query", "rules", "shared", "shared_params")
+"""The two Cloudflare APIs that hosts call, and the packages that those import. The others, 55 MB, are deleted."""
 
 _HOST_CA_FILES = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem")
 """The trust stores of the Debian, RHEL and SUSE families. The release's OpenSSL only knows Debian's location."""
@@ -83,11 +85,17 @@ def install_dependencies(
         )
     models = [path for path in (target / "botocore" / "data").iterdir() if path.is_dir()]
     unused = [path for path in models if path.name not in aws_services]
+    unused += unused_cloudflare_apis(target)
     for path in (*(target / name for name in ("bin", ".lock", "boto3/data", "boto3/examples")), *unused):
         if path.is_dir():
             shutil.rmtree(path)
         else:
             path.unlink(missing_ok=True)
+
+
+def unused_cloudflare_apis(site_packages: Path) -> list[Path]:
+    apis = (path for part in ("resources", "types") for path in site_packages.glob(f"cloudflare/{part}/*/"))
+    return [path for path in apis if path.name not in CLOUDFLARE_APIS]
 
 
 def copy_services(package: Path, target: Path) -> None:
