@@ -56,6 +56,24 @@ spec:
               region: {type: string, maxLength: 63, description: "Overrides the region from the node labels."}
               zones: {type: array, maxItems: 64, items: {type: string, maxLength: 63}}
               unschedulable: {type: boolean, description: Cordons the cluster so that no new objects are placed in it.}
+              serviceGateway:
+                type: object
+                description: Runs a gateway in the member, which carries exported Services to and from other gateways over mutual TLS.
+                properties:
+                  replicas: {type: integer, minimum: 1, maximum: 16, default: 2}
+                  image: {type: string, maxLength: 512, pattern: '^\S+$', description: "The agent's image. By default, the one that Hanse clusters have."}
+                  serviceType:
+                    type: string
+                    enum: [NodePort, LoadBalancer, ClusterIP]
+                    default: NodePort
+                    description: The type of the gateway's Service. ClusterIP opens no port, for a member that only imports.
+                  serviceAnnotations: {type: object, additionalProperties: {type: string}, description: Annotations for the gateway's Service.}
+                  port: {type: integer, minimum: 1, maximum: 65535, default: 30043, description: The port and the node port of that Service.}
+                  addresses:
+                    type: array
+                    maxItems: 8
+                    description: The IP addresses or DNS names that other gateways connect to. By default, those of the load balancer or the nodes.
+                    items: {type: string, maxLength: 253, pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?|[0-9a-f]*:[0-9a-f]*:[0-9a-f:]*)$'}
               taints:
                 type: array
                 maxItems: 64
