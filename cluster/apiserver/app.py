@@ -357,9 +357,10 @@ class Apiserver:
                         await self.background.leave(self.port)
                         await asyncio.sleep(self.options.shutdown_delay_duration)
                     listener.close()
+                    await self.watcher.end_all()
+                    self.in_flight.keeps_leaders = False
                     # Close idle connections, which would otherwise be drained like running requests.
                     server.pre_shutdown()
-                    self.watcher.end_all()
                     if self.views is not None:
                         await self.views.close()
                     if not await self.in_flight.drained(self.options.request_timeout):

@@ -11,6 +11,7 @@ from cluster.apiserver.router import Route
 from cluster.machinery.status_errors import TooManyRequests
 
 _READS = frozenset({"get", "list", "watch"})
+_LEADERS = frozenset({"kube-controller-manager", "kube-scheduler"})
 
 
 class Slot:
@@ -59,6 +60,12 @@ class InFlight:
         self._idle.set()
         self.draining = False
         """Set during shutdown. Responses then have `Connection: close`."""
+        self.keeps_leaders = True
+        """Whether leaders keep their connections while draining. They exit if they cannot renew their Leases."""
+
+    def closes_after(self, resource: str, name: str) -> bool:
+        """Return whether the response to a request for this object is the last one on its connection."""
+        return self.draining and not (self.keeps_leaders and resource == "leases" and name in _LEADERS)
 
     def try_enter_read(self, flow: Flow | None, width: int) -> Slot | None:
         """Return a slot for a read if one is free, without waiting."""

@@ -114,7 +114,8 @@ class RequestHandler:
             await responses.indent(response, f"address {request.remote}")
         if request_route is not None:
             self._in_flight.ended(request_route, response.status, time.perf_counter() - began)
-        if self._in_flight.draining and not response.prepared:
+        resource, name = (request_route.resource, request_route.name) if request_route is not None else ("", "")
+        if self._in_flight.closes_after(resource, name) and not response.prepared:
             response.force_close()
         return response
 

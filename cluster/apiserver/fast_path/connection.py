@@ -293,6 +293,8 @@ class Connection(RequestHandler):
             return
         body = responses.whole_body(response)
         last = writes.in_flight.draining
+        if last and (write := self._write) is not None:
+            last = writes.in_flight.closes_after(write.cached_route.route.resource, write.name)
         head = _head.of_response(response, len(body), last=last)
         self._closing = self._closing or last
         if len(body) <= CHUNK_SIZE:

@@ -39,6 +39,8 @@ MIN_SECONDS, MAX_SECONDS = 1800, 3600
 """A watch times out at a random point in this range, which rebalances watchers across servers."""
 STALLED_SECONDS = 60.0
 """The time after which a client that does not read its initial events is disconnected."""
+ENDING_BATCH, ENDING_PAUSE = 100, 0.02
+"""At shutdown, the number of watches that end together, and the seconds between such batches."""
 _BATCH, _BATCH_BYTES = 200, 256 << 10
 _UNREPORTED_BYTES = 16 << 10
 """Buffers up to this size are normal and do not count against the tenant's budget."""
@@ -234,11 +236,17 @@ class Watcher:
         """The number of open watches."""
         return len(self._streams)
 
-    def end_all(self) -> None:
-        """End all watches cleanly, including those that are starting. Clients reconnect to another server."""
+    async def end_all(self) -> None:
+        """
+        End all watches cleanly, including those that are starting. Clients reconnect to another server.
+
+        That takes seconds in a large cluster, so other requests run between the batches.
+        """
         self._ending = True
-        for stream in tuple(self._streams):
+        for count, stream in enumerate(tuple(self._streams), start=1):
             stream.end()
+            if count % ENDING_BATCH == 0:
+                await asyncio.sleep(ENDING_PAUSE)
 
     async def serve(
         self,

@@ -74,6 +74,33 @@ async def test_shutdown_closes_idle_and_watch_connections_before_it_drains(etcd_
         await asyncio.wait_for(stopping, TIMEOUT)
 
 
+async def test_a_leader_keeps_its_connection_until_the_watches_have_ended(
+    etcd_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server, stop = await _started(etcd_url, tmp_path)
+    end_all, checked = server.watcher.end_all, asyncio.Event()
+
+    async def end_many_watches():
+        await checked.wait()
+        await end_all()
+
+    monkeypatch.setattr(server.watcher, "end_all", end_many_watches)
+    leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
+    lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "kube-scheduler"}}
+    async with wire(server) as leader:
+        leader.writer.write(request(leases, method="POST", body=json.dumps(lease).encode()))
+        assert (await leader.answer()).status == 201
+        stopping = stop()
+        await until(lambda: server.in_flight.draining, "the start of the shutdown")
+        for _ in range(2):
+            current = await leader.ask(f"{leases}/kube-scheduler")
+            leader.writer.write(request(f"{leases}/kube-scheduler", method="PUT", body=current.body))
+            assert (await leader.answer()).status == 200
+        checked.set()
+        assert await leader.ends() == b""
+        await asyncio.wait_for(stopping, TIMEOUT)
+
+
 async def test_shutdown_waits_for_a_write_that_the_fast_path_has_partly_received(etcd_url: str, tmp_path: Path) -> None:
     server, stop = await _started(etcd_url, tmp_path)
     async with wire(server) as slow, wire(server) as idle:
