@@ -29,7 +29,7 @@ ON_SCRATCH_DISK := $(BIN)/python -m tests.machines.scratch_disk
 RECORDED_TESTS := $(addprefix tests/integration/,apiserver/test_golden_replay.py apiserver/test_upstream_answers.py \
 	compare/test_api.py compare/test_controllers.py)
 SMOKE_TESTS := $(addprefix tests/machines/,test_1_first_cluster.py test_1_quickstart.py test_9_destroy.py)
-FEDERATED_TESTS := $(addprefix tests/machines/,test_6_federation.py test_8_federation_hosts.py)
+FEDERATED_TESTS := $(sort $(wildcard tests/machines/test_6_federat*.py)) tests/machines/test_8_federation_hosts.py
 RECONFIGURED_TESTS := $(addprefix tests/machines/test_8_,released_upgrade.py rollout.py settings.py teams.py tokens.py)
 WITH_ETCD := HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)"
 # The parts of the standard library that differ on macOS, and the code that never runs there.

@@ -53,6 +53,7 @@ PARTS = {
     "clouds": _machines("8_clouds", "8_verify_provider", "8_*pools"),
     "autoscaling": _machines("8_autoscaler"),
     "upgrades": _machines("8_released_upgrade", "8_release_transfer", "8_mixed_hosts"),
+    "federated-features": _machines("6_federated_*"),
     "federated-hosts": _machines("6_federation", "8_federation_hosts", "8_shop"),
     # Tests that exist only here.
     "controller-interruptions": _soak("controller_interruptions"),
