@@ -174,8 +174,8 @@ soak-parts:  ## List the parts of the long tests
 
 lock:  ## Update the lock files for hosts and development (UPGRADE= keeps the versions that still fit)
 	$(if $(UPGRADE),$(BIN)/python -m provisioner.bundle --lock)
-	$(BIN)/uv pip compile -q $(UPGRADE) pyproject.toml --extra route53 --generate-hashes --no-header --no-annotate --no-emit-index-url \
-		--no-emit-find-links --python-version 3.13 --python-platform x86_64-manylinux_2_34 \
+	$(BIN)/uv pip compile -q $(UPGRADE) pyproject.toml --extra route53 --extra cloudflare --extra hetzner --generate-hashes --no-header \
+		--no-annotate --no-emit-index-url --no-emit-find-links --python-version 3.13 --python-platform x86_64-manylinux_2_34 \
 		-o provisioner/bundle/requirements.lock
 	@# Constrained by the hosts' lock file, so that the tests use the versions that hosts run.
 	$(BIN)/uv pip compile -q $(UPGRADE) pyproject.toml --extra $(DEV_EXTRAS) --constraints provisioner/bundle/requirements.lock \
