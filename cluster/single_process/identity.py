@@ -20,7 +20,7 @@ from cluster.pki.service_account_key import make_service_account_key
 from cluster.process.atomic_file import write_atomically
 
 SERVING_LIFETIME = dt.timedelta(days=365)
-"""The certificate is renewed only at startup, in the last third of its lifetime."""
+"""Renewed in the last third of its lifetime: at startup, or by a federation's supervisor."""
 
 ADMIN, CONTROLLER_MANAGER, SCHEDULER, NODES = (
     "admin",

@@ -2,7 +2,7 @@
 `python -m federation.host.supervisor FOLDER`: restarts the services of a federation on this host when they exit.
 
 A service should run for as long as its PID file exists. The supervisor is not the services' parent, so they keep
-running while it is replaced. Commands stop it before they start or stop a service.
+running while it is replaced. Commands stop it before they start or stop a service. It also renews their certificate.
 """
 
 import contextlib
@@ -15,7 +15,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.clock import monotonic
+from cluster.clock import monotonic, utc_now
+from cluster.pki.renew_on_host import renew_due
 from federation.host.processes import Processes, Service, installed_code
 
 log = logging.getLogger("federation.supervisor")
@@ -25,6 +26,7 @@ POLL_SECONDS = 0.5
 FIRST_DELAY, LAST_DELAY = 1.0, 30.0
 """Seconds between two starts of a service. The delay doubles while the service keeps failing."""
 STABLE_SECONDS = 60.0
+RENEWAL_CHECK_SECONDS = 3600.0
 
 
 @dataclass(slots=True)
@@ -49,7 +51,11 @@ def supervisor_of(processes: Processes) -> Service:
 def supervise(processes: Processes) -> None:
     """Run until terminated, or until no service is left."""
     backoffs: dict[str, Backoff] = {}
+    next_renewal_check = monotonic()
     while services := [service for service in processes.recorded() if service.name != SUPERVISOR]:
+        if monotonic() >= next_renewal_check:
+            next_renewal_check = monotonic() + RENEWAL_CHECK_SECONDS
+            _renew_certificate(processes.folder.with_name("pki"))
         for service in services:
             backoff = backoffs.setdefault(service.name, Backoff())
             if processes.running(service.name) is None and backoff.is_due(monotonic()):
@@ -58,6 +64,14 @@ def supervise(processes: Processes) -> None:
         time.sleep(POLL_SECONDS)
         with contextlib.suppress(ChildProcessError):
             os.waitpid(-1, os.WNOHANG)  # a restarted service is a child
+
+
+def _renew_certificate(pki: Path) -> None:
+    """The services reload the files themselves. There is no other host to compare the clock with."""
+    with _termination_deferred():
+        _, errors = renew_due(pki, utc_now(), lambda _: "")
+    for error in errors:
+        log.error("%s", error)
 
 
 def _restart(processes: Processes, service: Service) -> None:
