@@ -43,6 +43,7 @@ class ClusterAssignment:
     tombstones: tuple[PendingDeletion, ...] = ()
     overwrite: bool = False
     suspended: bool = False
+    stopped: bool = False
     paths: KindPaths = NO_PATHS
     """Field paths from the KindRule for the template's kind."""
     release: Release = NO_RELEASE
@@ -67,6 +68,7 @@ def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
         tombstones=tombstones_of(placement, cluster),
         overwrite=spec.get("conflictResolution") == "Overwrite",
         suspended=bool(spec.get("suspended")) or cluster in (spec.get("suspendedIn") or ()),
+        stopped=cluster in (spec.get("stoppedIn") or ()),
         paths=paths_of(spec),
         release=release_of(spec, cluster),
     )

@@ -155,6 +155,8 @@ class Record(Stored, frozen=True):
     """The spec of the lazy policy at the time of placement. The policy may have changed since."""
     suspended_in: tuple[str, ...] = ()
     """Clusters to which propagation is suspended."""
+    stopped_in: tuple[str, ...] = ()
+    """Assigned clusters whose copies run no Pods."""
     defaults_version: int = 0
     """The version of the default rules that the object was placed by, so that an upgrade moves nothing."""
     rebalanced: str = ""

@@ -51,6 +51,11 @@ spec:
               labelsHash: {type: string, maxLength: 64, description: Hash of the object's labels when the policy selected it.}
               suspended: {type: boolean}
               suspendedIn: {type: array, maxItems: 256, items: {type: string, maxLength: 253}}
+              stoppedIn:
+                type: array
+                maxItems: 5000
+                items: {type: string, maxLength: 253}
+                description: Clusters whose copies run no Pods, for example while their data moves.
               where: {type: string, maxLength: 4096, description: 'A one-line summary of the clusters, for display.'}
               conflictResolution: {type: string, maxLength: 253}
               deletionPolicy:

@@ -10,6 +10,7 @@ from federation.controllers.assignments import ClusterAssignment
 from federation.controllers.member_sync.copies import ADOPTED, FIELD_MANAGER, HANDED_OVER, TEMPLATE_GENERATION
 from federation.controllers.member_sync.decide import Rendered
 from federation.membership.retention.stateful_sets import POLICY, POLICY_FIELD, users_policy, with_claims_retained
+from federation.placement.data.stopping import stopped_copy
 from federation.placement.kind_rules import value_at
 from federation.placement.members import Member
 from federation.placement.policies import OverridePolicy
@@ -65,6 +66,8 @@ def render_for_member(
         except ApiError:
             return Rendered({}, "", "the overrides of the cluster's revision no longer apply to it")
     result = replace(result, obj=released_copy(result.obj, part.release))
+    if part.stopped:
+        result = replace(result, obj=stopped_copy(result.obj, part.paths))
     result = replace(result, obj=with_claims_retained(result.obj, template))
     path = replicas_path(template, part.paths)
     if part.assignment.replicas is not None or value_at(result.obj, path) is not None:

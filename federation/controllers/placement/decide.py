@@ -27,6 +27,7 @@ from federation.controllers.placement.replica_ownership import autoscaled_replic
 from federation.controllers.placement.reports import GONE, Report, are_ready, is_complete
 from federation.controllers.placement.surge import with_replacement_replicas, with_surge
 from federation.placement import select
+from federation.placement.data.requests import stopped_clusters
 from federation.placement.kind_rules import NO_RULE, KindRule
 from federation.placement.plans import Assignment, OldCopy, Plan
 from federation.placement.policies import DIRECTLY, DIVIDED, NEVER, PropagationPolicy
@@ -150,6 +151,7 @@ def decide(
         labels_hash=labels_hash(template) if policy.key else "",
         suspended=policy.suspended,
         suspended_in=policy.suspended_in,
+        stopped_in=stopped_clusters(template, (assignment.cluster for assignment in assigned)),
         conflict_resolution=OVERWRITE if policy.overwrite else "",
         deletion_policy=DELETE if policy.delete_with_policy else "",
         overrides_hash=inputs.overrides_hash,

@@ -44,6 +44,7 @@ class UnreadyPods:
         """
         ref, reports = info.ref, info.reports
         held = info.before.clusters if info.before is not None else ()
+        stopped = info.before.stopped_in if info.before is not None else ()
         for current in held:
             rejected = pods_refused(reports.get(current.cluster, NO_REPORT))
             if rejected is not None and current.replicas is not None and rejected < current.replicas:
@@ -60,6 +61,7 @@ class UnreadyPods:
             assignment.cluster
             for assignment in held
             if self._is_ready(assignment.cluster)
+            and assignment.cluster not in stopped
             and _is_unready(ref, assignment, reports.get(assignment.cluster, NO_REPORT), info.rule)
         }
         for name in [name for name in since if name not in unready_pods]:

@@ -1,0 +1,19 @@
+"""The annotations with which operators and `federate` stop a workload and move its data. Pure."""
+
+from collections.abc import Iterable
+
+from cluster.machinery.objects import Object
+
+STOPPED_IN = "federation.hanse.io/stopped-in"
+"""On a workload: the clusters in which it runs no Pods, separated by commas, or `*`."""
+DATA_IN = "federation.hanse.io/data-in"
+"""On a BackupSchedule: `CLUSTER` or `CLUSTER/TEXT`. Each new value declares that the cluster has the current data."""
+
+
+def annotation(template: Object, key: str) -> str:
+    return str((template["metadata"].get("annotations") or {}).get(key) or "")
+
+
+def stopped_clusters(template: Object, assigned: Iterable[str]) -> tuple[str, ...]:
+    names = {name.strip() for name in annotation(template, STOPPED_IN).split(",")}
+    return tuple(name for name in assigned if name in names or "*" in names)
