@@ -11,6 +11,8 @@ import re
 from collections.abc import Collection, Iterable
 
 from cluster.machinery.objects import Object
+from federation.dns.ownership import PREFIX as OWNER_PREFIX
+from federation.dns.recordsets import CHALLENGE_PREFIX
 
 SINCE = "federation.hanse.io/hosts-since"
 """Annotation that the API server maintains: a JSON object with the time at which each host was added."""
@@ -127,6 +129,8 @@ class HostClaims:
         for name in names:
             if self._is_name_server(name):
                 reasons[name] = f"the name {name} is reserved: {NAME_SERVER}"
+            elif name.startswith((CHALLENGE_PREFIX, OWNER_PREFIX)):
+                reasons[name] = f"the name {name} is reserved for the federation's TXT records"
             elif generated := generated_for(name, self._federation):
                 if generated != {namespace}:
                     reasons[name] = f"the name {name} is reserved for the Services of another namespace"

@@ -7,8 +7,8 @@ No name is removed while the sources are not synced, or if more than half of the
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from federation.dns.ownership import Owner, foreign_owner_message
-from federation.dns.recordsets import Group
+from federation.dns.ownership import Owner, foreign_owner_message, next_generation
+from federation.dns.recordsets import Group, canonical_value
 from federation.dns.routes import display_name
 
 BRAKE_ABOVE = 20
@@ -105,12 +105,25 @@ def _deletion_guard_reason(removals: int, owned: int, *, synced: bool, confirmed
     return ""
 
 
+def next_owner(change: Change, zone: str, federation: str, epoch: int | None) -> Owner | str:
+    """Return the owner record to write with a change, or the reason why this leader must not make it."""
+    if not f".{change.name}".endswith(f".{zone}"):
+        return f"{change.name} is not a name inside the zone {zone}"
+    before = change.before.owner if change.before else None
+    generation = next_generation(epoch, before.generation if before else None)
+    if generation is None:
+        return f"{change.name} was changed by a later leader; this one must not write any more"
+    if before is not None and before.federation != federation:
+        return f"{change.name} belongs to federation {before.federation}"
+    return Owner(federation, generation, change.obj)
+
+
 def content(group: Group) -> dict[str, object]:
     """Return the comparable content of a group by type, ignoring the order of values."""
     return {
         rtype: (
             record.ttl,
-            frozenset(target._replace(value=target.value.rstrip(".").lower()) for target in record.targets),
+            frozenset(target._replace(value=canonical_value(rtype, target.value)) for target in record.targets),
             tuple(sorted(record.standby)),
             record.check,
         )

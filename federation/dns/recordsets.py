@@ -1,9 +1,13 @@
 """Planned DNS records. Names are lower-case strings without a trailing dot. Pure."""
 
+import contextlib
 from collections.abc import Iterable
+from ipaddress import ip_address
 from typing import Any, NamedTuple
 
 from cluster.machinery.objects import Object
+
+CHALLENGE_PREFIX = "_acme-challenge."
 
 
 class Target(NamedTuple):
@@ -34,7 +38,7 @@ class HealthCheck(NamedTuple):
 class RecordSet(NamedTuple):
     name: str
     type: str
-    """A, AAAA or CNAME."""
+    """One of `managed_types(name)`."""
     ttl: int
     """Seconds."""
     targets: tuple[Target, ...]
@@ -47,6 +51,41 @@ class RecordSet(NamedTuple):
 
 Group = dict[str, RecordSet]
 """The records of one name, by type."""
+
+
+def managed_types(name: str) -> tuple[str, ...]:
+    """Return the record types that the federation reads and writes at a name. It leaves all others alone."""
+    return ("A", "AAAA", "CNAME", *(("TXT",) if name.startswith(CHALLENGE_PREFIX) else ()))
+
+
+def zone_text(rtype: str, value: str) -> str:
+    """Return a value as in a zone file. The federation's TXT values need no escapes."""
+    if rtype == "TXT":
+        return " ".join(f'"{value[start : start + 255]}"' for start in range(0, len(value), 255))
+    return f"{value}." if rtype in ("CNAME", "NS") else value
+
+
+def canonical_value(rtype: str, text: str) -> str:
+    """Undo `zone_text`, and the changes that providers make to case, quotes and the spelling of addresses."""
+    if rtype == "TXT":
+        return text.strip('"').replace('" "', "")
+    if rtype == "AAAA":
+        with contextlib.suppress(ValueError):  # an alias record of another owner
+            return str(ip_address(text))
+    return text.rstrip(".").lower()
+
+
+def values_only(group: Group, min_ttl: int = 0) -> Group:
+    """Return a group as plain DNS can represent it: without clusters, weights, locations and checks."""
+    return {
+        rtype: RecordSet(
+            record.name,
+            rtype,
+            max(record.ttl, min_ttl),
+            tuple(dict.fromkeys(Target(canonical_value(rtype, target.value)) for target in record.targets)),
+        )
+        for rtype, record in group.items()
+    }
 
 
 def by_name(records: Iterable[RecordSet]) -> dict[str, Group]:

@@ -7,10 +7,12 @@ Each has a DNSRecordSet named like `web.ingress` or `web.httproute`, which canno
 from collections.abc import Callable, Iterable
 
 from cluster.machinery.objects import Key, Object
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.dns.addresses import ServiceFacts
 
 KINDS = {("networking.k8s.io/v1", "Ingress"): ".ingress", ("gateway.networking.k8s.io/v1", "HTTPRoute"): ".httproute"}
 """The DNSRecordSet name suffix for each (apiVersion, kind)."""
+CHALLENGE_SUFFIX = ".acme"
 
 ReadyOf = Callable[[Key], int | None]
 """Returns a Service's ready endpoint count, or None if the federation has not placed it in the member."""
@@ -29,9 +31,16 @@ def route_of(key: Key) -> tuple[str, Key] | None:
     return None
 
 
+def is_challenge(key: Key) -> bool:
+    """Return whether a DNSRecordSet holds an ACME challenge. It has no template, and is published as it is."""
+    return key.namespace == SYSTEM_NAMESPACE and key.name.endswith(CHALLENGE_SUFFIX)
+
+
 def display_name(obj: str) -> str:
     """`shop/web.ingress` -> `Ingress shop/web`, and `shop/web` -> `Service shop/web`."""
     namespace, _, name = obj.partition("/")
+    if is_challenge(Key(namespace, name)):
+        return f"ACME challenge {obj}"
     route = route_of(Key(namespace, name))
     return f"Service {obj}" if route is None else f"{route[0]} {route[1]}"
 

@@ -26,8 +26,8 @@ from federation.dns.ownership import Owner
 from federation.dns.plan import Desired, Observed, plan_changes
 from federation.dns.providers.choose import EMBEDDED, OptionsError, provider_of
 from federation.dns.providers.provider import ProviderError
-from federation.dns.recordsets import Group, RecordSet, Target, by_name, from_spec
-from federation.dns.routes import route_of
+from federation.dns.recordsets import Group, RecordSet, Target, by_name, canonical_value, from_spec, values_only
+from federation.dns.routes import is_challenge, route_of
 from federation.errors import UnreachableError
 from federation.host import control_plane
 from federation.host.home import FederationConfig, Home
@@ -50,7 +50,7 @@ async def dns_plan(home: Home) -> list[Step]:
     try:
         if description.dns_provider == EMBEDDED:
             observed = await _observe_embedded_zone(description, uid, wanted)
-            groups = {name: _values(group) for name, (group, _) in wanted.items()}
+            groups = {name: values_only(group) for name, (group, _) in wanted.items()}
         else:
             provider = provider_of(home.provider(description), uid, None)
             if provider is None:
@@ -89,14 +89,8 @@ async def _desired_records(api: ApiClient) -> tuple[str, Wanted]:
 
 def _is_alive(record_set: Object, services: "set[Key]") -> bool:
     """Return whether the records should exist. Those of an Ingress or HTTPRoute do until the controller drops them."""
-    return key_of(record_set) in services or route_of(key_of(record_set)) is not None
-
-
-def _values(group: Group) -> Group:
-    return {
-        rtype: RecordSet(record.name, rtype, record.ttl, tuple(Target(target.value) for target in record.targets))
-        for rtype, record in group.items()
-    }
+    key = key_of(record_set)
+    return key in services or route_of(key) is not None or is_challenge(key)
 
 
 async def _observe_embedded_zone(description: FederationConfig, uid: str, wanted: Wanted) -> Mapping[str, Observed]:
@@ -110,7 +104,7 @@ async def _observe_embedded_zone(description: FederationConfig, uid: str, wanted
                 ttl, values = await _query(description, name, rtype)
             record = group.get(rtype)
             if record is not None and record.ttl == ttl and _may_answer(record, values):
-                filtered[rtype] = _values(group)[rtype]
+                filtered[rtype] = values_only(group)[rtype]
             elif values:
                 filtered[rtype] = RecordSet(name, rtype, ttl, tuple(map(Target, values)))
         return Observed(filtered, Owner(uid, 0, obj) if filtered else None)
@@ -151,4 +145,4 @@ async def _query(description: FederationConfig, name: str, rtype: str) -> tuple[
     rrsets = [
         rrset for rrset in answer.answer if rrset.name == wanted and rrset.rdtype == dns.rdatatype.from_text(rtype)
     ]
-    return (rrsets[0].ttl, [rdata.to_text().rstrip(".") for rdata in rrsets[0]]) if rrsets else (0, [])
+    return (rrsets[0].ttl, [canonical_value(rtype, rdata.to_text()) for rdata in rrsets[0]]) if rrsets else (0, [])

@@ -31,7 +31,7 @@ from federation.dns.plan import BRAKE_ABOVE
 from federation.dns.policies import DnsPolicy, policy_for
 from federation.dns.providers.provider import Provider
 from federation.dns.recordsets import RecordSet, from_spec
-from federation.dns.routes import KINDS, hosts_in, record_key, route_of
+from federation.dns.routes import KINDS, hosts_in, is_challenge, record_key, route_of
 from federation.dns.traffic_shares import with_shares
 from federation.membership.health import UNREACHABLE
 from federation.membership.remedies import is_drained, is_without_traffic
@@ -231,6 +231,8 @@ class RecordSetPublisher:
         old = from_spec(stored["spec"]) if stored else ()
         if stored and stored["metadata"].get("deletionTimestamp"):
             return await self._finalize(key, stored, service)
+        if is_challenge(key):
+            return await self._publish_as_given(key, old)
         if service is None and stored and self._deletion_blocked(key, stored):
             return Requeue(BLOCKED_RECHECK_SECONDS)
         if service is None or service["metadata"].get("deletionTimestamp"):
@@ -284,6 +286,7 @@ class RecordSetPublisher:
 
     def _is_deletion_guard_active(self) -> bool:
         all_keys = [key_of(record_set) for record_set in self._sources.record_sets.list()]
+        all_keys = [key for key in all_keys if not is_challenge(key)]
         missing = [
             other_key
             for other_key in all_keys
@@ -340,6 +343,12 @@ class RecordSetPublisher:
             now = await self._client.get(DNS_RECORD_SETS, key.name, namespace=key.namespace)
             await self._record_sets.store(key, new, now)
         return Requeue(RESYNC_SECONDS) if new else None
+
+    async def _publish_as_given(self, key: Key, records: tuple[RecordSet, ...]) -> Requeue | None:
+        if self._zone is None or not records:
+            return None
+        done = await self._zone.publish(key, records, {record.name for record in records}, synced=True)
+        return Requeue(RESYNC_SECONDS if done else RETRY_PROVIDER)
 
     async def _finalize(self, key: Key, stored: Object, service: Object | None) -> Requeue | None:
         """Finalize a DNSRecordSet that is being deleted."""

@@ -23,7 +23,7 @@ from cluster.clock import monotonic
 from cluster.process.cancellation import propagate_cancellation
 from federation.dns.ownership import wildcard_probe
 from federation.dns.plan import content
-from federation.dns.recordsets import Group, RecordSet, Target
+from federation.dns.recordsets import Group, RecordSet, Target, managed_types
 
 log = logging.getLogger(__name__)
 
@@ -31,7 +31,6 @@ LAG = Gauge("federation_dns_secondary_lag_seconds", "Propagation delay of the la
 TIMEOUT = 2.0  # seconds per query
 FIRST_POLL, MAX_POLL = 0.05, 1.0  # initial and maximum seconds between polls
 LAG_WARNING_SECONDS = 15.0  # seconds before a missing change is logged; the SOA refresh interval may be much longer
-TYPES = ("A", "AAAA", "CNAME")
 
 
 class Server(NamedTuple):
@@ -80,12 +79,13 @@ class Followers:
             self._wake.clear()
 
     async def _wait_for_change(self, server: Server, name: str) -> None:
-        pause = FIRST_POLL
+        pause, types = FIRST_POLL, managed_types(name)
         while True:
             group, since = self._expected[name]
-            why, shown = await _group(server, name)
-            if shown and not group and content(shown) == content((await _group(server, wildcard_probe(name)))[1]):
-                shown = {}  # the records come from a wildcard
+            why, shown = await _group(server, name, types)
+            if shown and not group:
+                _, from_wildcard = await _group(server, wildcard_probe(name), types)
+                shown = {} if content(shown) == content(from_wildcard) else shown
             waited = monotonic() - since
             if not why and content(shown) == content(group):
                 LAG.set(waited, str(server))
@@ -104,9 +104,9 @@ class Followers:
             pause = min(2 * pause, MAX_POLL)
 
 
-async def _group(server: Server, name: str) -> tuple[str, Group]:
+async def _group(server: Server, name: str, types: Sequence[str]) -> tuple[str, Group]:
     group: Group = {}
-    for rtype in TYPES:
+    for rtype in types:
         why, records = await _query(server, name, rtype)
         if why:
             return why, {}

@@ -28,17 +28,16 @@ import dns.update
 from cluster.clock import unix_time
 from cluster.process.cancellation import propagate_cancellation
 from federation.dns.key_files import KeyFileError, TsigSecret
-from federation.dns.ownership import Owner, next_generation, owner_name, read_owner, wildcard_probe
-from federation.dns.plan import Change, Observed, content
+from federation.dns.ownership import Owner, owner_name, read_owner, wildcard_probe
+from federation.dns.plan import Change, Observed, content, next_owner
 from federation.dns.providers.followers import Followers, Server
 from federation.dns.providers.provider import ProviderError
-from federation.dns.recordsets import Group, RecordSet, Target
+from federation.dns.recordsets import Group, RecordSet, Target, managed_types, values_only, zone_text
 
 TIMEOUT = 5.0  # seconds per exchange
 MAX_SKEW = 60.0  # seconds of clock skew that trigger a warning
 IN_FLIGHT = 4  # concurrent connections
 OWNER_TTL = 60  # seconds
-MANAGED = ("A", "AAAA", "CNAME")
 _LOST_RACE = (dns.rcode.YXDOMAIN, dns.rcode.YXRRSET, dns.rcode.NXRRSET, dns.rcode.NXDOMAIN)
 
 
@@ -71,7 +70,7 @@ class Rfc2136Provider:
 
     def express(self, group: Group) -> Group:
         """Keep only the values. Standard name servers support neither weights nor client locations."""
-        return {rtype: RecordSet(record.name, rtype, record.ttl, _values(record)) for rtype, record in group.items()}
+        return values_only(group)
 
     def omitted(self, group: Group) -> str:
         """See Provider."""
@@ -117,16 +116,12 @@ class Rfc2136Provider:
         return {change.name: why for change, why in zip(ordered, results, strict=True) if why}
 
     async def _apply(self, change: Change) -> str:
-        name = dns.name.from_text(change.name)
-        if not name.is_subdomain(self._zone):
-            return f"{change.name} is not a name inside the zone {self._settings.zone}"
+        owner = next_owner(
+            change, self._settings.zone.rstrip(".").lower(), self._settings.federation, self._settings.epoch
+        )
+        if isinstance(owner, str):
+            return owner
         before = change.before.owner if change.before else None
-        generation = next_generation(self._settings.epoch, before.generation if before else None)
-        if generation is None:
-            return f"{change.name} was changed by a later leader; this one must not write any more"
-        if before is not None and before.federation != self._settings.federation:
-            return f"{change.name} belongs to federation {before.federation}"
-        owner = Owner(self._settings.federation, generation, change.obj)
         answer = await self._exchange(update_message(self._zone, change, before, owner, self._key()))
         if answer.rcode() in _LOST_RACE:
             return f"{change.name} has another owner or was changed concurrently ({dns.rcode.to_text(answer.rcode())})"
@@ -145,17 +140,18 @@ class Rfc2136Provider:
         return f"the server accepted the change to {change.name} but returns different records; check the server"
 
     async def _observe(self, name: str) -> Observed:
-        group = await self._group(name)
+        types = managed_types(name)
+        group = await self._group(name, types)
         _, texts = await self._query(owner_name(name), "TXT")
         owner = next((owner for text in texts if (owner := read_owner(text))), None)
         may_be_covered = bool(group) and owner is None and dns.name.from_text(name) != self._zone
-        if may_be_covered and content(group) == content(await self._group(wildcard_probe(name))):
+        if may_be_covered and content(group) == content(await self._group(wildcard_probe(name), types)):
             return Observed({}, None)
         return Observed(group, owner)
 
-    async def _group(self, name: str) -> Group:
+    async def _group(self, name: str, types: Sequence[str]) -> Group:
         group: Group = {}
-        for rtype in MANAGED:
+        for rtype in types:
             ttl, values = await self._query(name, rtype)
             if values:
                 group[rtype] = RecordSet(name, rtype, ttl, tuple(map(Target, values)))
@@ -216,10 +212,6 @@ class Rfc2136Provider:
         return dns.tsig.Key(dns.name.from_text(key.name), key.secret, ALGORITHMS[key.algorithm])
 
 
-def _values(record: RecordSet) -> tuple[Target, ...]:
-    return tuple(map(Target, dict.fromkeys(target.value for target in record.targets)))
-
-
 def update_message(
     zone: dns.name.Name, change: Change, before: Owner | None, owner: Owner, key: dns.tsig.Key | None = None
 ) -> dns.update.UpdateMessage:
@@ -232,19 +224,18 @@ def update_message(
     message = dns.update.UpdateMessage(zone, keyring=key)
     if before is None:
         if name == zone:  # the apex always has other records
-            for rtype in MANAGED:
+            for rtype in managed_types(change.name):
                 message.absent(name, rtype)
         else:
             message.absent(name)
         message.absent(owned_by)
     else:
         message.present(owned_by, "TXT", f'"{before.text()}"')
-    for rtype in MANAGED:
+    for rtype in managed_types(change.name):
         message.delete(name, rtype)
     for record in change.after.values():
         for target in record.targets:
-            dotted = f"{target.value}." if record.type == "CNAME" else target.value
-            message.add(name, record.ttl, record.type, dotted)
+            message.add(name, record.ttl, record.type, zone_text(record.type, target.value))
     message.delete(owned_by, "TXT")
     if change.after:
         message.add(owned_by, OWNER_TTL, "TXT", f'"{owner.text()}"')

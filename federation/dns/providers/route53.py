@@ -17,13 +17,13 @@ from typing import NamedTuple
 
 from cluster.client.metrics import Gauge
 from cluster.clock import monotonic
-from federation.dns.ownership import Owner, next_generation, owner_name, read_owner
-from federation.dns.plan import Change, Observed
+from federation.dns.ownership import Owner, owner_name, read_owner
+from federation.dns.plan import Change, Observed, next_owner
 from federation.dns.providers import route53_records as records
 from federation.dns.providers.provider import ProviderError
 from federation.dns.providers.route53_api import PACE, RefusedCall, Rejected, Route53Api
 from federation.dns.providers.route53_records import Set
-from federation.dns.recordsets import Group, HealthCheck
+from federation.dns.recordsets import Group, HealthCheck, managed_types, zone_text
 
 log = logging.getLogger(__name__)
 
@@ -194,15 +194,11 @@ class Route53Provider:
     async def _prepare(self, change: Change) -> _Work | str:
         """Convert a change to API form, or return why it is not allowed."""
         name, settings = change.name, self._settings
-        if not f".{name}".endswith(f".{settings.zone}"):
-            return f"{name} is not a name inside the zone {settings.zone}"
+        owner = next_owner(change, settings.zone, settings.federation, settings.epoch)
+        if isinstance(owner, str):
+            return owner
         before = change.before.owner if change.before else None
-        generation = next_generation(settings.epoch, before.generation if before else None)
-        if generation is None:
-            return f"{name} was changed by a later leader; this one must not write any more"
-        if before is not None and before.federation != settings.federation:
-            return f"{name} belongs to federation {before.federation}"
-        old = [record_set for record_set in self._sets.get(name, ()) if record_set["Type"] in records.MANAGED]
+        old = [record_set for record_set in self._sets.get(name, ()) if record_set["Type"] in managed_types(name)]
         marks = [record_set for record_set in self._sets.get(owner_name(name), ()) if record_set["Type"] == "TXT"]
         if before is None and (old or marks):
             return f"{name} has another owner"
@@ -211,9 +207,8 @@ class Route53Provider:
         after: list[Set] = []
         if change.after:
             group = records.expressible(change.after)
-            after = records.sets_of(group, await self._make_checks(name, group, old, generation))
-            text = Owner(settings.federation, generation, change.obj).text()
-            value = [{"Value": f'"{text}"'}]
+            after = records.sets_of(group, await self._make_checks(name, group, old, owner.generation))
+            value = [{"Value": zone_text("TXT", owner.text())}]
             after.append({"Name": f"{owner_name(name)}.", "Type": "TXT", "TTL": OWNER_TTL, "ResourceRecords": value})
         return _Work(change, (*old, *marks), tuple(after))
 

@@ -16,14 +16,13 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from federation.dns.recordsets import Group, HealthCheck, RecordSet, Target
+from federation.dns.recordsets import Group, HealthCheck, RecordSet, Target, canonical_value, managed_types, zone_text
 
 Set = dict[str, Any]
 """A ResourceRecordSet of the API."""
 CheckIds = Mapping[str, str]
 """Health check IDs by cluster, for one name."""
 
-MANAGED = ("A", "AAAA", "CNAME")
 MAX_WEIGHT = 255
 ELSEWHERE = "elsewhere"
 _MAX_IDENTIFIER = 128
@@ -159,8 +158,7 @@ def _geo_sets(record: RecordSet) -> list[Set]:
 
 
 def _set(record: RecordSet, targets: Sequence[Target], more: Set, check: str | None) -> Set:
-    dot = "." if record.type == "CNAME" else ""
-    values = [{"Value": f"{target.value}{dot}"} for target in targets]
+    values = [{"Value": zone_text(record.type, target.value)} for target in targets]
     record_set = {"Name": f"{record.name}.", "Type": record.type, "TTL": record.ttl, "ResourceRecords": values, **more}
     if "SetIdentifier" in record_set:
         record_set["SetIdentifier"] = record_set["SetIdentifier"][:_MAX_IDENTIFIER]
@@ -182,7 +180,7 @@ def group_of(sets: Iterable[Set], checks: Mapping[str, HealthCheck]) -> Group:
     """
     by_type: dict[str, list[Set]] = {}
     for record_set in sets:
-        if record_set["Type"] in MANAGED:
+        if record_set["Type"] in managed_types(name_of(record_set)):
             by_type.setdefault(record_set["Type"], []).append(record_set)
     return {rtype: _record(rtype, record_sets, checks) for rtype, record_sets in by_type.items()}
 
@@ -197,7 +195,7 @@ def _record(rtype: str, sets: Sequence[Set], checks: Mapping[str, HealthCheck]) 
         health_checks[0] if health_checks and None not in health_checks else None
     )  # a deleted check must be recreated
     for record_set in sets:
-        values = [record["Value"].rstrip(".") for record in record_set.get("ResourceRecords") or ()]
+        values = [canonical_value(rtype, record["Value"]) for record in record_set.get("ResourceRecords") or ()]
         if "AliasTarget" in record_set:
             values = [f"alias of {record_set['AliasTarget'].get('DNSName', '')}"]
         identifier = record_set.get("SetIdentifier", "")
@@ -225,4 +223,4 @@ def name_of(record_set: Set) -> str:
 
 def texts(record_set: Set) -> list[str]:
     """Return the values of a TXT set."""
-    return [record["Value"].strip('"') for record in record_set.get("ResourceRecords") or ()]
+    return [canonical_value("TXT", record["Value"]) for record in record_set.get("ResourceRecords") or ()]

@@ -228,3 +228,13 @@ async def test_apex_and_wildcards_are_published_and_removed(port: int) -> None:
     assert "no owner record" in (await put(provider, "a", {taken: group(taken, "192.0.2.1")}))[taken]
     assert await put(provider, "a", {name: {} for name in names}) == {}
     assert (await provider.observe(names), await values(port, ZONE, "NS")) == ({}, [f"ns1.{ZONE}."])
+
+
+async def test_challenges_keep_their_case_also_below_wildcards(port: int) -> None:
+    provider, names = federation(port), [f"_acme-challenge.{host}.{ZONE}" for host in ("web", "wild", "alias")]
+    for texts in (["Ab-_", "ab-_"], ["Ab-_"], ["ab-_"]):
+        assert await put(provider, "a", {name: group(name, *texts, rtype="TXT") for name in names}) == {}
+        assert [await values(port, name, "TXT") for name in names] == [[f'"{text}"' for text in texts]] * 3
+    assert await put(provider, "a", {name: {} for name in names}) == {}
+    assert await provider.observe(names) == {}
+    assert await values(port, names[1], "TXT") == ['"v=spf1 -all"']

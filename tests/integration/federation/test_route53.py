@@ -312,3 +312,14 @@ async def test_apex_and_wildcard_are_published_and_removed(client: Any, zone_id:
         assert {name: seen.group for name, seen in (await provider(zone_id).observe(names)).items()} == groups
     assert await bring(provider(zone_id), {name: {} for name in names}) == {}
     assert sets(client, zone_id) == before
+
+
+async def test_challenges_keep_their_case(client: Any, zone_id: str) -> None:
+    name = f"_acme-challenge.www.{ZONE}"
+    for texts in (["Ab", "ab"], ["ab"]):
+        group = {"TXT": RecordSet(name, "TXT", 5, tuple(map(Target, texts)))}
+        assert await bring(provider(zone_id), {name: group}) == {}
+        assert sets(client, zone_id, name)[0]["ResourceRecords"] == [{"Value": f'"{text}"'} for text in texts]
+        assert (await provider(zone_id).observe([name]))[name].group == group
+    assert await bring(provider(zone_id), {name: {}}) == {}
+    assert sets(client, zone_id, name) == []
