@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from cluster.machinery.objects import Object
-from federation.placement.workloads import pod_template
+from federation.placement.workloads import group_kind, pod_template
 
 _ORDER = {
     "Namespace": 0,
@@ -56,8 +56,8 @@ def dependencies_of(template: Object) -> tuple[Reference, ...]:
     """
     Return the ConfigMaps, Secrets, PersistentVolumeClaims and ServiceAccounts that an object references, sorted.
 
-    This covers Pod templates, an Ingress's TLS Secrets and a ServiceAccount's pull Secrets. Optional references are
-    included. Objects that every cluster creates itself are excluded.
+    This covers Pod templates, the TLS Secrets of Ingresses and Gateways, and a ServiceAccount's pull Secrets. Optional
+    references are included. Objects that every cluster creates itself are excluded.
     """
     namespace = (template.get("metadata") or {}).get("namespace") or ""
     named = {
@@ -86,6 +86,8 @@ def _referenced_names(template: Object) -> Iterator[tuple[str, object]]:
     if template.get("kind") == "Ingress":
         for entry in spec.get("tls") or ():
             yield "Secret", entry.get("secretName")
+    if group_kind(template) == ("gateway.networking.k8s.io", "Gateway"):
+        yield from _listener_secrets(template)
     if template.get("kind") == "ServiceAccount":
         for entry in template.get("imagePullSecrets") or ():
             yield "Secret", entry.get("name")
@@ -102,6 +104,15 @@ def _referenced_names(template: Object) -> Iterator[tuple[str, object]]:
     # A StatefulSet's own claims come from its volumeClaimTemplates and are not dependencies.
     for volume in pod_spec.get("volumes") or ():
         yield from _volume_references(volume)
+
+
+def _listener_secrets(gateway: Object) -> Iterator[tuple[str, object]]:
+    namespace = gateway["metadata"].get("namespace")
+    for listener in (gateway.get("spec") or {}).get("listeners") or ():
+        for reference in (listener.get("tls") or {}).get("certificateRefs") or ():
+            is_secret = not reference.get("group") and reference.get("kind", "Secret") == "Secret"
+            if is_secret and reference.get("namespace", namespace) == namespace:
+                yield "Secret", reference.get("name")
 
 
 def _environment_references(container: Object) -> Iterator[tuple[str, object]]:

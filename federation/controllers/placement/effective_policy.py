@@ -8,9 +8,11 @@ applies only when the object changes. Until then the policy recorded in the Plac
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
+from cluster.api.acme.names import is_managed_secret
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
 from federation.controllers.placement.policy_index import PolicyIndex
+from federation.placement.affinity import Affinity
 from federation.placement.members import Member
 from federation.placement.policies import DEFAULT_POLICY, PropagationPolicy, propagation_policy_of
 from federation.placement.record import Record
@@ -48,6 +50,8 @@ class EffectivePolicies:
         if (ref.group, ref.kind) == QUOTA and is_federation_wide(template):
             # A tenant's workloads may tolerate any taint, and must not run without their quota.
             policy = replace(policy, tolerations=({"operator": "Exists"},))
+        if is_managed_secret(template):
+            policy = _with_standbys(policy, self._members().values())
         return restricted(policy, namespace, self._members(), holders)
 
     def _selected(self, ref: Ref, template: Object, before: Record | None) -> PropagationPolicy:
@@ -80,6 +84,13 @@ class EffectivePolicies:
         namespace, _, name = before.policy.rpartition("/")
         metadata = {"name": name, "namespace": namespace, "creationTimestamp": known.created}
         return propagation_policy_of({"kind": known.kind, "metadata": metadata, "spec": before.lazy_policy})
+
+
+def _with_standbys(policy: PropagationPolicy, members: Iterable[Member]) -> PropagationPolicy:
+    """Return the policy with all its groups at once, so that standbys have the object before a failover."""
+    names = frozenset(member.name for member in members if any(group.matches(member) for group in policy.affinities))
+    groups = (Affinity(names=names),) if names and len(policy.affinities) > 1 else policy.affinities
+    return replace(policy, affinities=groups, spread=())
 
 
 def rebalance_request(template: Object) -> str:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 import orjson
 from msgspec import structs
 
+from cluster.api.acme.names import is_managed_secret
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.controllers.placement.decide import Decision
@@ -107,6 +108,8 @@ class Rollouts:
             return self.budgets.share(info, record, self.index.overrides_for(template), self.now())
         if kind == JOB:
             return _job_limits(info, record, old), None
+        if is_managed_secret(template):
+            return None, None  # a renewed certificate must not wait for an approval
         policy = info.policy
         if kind in SNAPSHOT_KINDS and not policy.rollout:
             policy = self.configuration.staging_policy(info.ref) or policy
