@@ -22,8 +22,8 @@ async def report(federation: ApiClient, member: ApiClient, cluster: str) -> None
         wait = INTERVAL
         try:
             async with asyncio.timeout(TIMEOUT):
-                collected = await facts.collect(member)
-                present = (await federation.get(CLUSTERS, cluster)).get("status") or {}
+                stored = await federation.get(CLUSTERS, cluster)
+                collected, present = await facts.collect(member, stored), stored.get("status") or {}
                 if any(present.get(key) != value for key, value in collected.items()):
                     await federation.patch(CLUSTERS, cluster, {"status": collected}, subresource="status")
         except TimeoutError:

@@ -6,9 +6,10 @@ left out and listed in `ignoredLabels`, so that the status stays small in a clus
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from cluster.machinery.objects import Object
+from cluster.machinery.quantity import Quantity, QuantityError
 
 MAX_GROUPS = 64
 HOSTNAME = "kubernetes.io/hostname"
@@ -67,3 +68,27 @@ def _entry(key: _Key, nodes: Sequence[NodeSummary]) -> Object:
 def is_counted(resource: str) -> bool:
     """Return whether node groups count this resource besides CPU, memory and Pods: devices and huge pages."""
     return "/" in resource or resource.startswith("hugepages-")
+
+
+def is_node_ready(node: Object) -> bool:
+    conditions = (node.get("status") or {}).get("conditions") or ()
+    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
+
+
+def amounts_of(quantities: Object) -> dict[str, int]:
+    """Parse CPU as millicores and other resources in their base unit. An invalid quantity counts as 0."""
+    return {
+        name: _parse_quantity(value).milli if name == "cpu" else _parse_quantity(value).value
+        for name, value in quantities.items()
+        if name in ("cpu", "memory", "pods") or is_counted(name)
+    }
+
+
+def _parse_quantity(value: Any) -> Quantity:
+    try:
+        return Quantity.parse(value) if value is not None else _NOTHING
+    except QuantityError:
+        return _NOTHING
+
+
+_NOTHING = Quantity(0)

@@ -228,7 +228,7 @@ class ClusterStatusController:
             member = self._member(cluster).client
             async with asyncio.timeout(FACTS_SECONDS):
                 await self._maintain_credentials(name, cluster, member)
-                collected = await facts.collect(member)
+                collected = await facts.collect(member, cluster)
         except TimeoutError:
             log.warning("cannot collect facts from cluster %s: no response within %g s", name, FACTS_SECONDS)
         except (ApiError, MemberError) as error:

@@ -1,30 +1,39 @@
 """
 Collects a member's facts for Cluster.status: version, APIs, nodes, zones and capacity.
 
-Only `collect` does I/O. Quantities are summed over Ready, schedulable nodes. A member may have 100,000 Pods and one
+Quantities are summed over Ready, schedulable nodes. A member may have 100,000 Pods and one
 event loop serves all members, so each page is counted and discarded before the next is requested.
 """
 
 import asyncio
+import logging
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass, field
-from typing import Any
 
+import msgspec
 import orjson
 
 from cluster.api import resources
+from cluster.api.node_pools import autoscaler_status
+from cluster.api.node_pools.autoscaler_status import ScalablePool
 from cluster.api.resources import Resource
 from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object
-from cluster.machinery.quantity import Quantity, QuantityError
-from federation.api.node_groups import NodeSummary, is_counted, node_groups
+from cluster.machinery.status_errors import Forbidden, NotFound
+from cluster.machinery.timestamps import parse_time
+from federation.api.node_groups import NodeSummary, amounts_of, is_node_ready, node_groups
+from federation.api.node_pools import PoolSizes, declared_pools
 from federation.membership.unschedulable import Shortages
+
+log = logging.getLogger(__name__)
 
 ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
 PAGE = 500
+AUTOSCALER_SILENCE = 300.0
+"""Seconds without a renewal of its Lease after which a node autoscaler's pools no longer count."""
 _RUNNING = "status.phase!=Succeeded,status.phase!=Failed"
 
 
@@ -47,18 +56,18 @@ class Nodes:
             labels = node["metadata"].get("labels") or {}
             self.zones.add(labels.get(ZONE) or "")
             self.regions.add(labels.get(REGION) or "")
-            if not _is_ready(node):
+            if not is_node_ready(node):
                 continue
             self.ready += 1
             if not (node.get("spec") or {}).get("unschedulable"):
-                allocatable = _amounts((node.get("status") or {}).get("allocatable") or {})
+                allocatable = amounts_of((node.get("status") or {}).get("allocatable") or {})
                 taints = (node.get("spec") or {}).get("taints") or ()
                 self.schedulable[node["metadata"]["name"]] = NodeSummary(labels, taints, allocatable, {})
 
 
 @dataclass(slots=True)
 class Pods:
-    """Running totals of Pod requests, kept per node because the schedulable nodes may not be known yet."""
+    """Running totals of Pod requests by node."""
 
     by_node: dict[str, Counter[str]] = field(default_factory=dict)
 
@@ -71,28 +80,46 @@ class Pods:
             known["pods"] += 1
             # Init containers are ignored, on the assumption that they request no more.
             for container in spec.get("containers") or ():
-                known.update(_amounts((container.get("resources") or {}).get("requests") or {}))
+                known.update(amounts_of((container.get("resources") or {}).get("requests") or {}))
 
 
-async def collect(client: ApiClient) -> Object:
+async def collect(client: ApiClient, cluster: Object) -> Object:
     """Return the facts as fields of Cluster.status. Raises ApiError."""
-    nodes, pods, shortages = Nodes(), Pods(), Shortages(utc_now())
+    nodes, pods = Nodes(), Pods()
 
-    async def count_nodes() -> None:
+    async def count() -> Object:
+        pools = PoolSizes([*await _autoscaled_pools(client), *declared_pools(cluster)], utc_now())
         async for page in _pages(client, resources.NODES):
             nodes.count(page)
-
-    async def count_pods() -> None:
+            pools.count(page)
+        shortages = Shortages(utc_now(), pools.awaited())
         async for page in _pages(client, resources.PODS, field_selector=_RUNNING):
             pods.count(page)
             shortages.count(page)
+        return {"shortages": shortages.entries(), "nodePools": pools.entries()}
 
-    answered, (served, _missing), _, _ = await asyncio.gather(
-        client.request("GET", "/version"), served_resources(client), count_nodes(), count_pods()
+    answered, (served, _missing), counted = await asyncio.gather(
+        client.request("GET", "/version"), served_resources(client), count()
     )
     version: Object = orjson.loads(answered)
     collected = facts_of(str(version.get("gitVersion") or ""), served, nodes, pods)
-    return {**collected, "shortages": shortages.entries()}
+    return collected | counted
+
+
+async def _autoscaled_pools(client: ApiClient) -> list[ScalablePool]:
+    """Return the pools of Hanse's node autoscaler, if it runs for this member."""
+    name, namespace = autoscaler_status.NAME, autoscaler_status.NAMESPACE
+    try:
+        renewed = ((await client.get(resources.LEASES, name, namespace=namespace)).get("spec") or {}).get("renewTime")
+        if not renewed or (utc_now() - parse_time(renewed)).total_seconds() > AUTOSCALER_SILENCE:
+            return []
+        data = (await client.get(resources.CONFIG_MAPS, name, namespace=namespace)).get("data") or {}
+        return msgspec.json.decode(data.get(autoscaler_status.POOLS, "[]"), type=list[ScalablePool])
+    except NotFound:
+        return []
+    except (Forbidden, msgspec.DecodeError) as error:
+        log.warning("cannot read the pools in ConfigMap %s/%s of a member: %s", namespace, name, error)
+        return []
 
 
 async def _pages(client: ApiClient, resource: Resource, *, field_selector: str = "") -> AsyncIterator[list[Object]]:
@@ -129,31 +156,7 @@ def facts_of(version: str, served: Iterable[Resource], nodes: Nodes, pods: Pods)
     }
 
 
-def _is_ready(node: Object) -> bool:
-    conditions = (node.get("status") or {}).get("conditions") or ()
-    return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
-
-
 def _as_quantities(amounts: Counter[str]) -> dict[str, str]:
     """Format CPU and memory as Kubernetes quantities."""
     cores, odd = divmod(amounts["cpu"], 1000)
     return {"cpu": f"{amounts['cpu']}m" if odd else str(cores), "memory": str(amounts["memory"])}
-
-
-def _amounts(quantities: Object) -> dict[str, int]:
-    """Parse CPU as millicores and other resources in their base unit. An invalid quantity counts as 0."""
-    return {
-        name: _parse_quantity(value).milli if name == "cpu" else _parse_quantity(value).value
-        for name, value in quantities.items()
-        if name in ("cpu", "memory", "pods") or is_counted(name)
-    }
-
-
-def _parse_quantity(value: Any) -> Quantity:
-    try:
-        return Quantity.parse(value) if value is not None else _NOTHING
-    except QuantityError:
-        return _NOTHING
-
-
-_NOTHING = Quantity(0)

@@ -2,15 +2,20 @@
 Finds a member's workloads that have unschedulable Pods, and how many of their Pods are scheduled. Pure.
 
 A Pod counts after pending for a minute, as in Federation v1. Before that the scheduler may still find a node.
+A Pod for which a pool can add a node counts only after the time that a machine has to join.
 Source: kubernetes-retired/federation, pkg/federation-controller/util/podanalyzer.
 """
 
 import datetime as dt
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
+from federation.api.node_fit import NodeGroup, constraints_of, why_no_node_fits
+from federation.api.node_groups import amounts_of
+from federation.api.node_pools import JOIN_SECONDS
 from federation.api.refs import Ref, group_of
 
 UNSCHEDULABLE_AFTER = 60.0  # seconds
@@ -27,8 +32,8 @@ class _Count:
 class Shortages:
     """Call `count` with a member's Pods, then read `entries`."""
 
-    def __init__(self, now: dt.datetime) -> None:
-        self._now = now
+    def __init__(self, now: dt.datetime, awaited: Sequence[NodeGroup] = ()) -> None:
+        self._now, self._awaited = now, awaited
         self._counts: dict[Ref, _Count] = {}
 
     def count(self, pods: Iterable[Object]) -> None:
@@ -40,8 +45,16 @@ class Shortages:
             known = self._counts.setdefault(owner, _Count())
             if (pod.get("spec") or {}).get("nodeName"):
                 known.scheduled += 1
-            elif _is_stuck(pod, self._now):
+            elif _is_stuck(pod, self._now, JOIN_SECONDS if self._awaits_node(pod) else UNSCHEDULABLE_AFTER):
                 known.stuck += 1
+
+    def _awaits_node(self, pod: Object) -> bool:
+        if not self._awaited:
+            return False
+        requests = Counter[str]()
+        for container in pod["spec"].get("containers") or ():
+            requests.update(amounts_of((container.get("resources") or {}).get("requests") or {}))
+        return not why_no_node_fits(self._awaited, constraints_of(pod["spec"]), requests)
 
     def entries(self) -> list[Object]:
         """Return the sorted entries for Cluster.status.shortages."""
@@ -82,10 +95,10 @@ def workload_of(pod: Object) -> Ref | None:
     return Ref(group, kind, metadata.get("namespace") or "", name)
 
 
-def _is_stuck(pod: Object, now: dt.datetime) -> bool:
+def _is_stuck(pod: Object, now: dt.datetime, seconds: float) -> bool:
     for condition in (pod.get("status") or {}).get("conditions") or ():
         if condition["type"] == "PodScheduled" and condition["status"] == "False":
             since = condition.get("lastTransitionTime")
             waited = (now - parse_time(since)).total_seconds() if since else 0.0
-            return condition.get("reason") == "Unschedulable" and waited >= UNSCHEDULABLE_AFTER
+            return condition.get("reason") == "Unschedulable" and waited >= seconds
     return False

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
-from federation.placement.node_groups import NodeConstraints, NodeGroup, groups_of, why_no_node_fits
+from federation.api.node_fit import NodeConstraints, NodeGroup, future_nodes, groups_of, why_no_node_fits
 
 READY, SUSPECT, UNREACHABLE = "Ready", "Suspect", "Unreachable"
 
@@ -32,7 +32,7 @@ NO_DEMAND = Demand()
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """A member's free capacity. None means unknown and is treated as unlimited."""
+    """A member's free capacity, with the nodes that its pools can add. None means unknown, and counts as unlimited."""
 
     pods: int | None = None
     cpu: int | None = None
@@ -40,7 +40,7 @@ class Capacity:
     memory: int | None = None
     """Bytes."""
     nodes: int | None = None
-    """Number of ready nodes."""
+    """Number of nodes that are ready or can be added."""
     groups: tuple[NodeGroup, ...] = ()
     """Empty if unknown."""
 
@@ -132,7 +132,7 @@ def member_of(cluster: Object) -> Member:
         phase=phase,
         unschedulable=bool(spec.get("unschedulable")),
         kinds=None if apis is None else {api["groupVersion"]: frozenset(api.get("kinds") or ()) for api in apis},
-        capacity=_capacity(status),
+        capacity=_with_pools(_capacity(status), status),
         version=status.get("kubernetesVersion") or "",
         suspends_failover=any(remedy.get("failover") == "Suspend" for remedy in status.get("remedies") or ()),
     )
@@ -141,6 +141,25 @@ def member_of(cluster: Object) -> Member:
 def _remedy_taints(status: Object) -> Iterable[Object]:
     """Return the taints of the active ClusterRemedies."""
     return (taint for remedy in status.get("remedies") or () for taint in remedy.get("taints") or ())
+
+
+def _with_pools(capacity: Capacity, status: Object) -> Capacity:
+    pools = [pool for pool in status.get("nodePools") or () if pool["headroom"]]
+    if not pools:
+        return capacity
+    added = tuple(map(future_nodes, pools))
+
+    def total(free: int | None, resource: str) -> int | None:
+        return None if free is None else max(0, free) + sum(group.free.get(resource, 0) for group in added)
+
+    has_unreported_nodes = not capacity.groups and bool(capacity.pods)
+    return Capacity(
+        total(capacity.pods, "pods"),
+        total(capacity.cpu, "cpu"),
+        total(capacity.memory, "memory"),
+        (capacity.nodes or 0) + sum(pool["headroom"] for pool in pools),
+        () if has_unreported_nodes else (*capacity.groups, *added),
+    )
 
 
 def _capacity(status: Object) -> Capacity:

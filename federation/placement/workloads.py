@@ -5,9 +5,9 @@ from typing import Any
 
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
+from federation.api.node_fit import constraints_of
 from federation.api.node_groups import is_counted
 from federation.placement.members import NO_DEMAND, Demand
-from federation.placement.node_groups import constraints_of
 
 JOB, STATEFUL_SET = ("batch", "Job"), ("apps", "StatefulSet")
 CRON_JOB = ("batch", "CronJob")

@@ -55,6 +55,46 @@ spec:
               provider: {type: string, maxLength: 63}
               region: {type: string, maxLength: 63, description: "Overrides the region from the node labels."}
               zones: {type: array, maxItems: 64, items: {type: string, maxLength: 63}}
+              nodePools:
+                type: array
+                maxItems: 32
+                x-kubernetes-list-type: map
+                x-kubernetes-list-map-keys: [name]
+                description: Pools to which the member's own autoscaler adds nodes. Hanse's node autoscaler reports its pools itself.
+                items:
+                  type: object
+                  required: [name, maxNodes, labels, allocatable]
+                  properties:
+                    name: {type: string, minLength: 1, maxLength: 63}
+                    maxNodes: {type: integer, minimum: 0, maximum: 100000}
+                    labels:
+                      type: object
+                      minProperties: 1
+                      maxProperties: 64
+                      additionalProperties: {type: string, maxLength: 63}
+                      description: The labels of a new node. Nodes that have all of them count toward maxNodes.
+                    zones: {type: array, maxItems: 64, items: {type: string, maxLength: 63}}
+                    taints:
+                      type: array
+                      maxItems: 64
+                      items:
+                        type: object
+                        required: [key, effect]
+                        properties:
+                          key: {type: string, maxLength: 317}
+                          value: {type: string, maxLength: 63}
+                          effect: {type: string, enum: [NoSchedule, PreferNoSchedule, NoExecute]}
+                    allocatable:
+                      type: object
+                      maxProperties: 32
+                      additionalProperties:
+                        x-kubernetes-int-or-string: true
+                        minimum: 0
+                        maximum: 1000000000000000
+                        pattern: '^([0-9]{1,12}(\.[0-9]{1,3})?(m|k|M|Ki|Mi)?|[0-9]{1,6}(\.[0-9]{1,3})?[GT]i?)$'
+                      description: What Pods can request on one new node. The default for pods is 110.
+                      x-kubernetes-validations:
+                      - {rule: "'cpu' in self && 'memory' in self", message: cpu and memory are required}
               unschedulable: {type: boolean, description: Cordons the cluster so that no new objects are placed in it.}
               serviceGateway:
                 type: object
@@ -151,6 +191,25 @@ spec:
                         nodes: {type: integer}
                         largest: {type: object, additionalProperties: {type: integer}, description: The most that one node can allocate.}
                         free: {type: object, additionalProperties: {type: integer}, description: The total that Pods have not requested.}
+              nodePools:
+                type: array
+                maxItems: 64
+                description: The declared and the reported pools that get nodes for pending Pods. CPU is in millicores.
+                items:
+                  type: object
+                  required: [name, headroom, allocatable]
+                  properties:
+                    name: {type: string}
+                    headroom: {type: integer, minimum: 0, description: The nodes that can be added or are starting.}
+                    labels: {type: object, additionalProperties: {type: string}}
+                    zones: {type: array, items: {type: string}}
+                    taints:
+                      type: array
+                      items:
+                        type: object
+                        required: [key, effect]
+                        properties: {key: {type: string}, value: {type: string}, effect: {type: string}}
+                    allocatable: {type: object, additionalProperties: {type: integer}, description: What Pods can request on one new node.}
               shortages:
                 type: array
                 maxItems: 500

@@ -104,7 +104,7 @@ async def test_old_cluster_lacks_server_side_apply_ownership_and_newer_groups() 
 async def test_nodes_are_generated_and_reported_as_facts() -> None:
     behaves = Peculiarities(nodes=700, region="north")
     async with FakeMember(behaves=behaves) as member, ApiClient(member.config) as client:
-        found = await facts.collect(client)
+        found = await facts.collect(client, {})
         assert found["nodes"] == {"total": 700, "ready": 700, "cordoned": 0}
         assert (found["zones"], found["region"]) == (["a", "b", "c"], "north")
         assert (await client.get(NODES, "node-0699"))["metadata"]["name"] == "node-0699"

@@ -65,7 +65,7 @@ async def test_join_is_repeatable_under_one_name_and_rejected_under_another(
     login = parse_kubeconfig(text, source="secret", base=Path("/nonexistent"))
     async with ApiClient(login) as own:
         assert await probe(own) == ""
-        facts = await collect(own)
+        facts = await collect(own, {})
     assert facts["nodes"] == {"total": 2, "ready": 2, "cordoned": 0}
     assert "Deployment" in next(api["kinds"] for api in facts["apis"] if api["groupVersion"] == "apps/v1")
     with pytest.raises(JoinError, match="is already a member as one"):
