@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from cluster.node_autoscaler.growth import scalable_pools
 from cluster.node_autoscaler.history import History
 from cluster.node_autoscaler.model import Decision, Policy, Pool
 from cluster.node_autoscaler.repair import check_new_members, repair
@@ -36,6 +37,7 @@ def decide(snapshot: Snapshot, pools: Sequence[Pool], history: History, policy: 
                 simulation.close(member.name)
         awaited = ScaleUp(situation, simulation).run()
         ScaleDown(situation, simulation).run(awaited, in_outage)
+        situation.decision.scalable += scalable_pools(situation, simulation)
     else:
         history.unneeded_since.clear()
     _summarize(situation.decision)

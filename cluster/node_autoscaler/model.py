@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from cluster.api.node_pools.autoscaler_status import ScalablePool
 from cluster.machinery.objects import Object
 
 
@@ -118,3 +119,4 @@ class Decision:
     explanations: dict[str, list[str]] = field(default_factory=dict)
     """Sentences about each pool, by its name."""
     notices: list[Notice] = field(default_factory=list)
+    scalable: list[ScalablePool] = field(default_factory=list)

@@ -4,15 +4,16 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+import msgspec
+
 from cluster.api import resources
+from cluster.api.node_pools.autoscaler_status import NAME as NAME, NAMESPACE as NAMESPACE, POOLS, ScalablePool
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import parse_time
 from provisioner.state import ClusterHome
 
-NAMESPACE, NAME = "kube-system", "node-autoscaler"
-"""The Lease has the same name."""
 TIMEOUT = 10.0  # seconds
 _CONFIG_MAPS = resources.named("configmaps")
 
@@ -37,9 +38,15 @@ async def read_data(client: ApiClient) -> dict[str, str]:
         return {}
 
 
-async def publish(client: ApiClient, problem: str, explanations: Mapping[str, Sequence[str]], history: str) -> None:
+async def publish(
+    client: ApiClient,
+    problem: str,
+    explanations: Mapping[str, Sequence[str]],
+    history: str,
+    pools: Sequence[ScalablePool],
+) -> None:
     data = {f"pool.{pool}": "\n".join(sentences) for pool, sentences in explanations.items()}
-    data |= {"problem": problem, "history": history}
+    data |= {"problem": problem, "history": history, POOLS: msgspec.json.encode(pools).decode()}
     if data != await read_data(client):
         metadata = {"name": NAME, "namespace": NAMESPACE}
         config_map = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}

@@ -5,6 +5,7 @@ import json
 import logging
 from collections.abc import Mapping
 
+from cluster.api.node_pools.autoscaler_status import ScalablePool
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, unix_time
 from cluster.machinery.status_errors import ApiError
@@ -39,6 +40,8 @@ class Leader:
         self._updater = pool_updater(home, new_run)
         self._advisor = Advisor(client)
         self._capacities: dict[MachineSettings, Mapping[str, str]] = {}
+        self._scalable: list[ScalablePool] = []
+        """From the last decision. A pause keeps them, so that a federation does not move Pods that wait for nodes."""
         self._lost: set[str] = set()
         self._not_removed: dict[str, str] = {}
         self._next_search = self._next_catch_up = self._next_attempt = monotonic()
@@ -80,6 +83,7 @@ class Leader:
             return True
         policy = policy_of(describe_record(home, record).node_autoscaler)
         decision = await self._decide(record, policy)
+        self._scalable = decision.scalable
         await self._publish("", decision.explanations)
         unfinished = unfinished_members(record.pools, recorded_context(home.name, record))
         if not (decision.additions or decision.removals or (unfinished and monotonic() >= self._next_attempt)):
@@ -150,4 +154,6 @@ class Leader:
         return delay
 
     async def _publish(self, problem: str, explanations: Mapping[str, list[str]]) -> None:
-        await status.publish(self._client, problem, explanations, json.dumps(self._advisor.history.to_json()))
+        await status.publish(
+            self._client, problem, explanations, json.dumps(self._advisor.history.to_json()), self._scalable
+        )

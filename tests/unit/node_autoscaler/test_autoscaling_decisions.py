@@ -7,7 +7,7 @@ import pytest
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.controller_manager.volumes.local_capacity import capacity_of
 from cluster.node_autoscaler.history import History
-from cluster.node_autoscaler.model import Cause
+from cluster.node_autoscaler.model import Cause, Policy
 from cluster.node_autoscaler.templates import CLOUD_DISK_ZONES
 from cluster.scheduler.node_info import HOSTNAME_LABEL, ZONE_LABEL
 from provisioner.machines.registry import CLOUDS
@@ -57,6 +57,16 @@ def test_daemon_sets_take_room_on_the_nodes_that_they_fit():
     cluster.add_daemon_set("100")
     cluster.add_pods(6)
     assert added(cluster.decide()) == ["web"] * 3
+
+
+def test_a_pool_is_published_without_the_room_of_daemon_sets_and_zones_that_back_off():
+    cluster = SimulatedCluster(pool(zones=("a", "b"), taints=({"key": "spare", "effect": "PreferNoSchedule"},)))
+    cluster.add_daemon_set("1500m")
+    (published,) = cluster.decide().scalable
+    assert (published.allocatable["cpu"], published.zones, published.taints[0].key) == ("2500m", ("a", "b"), "spare")
+    for zone, left in (("a", [("b",)]), ("b", [])):
+        cluster.history.back_off("web", zone, "no capacity", Policy(), cluster.now)
+        assert [published.zones for published in cluster.decide().scalable] == left
 
 
 def test_an_event_gives_the_reason_of_each_pool():
