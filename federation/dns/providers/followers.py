@@ -53,7 +53,7 @@ class Followers:
 
     async def check(self, zone: dns.name.Name) -> Sequence[str]:
         """Return a warning for each secondary that does not serve the zone."""
-        answers = await asyncio.gather(*(_query(server, zone.to_text(), "SOA") for server in self._servers))
+        answers = await asyncio.gather(*(query_server(server, zone.to_text(), "SOA") for server in self._servers))
         return [
             f"{server} does not answer for {zone}: {why or 'it has no SOA there'}"
             for server, (why, values) in zip(self._servers, answers, strict=True)
@@ -107,7 +107,7 @@ class Followers:
 async def _group(server: Server, name: str, types: Sequence[str]) -> tuple[str, Group]:
     group: Group = {}
     for rtype in types:
-        why, records = await _query(server, name, rtype)
+        why, records = await query_server(server, name, rtype)
         if why:
             return why, {}
         if records:
@@ -115,7 +115,7 @@ async def _group(server: Server, name: str, types: Sequence[str]) -> tuple[str, 
     return "", group
 
 
-async def _query(server: Server, name: str, rtype: str) -> tuple[str, list[tuple[int, str]]]:
+async def query_server(server: Server, name: str, rtype: str) -> tuple[str, list[tuple[int, str]]]:
     """Query one server. Return an error message (empty on success) and the (TTL, value) pairs of exactly this name."""
     query = dns.message.make_query(name, rtype, flags=0)
     try:
