@@ -40,8 +40,11 @@ def event_entries(placement: Object) -> list[EventEntry]:
 
 
 def events(placement: Object) -> list[Object]:
-    """Return the entries as core v1 Events, without apiVersion and kind, like list items."""
-    template, metadata = placement["spec"]["template"], placement["metadata"]
+    return as_events(event_entries(placement), placement["spec"]["template"], placement["metadata"])
+
+
+def as_events(entries: list[EventEntry], template: Object, metadata: Object) -> list[Object]:
+    """Return core v1 Events without apiVersion and kind, like list items. `metadata` is that of their source."""
     namespace = template.get("namespace") or "default"  # the namespace for Events of cluster-scoped objects
     involved = {"apiVersion": template["apiVersion"], "kind": template["kind"], "name": template["name"]}
     involved |= {name: template[name] for name in ("namespace", "uid") if template.get(name)}
@@ -65,7 +68,7 @@ def events(placement: Object) -> list[Object]:
             "reportingComponent": COMPONENT,
             "reportingInstance": "",
         }
-        for number, entry in enumerate(event_entries(placement))
+        for number, entry in enumerate(entries)
     ]
 
 
