@@ -25,6 +25,7 @@ from provisioner.actions.upgrade.version_checks import (
     require_no_newer_objects,
     require_no_newer_settings,
     require_no_removed_apis,
+    require_supported_static_pods,
 )
 from provisioner.actions.upgrade.version_steps import VersionSteps
 from provisioner.bundle.model import Bundle
@@ -143,6 +144,8 @@ async def prepare_upgrade(run: Run, bundle: Bundle, change: VersionChange | None
             next_step="Remove the option.",
         )
     installation = planned_upgrade(run, bundle, options) if installs else ActionPlan("upgrade", run.spec.name)
+    if change and change.raises and change.stage is VersionStage.LOWER:
+        await require_supported_static_pods(run, change)
     if change and change.raises and is_new:
         await require_no_removed_apis(run, change.higher, only_warn=options.ignore_removed_apis)
     elif change and not change.raises and change.stage is not VersionStage.LOWER:

@@ -2,16 +2,21 @@
 
 import asyncio
 import dataclasses
+import json
 import re
 
+from cluster.api.pod_references import forbidden_reference
 from cluster.api.versions import Gate, enabled
 from cluster.cli_support import version_checks
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
-from inventory.model import HostSpec
+from cluster.machinery.objects import key_of
+from cluster.machinery.status_errors import ApiError
+from inventory.model import HostSpec, Role
 from inventory.settings.host_file import stored_name
 from provisioner.bundle.versions import minor_of
 from provisioner.errors import InventoryError, ProvisionError
+from provisioner.execution.fan_out import for_each
 from provisioner.operation_record import VersionChange
 from provisioner.operations.api_probe import PATIENT_REQUEST_TIMEOUT, operator_tls, readiness
 from provisioner.phases.addon_files import addon_files
@@ -46,6 +51,39 @@ async def require_no_removed_apis(run: Run, target: str, *, only_warn: bool) -> 
             next_step="Migrate them to the current API versions, or use --ignore-removed-apis. A request is reported "
             "until its API server restarts.",
         )
+
+
+async def require_supported_static_pods(run: Run, change: VersionChange) -> None:
+    """Raise InventoryError if the higher version would stop a static Pod."""
+    gate = Gate.STATIC_PODS_WITHOUT_REFERENCES
+    nodes = [host for host in run.spec.with_role(Role.NODE) if host.settings.kubelet.get("staticPodPath")]
+    if not nodes or enabled(gate, change.lower) == enabled(gate, change.higher):
+        return
+    if not (masters := await _ready_masters(run)):
+        raise _no_api_error(run)
+    async with _client(run, masters[0]) as client:
+        by_node = await for_each(nodes, lambda node: _static_pod_references(run, client, node))
+    if findings := sorted(finding for of_node in by_node.values() for finding in of_node):
+        raise InventoryError(
+            f"Kubernetes {change.higher} would stop static Pods that refer to API objects",
+            why=version_checks.format_findings(findings),
+            next_step="Remove the references from their manifests, or run these Pods with a DaemonSet.",
+        )
+
+
+async def _static_pod_references(run: Run, client: ApiClient, node: HostSpec) -> list[str]:
+    """Ask the kubelet, because a static Pod that refers to API objects has no mirror Pod."""
+    try:
+        pods = json.loads(await client.request("GET", f"/api/v1/nodes/{node.name}/proxy/pods", patient=False))
+    except ApiError as error:  # a host that is already unhealthy does not prevent an upgrade
+        run.progress.line(f"warning: the static Pods on {node.name} are not checked: {error}")
+        return []
+    return [
+        f"Pod {key_of(pod)} from {node.name}:{node.settings.kubelet['staticPodPath']} refers to {reference}"
+        for pod in pods.get("items") or ()
+        if (pod["metadata"].get("annotations") or {}).get("kubernetes.io/config.source") == "file"
+        and (reference := forbidden_reference(pod["spec"]))
+    ]
 
 
 async def require_no_newer_objects(run: Run, change: VersionChange, error: type[ProvisionError]) -> None:

@@ -5,11 +5,13 @@ Nothing is validated, and Pods run immediately on a node that is Ready.
 """
 
 import hashlib
+import json
 import re
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
+from cluster.kubelet.pods.static_pods import complete
 from cluster.machinery.patches import merge_patch
 from tests.operators.simulated.trust import ClientTls
 from tests.operators.simulated.world import NODES, Etcd, Host, World
@@ -17,6 +19,8 @@ from tests.operators.simulated.world import NODES, Etcd, Host, World
 Response = tuple[int, Any]
 SEALED_WITH = "sealedWith"
 """The field of a stored Secret that has the name and the value of its encryption key."""
+STATIC_PODS = "/etc/site/pods"
+"""The only `staticPodPath` that simulated kubelets read."""
 _PATH = re.compile(r"(/api/v1|/apis/[^/]+/[^/]+)(/namespaces/[^/]+(?=/))?/([^/]+)(?:/([^/]+))?(?:/(.+))?")
 
 
@@ -50,8 +54,9 @@ def request(
     if method == "GET" and not name:
         return _list(master, etcd, re.compile(f"{group}{namespace or '(/namespaces/[^/]+)?'}/{plural}/"), query)
     path = f"{group}{namespace}/{plural}/{name or body['metadata']['name']}"
-    if (method, subresource) == ("GET", "proxy/healthz"):
-        return (200, "ok") if _is_ready(etcd, name) else _failure(503, "ServiceUnavailable", "no kubelet")
+    if method == "GET" and subresource in ("proxy/healthz", "proxy/pods"):
+        content = "ok" if subresource == "proxy/healthz" else {"items": _static_pods(world.named(name))}
+        return (200, content) if _is_ready(etcd, name) else _failure(503, "ServiceUnavailable", "no kubelet")
     if subresource:
         raise world.unknown(f"{method} {url}")
     return _object(master, etcd, method, path, body)
@@ -92,6 +97,10 @@ def _object(master: Host, etcd: Etcd, method: str, path: str, body: Any) -> Resp
     if "/secrets/" in path:
         body = {**body, SEALED_WITH: _keys(master)[0]}
     return 200, etcd.put(path, body)
+
+
+def _static_pods(host: Host) -> list[Any]:
+    return [complete(json.loads(host.files[path]), path, host.name) for path in host.below(STATIC_PODS)]
 
 
 def _is_ready(etcd: Etcd, node: str) -> bool:

@@ -1,6 +1,7 @@
 """Changes of the Kubernetes version on simulated hosts, which check the version skew after every restart."""
 
 import itertools
+import json
 import random
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from tests.long_runs import LONG
 from tests.operators import commands
 from tests.operators.properties import check_inventory_is_applied, check_nothing_lost, follow_advice, run_checked
+from tests.operators.simulated.api import STATIC_PODS
 from tests.operators.simulated.releases import INSTALLED
 from tests.operators.simulated.site import simulated_site
 from tests.operators.simulated.world import OLD_RELEASE
@@ -99,6 +101,27 @@ def test_removed_apis_in_addons_and_requests_stop_the_upgrade(site):
     assert "requested ipaddresses in networking.k8s.io/v1beta1" in message
     assert "requested later" not in message
     assert team.succeed(*RAISE, "--ignore-removed-apis", "--dry-run").events[-1]["actions"]
+
+
+def test_a_static_pod_that_refers_to_an_api_object_stops_the_upgrade(site):
+    team, hosts = Team(site, random.Random(1)), [site.new_host()]
+    inventory = {"hosts": hosts, "kubernetes_version": "1.36", "kubelet": {"staticPodPath": STATIC_PODS}}
+    team.succeed("cluster", "sim", team.inventory_option(inventory))
+    host = site._world.named("host-1")
+    for name, volume in (("agent", {"secret": {"secretName": "login"}}), ("plain", {"emptyDir": {}})):
+        pod = {"metadata": {"name": name}, "spec": {"volumes": [volume]}}
+        host.files[f"{STATIC_PODS}/{name}.json"] = json.dumps(pod).encode()
+
+    for options in ([], ["--dry-run"], ["--ignore-removed-apis"]):
+        message = rejection(team, *RAISE, *options)
+        assert f"Pod default/agent-host-1 from host-1:{STATIC_PODS} refers to secrets" in message
+        assert "plain" not in message
+
+    host.remove(f"{STATIC_PODS}/agent.json")
+    assert team.succeed(*RAISE, "--dry-run").events[-1]["actions"]
+    host.stop("kubelet")
+    site._world.changed()
+    assert "the static Pods on host-1 are not checked" in str(team.succeed(*RAISE, "--dry-run").events)
 
 
 def test_a_setting_of_the_newer_version_prevents_going_back(site):
