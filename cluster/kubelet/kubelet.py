@@ -29,7 +29,14 @@ from cluster.kubelet.node.machine_info import read_machine
 from cluster.kubelet.node.registration import NodeRegistration
 from cluster.kubelet.node.shutdown import NodeShutdown
 from cluster.kubelet.node.status import allocatable, capacity
-from cluster.kubelet.pods.accessors import CONFIG_MIRROR_ANNOTATION, is_mirror, is_static, is_terminal, uid_of
+from cluster.kubelet.pods.accessors import (
+    CONFIG_MIRROR_ANNOTATION,
+    is_mirror,
+    is_static,
+    is_terminal,
+    uid_of,
+    with_api_source,
+)
 from cluster.kubelet.pods.admission import PodAdmission
 from cluster.kubelet.pods.api_objects import ApiObjects
 from cluster.kubelet.pods.orphans import pods_on_disk, remove_orphan
@@ -259,7 +266,7 @@ class Kubelet:
             self._check_mirror(pod)
             return
         if uid_of(pod) not in self.workers:
-            self._start_worker(pod)
+            self._start_worker(with_api_source(pod))
 
     def _pod_updated(self, old: Object, new: Object) -> None:
         if is_mirror(new):
@@ -269,9 +276,9 @@ class Kubelet:
             self._pod_deleted(old)
         worker = self.workers.get(uid_of(new))
         if worker is None:
-            self._start_worker(new)
+            self._start_worker(with_api_source(new))
         else:
-            worker.update(new)
+            worker.update(with_api_source(new))
 
     def _pod_deleted(self, pod: Object) -> None:
         worker = self.workers.get(uid_of(pod))

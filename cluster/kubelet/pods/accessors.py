@@ -119,6 +119,14 @@ def is_static(pod: Object) -> bool:
     return bool((pod["metadata"].get("annotations") or {}).get(CONFIG_SOURCE_ANNOTATION, "api") != "api")
 
 
+def with_api_source(pod: Object) -> Object:
+    """Return a Pod from the API with its true source. Its author can set the annotation that marks static Pods."""
+    if not is_static(pod):
+        return pod
+    annotations = {**pod["metadata"]["annotations"], CONFIG_SOURCE_ANNOTATION: "api"}
+    return {**pod, "metadata": {**pod["metadata"], "annotations": annotations}}
+
+
 def is_mirror(pod: Object) -> bool:
     return CONFIG_MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})
 

@@ -6,6 +6,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 import pytest
+import yaml
 
 from cluster.api import resources
 from cluster.kubelet import kubelet as kubelet_module
@@ -145,6 +146,15 @@ async def test_mirror_pod_follows_static_pod_manifest(
         assert not await node.kubelet.runtime.list_sandboxes()
         with pytest.raises(NotFound):
             await node.get(name)
+
+
+async def test_pod_copied_from_a_static_pod_is_an_ordinary_pod(api: "Api", host: ContainerdHost) -> None:
+    await api.namespace("end-copied")
+    async with running_node(api, host, "end-copied") as node:
+        await node.create("web", yaml.safe_load(STATIC)["spec"], annotations={"kubernetes.io/config.source": "file"})
+        await node.until("web", is_ready)
+        await node.delete("web")
+        await node.until_gone("web")
 
 
 async def test_restarted_kubelet_sees_crashed_pod(api: "Api", host: ContainerdHost) -> None:
