@@ -6,12 +6,13 @@ from typing import Any
 from unittest import mock
 
 import pytest
+from hypothesis import given, settings, strategies as st
 
 from cluster.api import resources, versions
 from cluster.api.resources import Resource
 from cluster.controller_manager.workloads.claim_retention import wanted_owners
 from cluster.controller_manager.workloads.deployment_status import available_condition, progressing_condition
-from cluster.controller_manager.workloads.stateful_rollout import Step, plan_step, status_of
+from cluster.controller_manager.workloads.stateful_rollout import Step, ordinal_of, plan_step, revision_label, status_of
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden
 from tests.fakes import virtual_time
@@ -153,6 +154,40 @@ def test_update_deletes_up_to_max_unavailable_pods(limit: Any, down: list[int], 
     step = plan_step(owner, pods, "v1", "v2", NOW)
 
     assert step.delete == tuple(pods[i] for i in deleted)
+
+
+@given(
+    st.integers(1, 8),
+    st.integers(1, 4),
+    st.integers(0, 2),
+    st.sampled_from(("Parallel", "OrderedReady")),
+    st.lists(st.tuples(st.sampled_from(("advance", "advance", "fail", "revise")), st.integers(0, 7)), max_size=40),
+)
+@settings(max_examples=100, deadline=None)
+def test_update_stays_within_max_unavailable_and_completes_in_any_history(
+    replicas: int, limit: int, partition: int, policy: str, events: list[tuple[str, int]]
+) -> None:
+    rolling = {"maxUnavailable": limit, "partition": partition}
+    owner = stateful_set(replicas=replicas, podManagementPolicy=policy, rolling=rolling)
+    pods, ready, update = {i: member(i) for i in range(replicas)}, set(range(replicas)), "v2"
+    for event, number in [*events, *(("advance", turn) for turn in range(3 * replicas * (replicas + 1)))]:
+        step, before = plan_step(owner, pods, "v1", update, NOW), len(ready)
+        pods |= {new.ordinal: member(new.ordinal, ready=False, revision=new.revision) for new in step.create}
+        for pod in step.delete:
+            pod["metadata"]["deletionTimestamp"] = "2026-01-01T12:00:00Z"
+            ready.discard(ordinal_of(pod, owner))
+        assert len(ready) >= min(before, replicas - limit)
+
+        ordinal = number % replicas
+        if event == "revise":
+            update = f"v{number + 1}"
+        elif ordinal not in pods or "deletionTimestamp" in pods[ordinal]["metadata"]:
+            pods.pop(ordinal, None)
+        else:
+            pods[ordinal] = member(ordinal, ready=event == "advance", revision=revision_label(pods[ordinal]))
+            ready = ready | {ordinal} if event == "advance" else ready - {ordinal}
+
+    assert pods == {i: member(i, revision="v1" if i < partition else update) for i in range(replicas)}
 
 
 @pytest.mark.parametrize(
