@@ -89,7 +89,7 @@ class Writer:
             live = await self._live(resource, wanted)
         if live is None:
             return
-        owned, count = owns(live, path), value_at(live, path) or rendered.initial or 0
+        owned, count = owns(live, path), value_at(live, path) or 0
         if not owned and count >= rendered.least:
             return
         least = max(rendered.least, (rendered.initial or 0) if owned else 0)
@@ -167,7 +167,7 @@ class Writer:
         if path and live is None and rendered.initial is not None:
             wanted = with_value(wanted, path, rendered.initial)
         elif path and live is not None:
-            count = value_at(live, path) or rendered.initial or 0
+            count = value_at(live, path) or 0
             # If the federation owned the count until now, keep its value but drop it from last-applied.
             owned = value_at(_last_applied(live), path) is not None
             if owned or count < rendered.least:

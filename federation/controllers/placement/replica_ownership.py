@@ -9,6 +9,7 @@ from federation.controllers.placement.reports import APPLIED, NO_REPORT, Report
 from federation.placement.plans import Assignment
 from federation.placement.policies import DIVIDED, PropagationPolicy
 from federation.placement.record import Record
+from federation.placement.status.conditions import is_true
 from federation.placement.v1_preferences import with_annotations
 from federation.placement.workloads import is_divided, replicas_of
 
@@ -80,7 +81,7 @@ def autoscaler_decisions(reports: Mapping[str, Report]) -> dict[str, int]:
         for cluster, report in reports.items()
         if (report.status or {}).get("lastScaleTime")
         and isinstance(wanted := (report.status or {}).get("desiredReplicas"), int)
-        and wanted > 0
+        and (wanted > 0 or is_true(report.status, "ScaledToZero"))
     }
 
 

@@ -77,7 +77,7 @@ def is_ready(ref: Ref, assignment: Assignment, report: Report, rule: KindRule = 
     if ref.kind in _COUNTED:
         wanted = assignment.replicas
         if wanted is None:
-            wanted = max(1, _number(status, "replicas"), assignment.least or 0)
+            wanted = max(0 if assignment.scaled == 0 else 1, _number(status, "replicas"), assignment.least or 0)
         return _number(status, "readyReplicas") >= wanted
     if ref.kind == "DaemonSet":
         return _number(status, "numberReady") >= _number(status, "desiredNumberScheduled")
