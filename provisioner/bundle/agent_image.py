@@ -28,11 +28,13 @@ def agent_image(root: DebianRoot, site_packages: Sequence[Path]) -> Image:
     """`site_packages` are the directories with the release's Python packages."""
     python, modules = root.program(f"python{PYTHON}"), dict(root.standard_library())
     extensions = (content for name, content in modules.items() if name.endswith(".so"))
-    libraries = root.libraries_for([python, *extensions], _WHEEL_LIBRARIES)
+    haproxy = root.program("haproxy")  # for the Service gateway
+    libraries = root.libraries_for([python, haproxy, *extensions], _WHEEL_LIBRARIES)
     return Image(
         name=FEDERATION_AGENT_IMAGE,
         files=(
             ImageFile("usr/bin/python3", python, 0o755),
+            ImageFile("usr/bin/haproxy", haproxy, 0o755),
             *(ImageFile(f"usr/lib/python{PYTHON}/{name}", content) for name, content in modules.items()),
             *(ImageFile(f"lib/{root.architecture.triplet}/{name}", data, 0o755) for name, data in libraries.items()),
             ImageFile(root.architecture.loader.lstrip("/"), root.loader(), 0o755),
