@@ -15,7 +15,7 @@ import socket
 import ssl
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from http import HTTPStatus
 from types import TracebackType
 from typing import Any, Self
@@ -234,6 +234,24 @@ class ServerPool:
         if self._credentials.uses_exec_plugin:
             return self._open_logged_in(method, path, params, headers)
         return self._open(method, path, params, None, headers, streaming=True)
+
+    async def websocket(
+        self, path: str, params: Sequence[tuple[str, str]], protocols: Sequence[str]
+    ) -> aiohttp.ClientWebSocketResponse:
+        """Open a WebSocket to the current server. The caller closes it. Raises the same errors as `stream`."""
+        if self._credentials.uses_exec_plugin:
+            await self._log_in()
+        session = self._sessions.get(True) or self._start_session(streaming=True)
+        return await session.ws_connect(
+            self.server + path,
+            params=params,
+            protocols=protocols,
+            headers=self.credentials(),
+            heartbeat=2 * REQUEST_TIMEOUT,
+            ssl=self.context() if self.server.startswith("https") else True,
+            server_hostname=self.config.tls_server_name or None,
+            proxy=http_proxy(self.config.proxy_url),
+        )
 
     async def wait_return(self, known: int, seconds: float) -> None:
         """Wait up to `seconds` until any request succeeds after an outage, so that `returns` differs from `known`."""

@@ -1,19 +1,12 @@
-"""
-Run a command in a Pod through the API, as `kubectl exec` does: a WebSocket whose frames begin with a channel number.
+"""Run a command in a Pod through one API server, with the operator's certificate."""
 
-Source: Kubernetes API, `GET /api/v1/namespaces/{namespace}/pods/{name}/exec`, subprotocol v5.channel.k8s.io.
-"""
-
-import json
 import ssl
 from collections.abc import Sequence
 
 import aiohttp
 
+from cluster.client.pod_exec import PROTOCOLS, STDERR, STDOUT, PodCommand, exec_query, exit_code_of
 from provisioner.transports.base import CommandResult
-
-_PROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
-_STDOUT, _STDERR, _STATUS = 1, 2, 3
 
 
 async def exec_in_pod(server: str, tls: ssl.SSLContext, namespace: str, pod: str, argv: Sequence[str]) -> CommandResult:
@@ -30,26 +23,14 @@ async def exec_in_pod(server: str, tls: ssl.SSLContext, namespace: str, pod: str
     Raises:
         aiohttp.ClientError: The API rejected the request, or the connection closed.
     """
-    query = [("stdout", "true"), ("stderr", "true"), *(("command", word) for word in argv)]
     url = f"{server}/api/v1/namespaces/{namespace}/pods/{pod}/exec"
-    output: dict[int, bytearray] = {_STDOUT: bytearray(), _STDERR: bytearray(), _STATUS: bytearray()}
+    output = {STDOUT: bytearray(), STDERR: bytearray()}
     async with (
         aiohttp.ClientSession() as session,
-        session.ws_connect(url, params=query, protocols=_PROTOCOLS, ssl=tls) as socket,
+        session.ws_connect(url, params=exec_query(argv), protocols=PROTOCOLS, ssl=tls) as socket,
     ):
-        async for message in socket:
-            if message.type is aiohttp.WSMsgType.BINARY and message.data and message.data[0] in output:
-                output[message.data[0]] += message.data[1:]
-    out, err = (output[channel].decode(errors="replace") for channel in (_STDOUT, _STDERR))
-    return CommandResult(exit_code_of(bytes(output[_STATUS])), out, err)
-
-
-def exit_code_of(status: bytes) -> int:
-    """Return the exit code in a Status object: 0 for Success, the command's code, or 1 if there is none."""
-    if not status:
-        return 1
-    reported = json.loads(status)
-    if reported.get("status") == "Success":
-        return 0
-    causes = reported.get("details", {}).get("causes", [])
-    return next((int(cause["message"]) for cause in causes if cause.get("reason") == "ExitCode"), 1)
+        command = PodCommand(socket)
+        while chunk := await command.read():
+            output[chunk[0]] += chunk[1]
+    out, err = (output[channel].decode(errors="replace") for channel in (STDOUT, STDERR))
+    return CommandResult(exit_code_of(command.status), out, err)

@@ -2,11 +2,11 @@
 
 import pytest
 
+from cluster.client.pod_exec import exit_code_of
 from inventory.load import load_cluster
 from inventory.sources.nspawn import local_cluster
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
-from provisioner.operations.pod_exec import exit_code_of
 from provisioner.operations.units import kill_unit, start_units, stop_units
 from provisioner.phases.apply_addons import addons, contains
 from provisioner.phases.join_nodes import not_ready
