@@ -1,4 +1,4 @@
-"""Pluralization helpers for messages."""
+"""Helpers for messages."""
 
 
 def pluralize(number: int, noun: str) -> str:
@@ -9,3 +9,8 @@ def pluralize(number: int, noun: str) -> str:
 def are(number: int) -> str:
     """Return `is` for one and `are` otherwise."""
     return "is" if number == 1 else "are"
+
+
+def printable(text: str) -> str:
+    """Replace line breaks and control characters, so that untrusted text cannot control a terminal."""
+    return "".join(letter if letter.isprintable() else " " for letter in text)

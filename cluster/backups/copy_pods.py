@@ -1,0 +1,133 @@
+"""The Pod that mounts a group of claims and waits for commands, and the NetworkPolicy that it needs. Pure."""
+
+import ipaddress
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from cluster.backups.claim_groups import SCHEDULING_FIELDS, WORKLOAD, ClaimGroup
+from cluster.backups.repository import Bucket
+from cluster.machinery.objects import Object
+from cluster.machinery.quantity import parse_quantity
+
+CONTAINER = "restic"
+SCRATCH, REPOSITORY = "/scratch", "/repository"
+_DEFAULT_USER = 65532
+_TO_READ = ["DAC_OVERRIDE"]
+_TO_WRITE = [*_TO_READ, "CHOWN", "FOWNER", "FSETID", "MKNOD", "SETFCAP"]
+"""The Pod Security level `baseline` allows these."""
+_IDLE = "trap 'exit 0' TERM; while :; do sleep 3600 & wait; done"
+_REQUESTS = {"cpu": "10m", "memory": "64Mi"}
+_LIMITS = {"cpu": "500m", "memory": "512Mi"}
+
+
+def mount_path(claim: str) -> str:
+    """Return where a claim is mounted, which is also its path in snapshots."""
+    return f"/claims/{claim}/data"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopyPod:
+    group: ClaimGroup
+    image: str
+    hostname: str
+    writable: bool
+    repository_claim: str = ""
+    node: str = ""
+    """The node to which the volumes are attached, if any."""
+    is_bound: bool = True
+    as_root: bool = True
+    with_limits: bool = False
+    """Whether a ResourceQuota requires requests and limits."""
+
+    def manifest(self, metadata: Object) -> Object:
+        claims = [(claim, mount_path(claim), not self.writable) for claim in self.group.claims]
+        claims += [(self.repository_claim, REPOSITORY, False)] if self.repository_claim else []
+        volumes: list[Object] = [{"name": "scratch", "emptyDir": {}}]
+        mounts: list[Object] = [{"name": "scratch", "mountPath": SCRATCH}]
+        for number, (claim, path, read_only) in enumerate(claims):
+            volumes.append({"name": f"claim-{number}", "persistentVolumeClaim": {"claimName": claim}})
+            mounts.append({"name": f"claim-{number}", "mountPath": path, "readOnly": read_only})
+        capabilities = (_TO_WRITE if self.writable else _TO_READ) if self.as_root else []
+        container = {
+            "name": CONTAINER,
+            "image": self.image,
+            "command": ["sh", "-c", _IDLE],
+            "env": [{"name": name, "value": SCRATCH} for name in ("HOME", "TMPDIR")],
+            "volumeMounts": mounts,
+            "resources": self._resources(),
+            "securityContext": {
+                "allowPrivilegeEscalation": False,
+                "readOnlyRootFilesystem": True,
+                "capabilities": {"drop": ["ALL"], "add": capabilities},
+            },
+        }
+        return {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {
+                **metadata,
+                "labels": {**metadata["labels"], WORKLOAD: self.group.workload},
+                "annotations": {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"},
+            },
+            "spec": {
+                "containers": [container],
+                "volumes": volumes,
+                "hostname": self.hostname,
+                "restartPolicy": "Never",
+                "terminationGracePeriodSeconds": 1,
+                "automountServiceAccountToken": False,
+                "enableServiceLinks": False,
+                "securityContext": self._security(),
+                **self._scheduling(),
+            },
+        }
+
+    def _security(self) -> Object:
+        group = self.group
+        security: Object = {"seccompProfile": {"type": "RuntimeDefault"}}
+        if group.selinux:
+            security["seLinuxOptions"] = group.selinux
+        if self.as_root:
+            return security | {"runAsUser": 0}
+        groups = [*group.supplemental_groups, *([] if group.fs_group is None else [group.fs_group])]
+        security |= {"runAsNonRoot": True, "runAsUser": group.user or _DEFAULT_USER, "supplementalGroups": groups}
+        if group.group is not None:
+            security["runAsGroup"] = group.group
+        # fsGroup changes the modes of files, so it must not be applied under a running workload.
+        if self.writable and group.fs_group is not None:
+            security |= {"fsGroup": group.fs_group, "fsGroupChangePolicy": "OnRootMismatch"}
+        return security
+
+    def _scheduling(self) -> Object:
+        if not self.is_bound:
+            return {name: value for name, value in self.group.scheduling.items() if name in SCHEDULING_FIELDS}
+        # The volumes decide where the Pod runs, even if their node is cordoned.
+        tolerations = list(self.group.scheduling.get("tolerations") or ())
+        if self.group.claims:
+            tolerations.append({"key": "node.kubernetes.io/unschedulable", "operator": "Exists"})
+        if not self.node:
+            return {"tolerations": tolerations}
+        term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [self.node]}]}
+        required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}
+        tolerations.append({"operator": "Exists", "effect": "NoSchedule"})
+        return {"tolerations": tolerations, "affinity": {"nodeAffinity": required}}
+
+    def _resources(self) -> Object:
+        requests = (_REQUESTS if self.with_limits else {}) | ({} if self.is_bound else self.group.requests)
+        # Devices and huge pages cannot be requested without an equal limit.
+        limits = {name: amount for name, amount in requests.items() if "/" in name or name.startswith("hugepages-")}
+        if self.with_limits:
+            limits |= {name: max(amount, requests[name], key=parse_quantity) for name, amount in _LIMITS.items()}
+        return {"requests": requests, "limits": limits}
+
+
+def egress_policy(bucket: Bucket, metadata: Object) -> Object:
+    """Return a NetworkPolicy that lets the Pods with the labels in `metadata` reach a bucket."""
+    to_bucket: Object = {"ports": [{"protocol": "TCP", "port": bucket.port}]}
+    try:
+        network = ipaddress.ip_network(urlsplit(bucket.url).hostname or "")
+        rules = [to_bucket | {"to": [{"ipBlock": {"cidr": str(network)}}]}]
+    except ValueError:
+        rules = [to_bucket, {"ports": [{"protocol": protocol, "port": 53} for protocol in ("UDP", "TCP")]}]
+    spec = {"podSelector": {"matchLabels": metadata["labels"]}, "policyTypes": ["Egress"], "egress": rules}
+    return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}

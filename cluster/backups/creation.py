@@ -1,0 +1,122 @@
+"""Create copies of objects, with their owners and field managers. It can be repeated after an interruption."""
+
+import contextlib
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from cluster.api.resources import Resource
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import DEFINITIONS, SOURCE_UID, annotations_of, kind_of, name_of, title_of
+from cluster.backups.objects import cleaned, in_creation_order
+from cluster.backups.waiting import wait_until
+from cluster.client.discovery import served_resources
+from cluster.client.rest import ApiClient
+from cluster.machinery.names import path_segment
+from cluster.machinery.objects import Object, key_of
+from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
+
+_DEFINITION_SECONDS = 60
+
+
+@dataclass(frozen=True, slots=True)
+class Created:
+    created: list[str] = field(default_factory=list)
+    existing: list[str] = field(default_factory=list)
+    """The objects that already existed, and were left as they are."""
+
+
+class _Kinds:
+    def __init__(self, client: ApiClient) -> None:
+        self._client = client
+        self._served: dict[tuple[str, str], Resource] = {}
+        self.defined: set[str] = set()
+        """Kinds whose CRD may be too new for discovery."""
+
+    async def resource_of(self, obj: Object) -> Resource:
+        kind = obj["apiVersion"], obj["kind"]
+
+        async def obstacle() -> str:
+            if kind not in self._served:
+                served, _ = await served_resources(self._client)
+                self._served = {(resource.api_version, resource.kind): resource for resource in served}
+            return "" if kind in self._served else f"the cluster does not serve {kind[1]} in {kind[0]}"
+
+        await wait_until(obstacle, _DEFINITION_SECONDS if kind_of(obj) in self.defined else 0)
+        if self._served[kind].namespaced != bool(key_of(obj).namespace) or path_segment(name_of(obj)):
+            raise BackupError("its name or namespace is not valid for its kind")
+        return self._served[kind]
+
+
+async def create_objects(
+    client: ApiClient, objects: Iterable[Object], namespace: str, storage_classes: Mapping[str, str] | None = None
+) -> Created:
+    """Create the objects that do not exist. Raises BackupError for those that were rejected, after trying all."""
+    kinds, result, failures = _Kinds(client), Created(), []
+    copies: list[tuple[Resource, Object, Object]] = []
+    for source in in_creation_order(objects):
+        try:
+            resource = await kinds.resource_of(source)
+            wanted = cleaned(source, namespace, storage_classes)
+            wanted["metadata"].setdefault("annotations", {})[SOURCE_UID] = _uid(source)
+            copy, is_new = await _ensure(client, resource, wanted)
+        except (ApiError, BackupError) as error:
+            failures.append(f"{title_of(source)}: {error}")
+            continue
+        (result.created if is_new else result.existing).append(title_of(copy))
+        copies.append((resource, source, copy))
+        if resource.qualified == DEFINITIONS.qualified:
+            kinds.defined.add(f"{copy['spec']['names']['kind']}.{copy['spec']['group']}")
+    uids = {_uid(source): _uid(copy) for _, source, copy in copies}
+    for resource, source, copy in copies:
+        if annotations_of(copy).get(SOURCE_UID) == _uid(source):
+            await client.patch(resource, name_of(copy), _links(source, copy, uids), namespace=key_of(copy).namespace)
+    if failures:
+        raise BackupError(f"cannot create {'; '.join(failures)}")
+    return result
+
+
+async def missing_objects(client: ApiClient, objects: Iterable[Object], namespace: str) -> list[Object]:
+    """Return the objects that `create_objects` would try to create."""
+    kinds, missing = _Kinds(client), []
+    for obj in objects:
+        target = key_of(cleaned(obj, namespace))
+        try:
+            await client.get(await kinds.resource_of(obj), target.name, namespace=target.namespace)
+        except (NotFound, BackupError):
+            missing.append(obj)
+    return missing
+
+
+def _uid(obj: Object) -> str:
+    return str(obj["metadata"].get("uid", ""))
+
+
+async def _ensure(client: ApiClient, resource: Resource, wanted: Object) -> tuple[Object, bool]:
+    namespace, name = key_of(wanted)
+    # Read first, because quotas and allocators reject a duplicate before the store does.
+    try:
+        existing = await client.get(resource, name, namespace=namespace)
+    except NotFound:
+        with contextlib.suppress(AlreadyExists):
+            return await client.create(resource, wanted), True
+        existing = await client.get(resource, name, namespace=namespace)
+    if existing["metadata"].get("deletionTimestamp"):
+        raise BackupError("an object with this name is being deleted")
+    is_default_account = (resource.qualified, name) == ("serviceaccounts", "default")
+    if is_default_account and existing.keys() <= {"apiVersion", "kind", "metadata"} and not annotations_of(existing):
+        return await client.patch(resource, name, wanted, namespace=namespace), False  # each namespace gets a blank one
+    return existing, False
+
+
+def _links(source: Object, copy: Object, uids: Mapping[str, str]) -> Object:
+    """Return the patch that completes a copy. Without its field managers, the next server-side apply would conflict."""
+    owners = source["metadata"].get("ownerReferences") or ()
+    linked = [{**owner, "uid": uids[owner["uid"]]} for owner in owners if owner["uid"] in uids]
+    metadata: Object = {"uid": _uid(copy)}
+    if linked:
+        metadata["ownerReferences"] = linked
+    if len(linked) == len(owners):
+        metadata["annotations"] = {SOURCE_UID: None}
+    if managers := [entry for entry in source["metadata"].get("managedFields") or () if not entry.get("subresource")]:
+        metadata["managedFields"] = managers
+    return {"metadata": metadata}

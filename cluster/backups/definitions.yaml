@@ -1,0 +1,195 @@
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: backupschedules.backup.hanse.io
+spec:
+  group: backup.hanse.io
+  scope: Namespaced
+  names: {kind: BackupSchedule, listKind: BackupScheduleList, plural: backupschedules, singular: backupschedule}
+  versions:
+  - name: v1alpha1
+    served: true
+    storage: true
+    subresources: {status: {}}
+    additionalPrinterColumns:
+    - {name: Schedule, type: string, jsonPath: .spec.schedule}
+    - {name: Suspend, type: boolean, jsonPath: .spec.suspend}
+    - {name: Status, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].reason'}
+    - {name: Last Backup, type: date, jsonPath: .status.lastBackup.time}
+    - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+    schema:
+      openAPIV3Schema:
+        type: object
+        description: Backs up the objects of its namespace and the files of their claims. Deleting it deletes no backup.
+        required: [spec]
+        properties:
+          spec:
+            type: object
+            description: What to back up, when and where.
+            required: [schedule, repository]
+            properties:
+              schedule: {type: string, minLength: 1, description: A schedule in the format of a CronJob.}
+              timeZone: {type: string, description: The time zone of the schedule. The default is UTC.}
+              suspend: {type: boolean, default: false, description: Take no backups.}
+              consistency:
+                type: string
+                description: Copy while the Pods run, between their hooks, or while they are stopped.
+                enum: [Live, Hooks, Stopped]
+                default: Live
+              selector:
+                type: object
+                description: Back up only the matching objects and what their Pods refer to.
+                x-kubernetes-map-type: atomic
+                properties:
+                  matchLabels: {type: object, additionalProperties: {type: string}, description: Required labels.}
+                  matchExpressions:
+                    type: array
+                    description: Requirements that must all be met.
+                    items:
+                      type: object
+                      required: [key, operator]
+                      properties:
+                        key: {type: string, description: The label.}
+                        operator: {type: string, enum: [In, NotIn, Exists, DoesNotExist], description: The comparison.}
+                        values: {type: array, items: {type: string}, description: The values for In and NotIn.}
+              repository:
+                type: object
+                description: Where backups are stored. Each namespace has a restic repository in its own subdirectory.
+                required: [url, secretName]
+                properties:
+                  url:
+                    type: string
+                    description: s3:https://HOST/BUCKET/PREFIX, or claim:NAME for a claim in this namespace.
+                    pattern: '^(s3|claim):[^\s@]+$'
+                  secretName:
+                    type: string
+                    description: A Secret with RESTIC_PASSWORD. For S3, it also has AWS_ACCESS_KEY_ID and
+                      AWS_SECRET_ACCESS_KEY, and optionally AWS_DEFAULT_REGION and ca.crt.
+                    pattern: '^[a-z0-9][a-z0-9.-]*$'
+              image: {type: string, description: An image with restic and a shell. The default is the release's.}
+              origin:
+                type: string
+                description: Distinguishes the writers of one repository. Retention deletes only backups of the same
+                  origin. The default is the UID of the namespace.
+                pattern: '^[A-Za-z0-9._-]{0,253}$'
+              retention:
+                type: object
+                description: A backup is deleted when no rule keeps it. Without rules, all backups are kept.
+                properties:
+                  last: {type: integer, minimum: 1, description: Keep this many of the newest backups.}
+                  hourly: {type: integer, minimum: 1, description: Keep the newest backup of this many hours.}
+                  daily: {type: integer, minimum: 1, description: Keep the newest backup of this many days.}
+                  weekly: {type: integer, minimum: 1, description: Keep the newest backup of this many weeks.}
+                  monthly: {type: integer, minimum: 1, description: Keep the newest backup of this many months.}
+          status:
+            type: object
+            description: The result of the last attempt.
+            properties:
+              origin: {type: string, description: The origin in effect.}
+              repository: {type: string, description: The URL of the repository in effect.}
+              lastScheduleTime: {type: string, format: date-time, description: When the last attempt ended.}
+              lastBackup:
+                type: object
+                description: The newest backup with this origin and repository.
+                required: [name, time]
+                properties:
+                  name: {type: string, description: The name of the backup.}
+                  time: {type: string, format: date-time, description: The backup has what was written until then.}
+                  origin: {type: string, description: Who wrote the backup.}
+                  claims: {type: array, items: {type: string}, description: The claims whose files are included.}
+              conditions:
+                type: array
+                description: Ready is false if the last attempt failed.
+                items:
+                  type: object
+                  required: [type, status, reason, message]
+                  properties:
+                    type: {type: string, description: Ready.}
+                    status: {type: string, description: True or False.}
+                    reason: {type: string, description: The result in one word.}
+                    message: {type: string, description: The error or the warnings.}
+                    observedGeneration: {type: integer, description: The generation that the attempt used.}
+                    lastTransitionTime: {type: string, format: date-time, description: When the status changed.}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: volumerestores.backup.hanse.io
+spec:
+  group: backup.hanse.io
+  scope: Namespaced
+  names: {kind: VolumeRestore, listKind: VolumeRestoreList, plural: volumerestores, singular: volumerestore}
+  versions:
+  - name: v1alpha1
+    served: true
+    storage: true
+    subresources: {status: {}}
+    additionalPrinterColumns:
+    - {name: Phase, type: string, jsonPath: .status.phase}
+    - {name: Reason, type: string, jsonPath: .status.reason}
+    - {name: Backup, type: string, jsonPath: .status.backup.name}
+    - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+    schema:
+      openAPIV3Schema:
+        type: object
+        description: Restores claims and their files once. Deleting it stops the restore and deletes no data.
+        required: [spec]
+        properties:
+          spec:
+            type: object
+            description: What to restore.
+            required: [repository]
+            x-kubernetes-validations: [{rule: self == oldSelf, message: spec is immutable}]
+            properties:
+              repository:
+                type: object
+                description: Where backups are stored. Each namespace has a restic repository in its own subdirectory.
+                required: [url, secretName]
+                properties:
+                  url:
+                    type: string
+                    description: s3:https://HOST/BUCKET/PREFIX, or claim:NAME for a claim in this namespace.
+                    pattern: '^(s3|claim):[^\s@]+$'
+                  secretName:
+                    type: string
+                    description: A Secret with RESTIC_PASSWORD. For S3, it also has AWS_ACCESS_KEY_ID and
+                      AWS_SECRET_ACCESS_KEY, and optionally AWS_DEFAULT_REGION and ca.crt.
+                    pattern: '^[a-z0-9][a-z0-9.-]*$'
+              image: {type: string, description: An image with restic and a shell. The default is the release's.}
+              sourceNamespace: {type: string, description: The namespace that was backed up. The default is this one.}
+              backup: {type: string, description: The name of the backup. The default is the newest that matches.}
+              schedule: {type: string, description: Use only backups of this BackupSchedule.}
+              origin: {type: string, description: Use only backups with this origin.}
+              before: {type: string, format: date-time, description: Use only backups up to this time.}
+              claims: {type: array, items: {type: string}, description: The claims to restore. The default is all.}
+              claimTemplates:
+                type: array
+                description: Names of StatefulSets' claims without their ordinal, such as data-db.
+                items: {type: string}
+              storageClasses:
+                type: object
+                description: The StorageClass of new claims, by their class in the backup.
+                additionalProperties: {type: string}
+              existingData:
+                type: string
+                description: If a claim has files, fail, or back them up and then replace them.
+                enum: [Fail, BackUp]
+                default: Fail
+          status:
+            type: object
+            description: The progress of the restore.
+            properties:
+              phase: {type: string, enum: [Running, Completed, Failed], description: A failed restore is retried.}
+              reason: {type: string, description: "NoBackup, ClaimInUse, ExistingData, Busy or Error."}
+              message: {type: string, description: The error or the warnings.}
+              backup:
+                type: object
+                description: The chosen backup.
+                required: [name, time]
+                properties:
+                  name: {type: string, description: The name of the backup.}
+                  time: {type: string, format: date-time, description: The backup has what was written until then.}
+                  origin: {type: string, description: Who wrote the backup.}
+                  claims: {type: array, items: {type: string}, description: The claims whose files are included.}
+              previousData: {type: string, description: The backup that has the replaced files.}
+              completionTime: {type: string, format: date-time, description: When the files were complete.}

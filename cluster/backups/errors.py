@@ -1,0 +1,19 @@
+"""The error of backups and restores."""
+
+from enum import StrEnum
+
+
+class Reason(StrEnum):
+    """The values appear in the status of BackupSchedules and VolumeRestores."""
+
+    ERROR = "Error"
+    BUSY = "Busy"
+    NO_BACKUP = "NoBackup"
+    CLAIM_IN_USE = "ClaimInUse"
+    EXISTING_DATA = "ExistingData"
+
+
+class BackupError(Exception):
+    def __init__(self, why: str, next_step: str = "", reason: Reason = Reason.ERROR) -> None:
+        super().__init__(f"{why}. {next_step}" if next_step else why)
+        self.why, self.next_step, self.reason = why, next_step, reason

@@ -1,0 +1,61 @@
+"""Commands that run in an application's containers before and after a backup. The annotations are those of Velero."""
+
+import argparse
+import asyncio
+from dataclasses import dataclass
+from typing import Literal
+
+import msgspec
+
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import annotations_of, name_of
+from cluster.client.component import go_duration
+from cluster.client.pod_exec import exit_code_of, pod_command
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object, key_of
+
+Phase = Literal["pre", "post"]
+_SHOWN_BYTES = 500
+
+
+@dataclass(frozen=True, slots=True)
+class Hook:
+    container: str
+    command: list[str]
+    seconds: float
+
+
+def annotation(phase: Phase, field: str) -> str:
+    return f"{phase}.hook.backup.velero.io/{field}"
+
+
+def hook_of(pod: Object, phase: Phase) -> Hook | None:
+    annotations = annotations_of(pod)
+    if not (text := annotations.get(annotation(phase, "command"), "").strip()):
+        return None
+    containers = [entry["name"] for entry in (*pod["spec"]["containers"], *(pod["spec"].get("initContainers") or ()))]
+    container = annotations.get(annotation(phase, "container"), containers[0])
+    try:
+        command = msgspec.json.decode(text, type=list[str]) if text.startswith("[") else [text]
+        if container not in containers:
+            raise ValueError(f"there is no container {container}")
+        return Hook(container, command, go_duration(annotations.get(annotation(phase, "timeout"), "30s")))
+    except (ValueError, argparse.ArgumentTypeError, msgspec.DecodeError) as error:
+        raise BackupError(f"the {phase} hook of Pod {name_of(pod)} is invalid: {error}") from error
+
+
+async def run_hook(client: ApiClient, pod: Object, phase: Phase) -> None:
+    """Run the Pod's hook, if it has one. Raises BackupError if it fails."""
+    if (hook := hook_of(pod, phase)) is None:
+        return
+    title, output = f"the {phase} hook of Pod {name_of(pod)}", b""
+    try:
+        async with asyncio.timeout(hook.seconds), pod_command(client, key_of(pod), hook.container, hook.command) as run:
+            while chunk := await run.read():
+                output = (output + chunk[1])[-_SHOWN_BYTES:]
+    except TimeoutError:
+        advice = f"Set the annotation {annotation(phase, 'timeout')}."
+        raise BackupError(f"{title} did not end in {hook.seconds:g} s", advice) from None
+    if code := exit_code_of(run.status):
+        detail = output.decode(errors="replace").strip() or msgspec.json.decode(run.status).get("message")
+        raise BackupError(f"{title} failed with exit code {code}: {detail}")

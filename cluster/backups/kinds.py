@@ -1,0 +1,58 @@
+"""The kinds, labels and annotations of application backups."""
+
+from pathlib import Path
+
+from cluster.api import resources
+from cluster.api.resources import Resource
+from cluster.machinery.manifests import read_manifests
+from cluster.machinery.objects import Object
+
+GROUP = "backup.hanse.io"
+SCHEDULES = Resource(GROUP, "v1alpha1", "backupschedules", "BackupSchedule", namespaced=True)
+RESTORES = Resource(GROUP, "v1alpha1", "volumerestores", "VolumeRestore", namespaced=True)
+CLAIMS = resources.named("persistentvolumeclaims")
+DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")
+NETWORK_POLICIES = resources.named("networkpolicies.networking.k8s.io")
+
+MANIFEST = Path(__file__).with_name("definitions.yaml")
+"""The CRDs, which are installed as an addon."""
+
+EXCLUDE = f"{GROUP}/exclude"
+"""Label that, set to "true", leaves an object or a claim out of backups."""
+SESSION = f"{GROUP}/session"
+"""Label of the Lease, the Pods and the NetworkPolicy of a running operation. Its value is the name of the Lease."""
+USER = f"{GROUP}/user"
+"""Annotation of a claim: the UID, or UID:GID, that copies its files where Pods cannot run as root."""
+STOPPED = f"{GROUP}/stopped"
+"""Annotation of a stopped workload: the previous values of the fields that were changed, as JSON."""
+SOURCE_UID = f"{GROUP}/source-uid"
+"""Annotation of a restored object until its owners and field managers are restored too."""
+RESTORING, RESTORED = f"{GROUP}/restoring", f"{GROUP}/restored"
+"""Annotations of a claim: the restore that has begun to write its files, and the last one that completed."""
+
+
+def definitions() -> list[Object]:
+    """Return the CRDs, without the labels of an addon."""
+    objects = read_manifests(MANIFEST.read_bytes())
+    return [{**obj, "metadata": {"name": name_of(obj)}} for obj in objects if obj["kind"] == DEFINITIONS.kind]
+
+
+def name_of(obj: Object) -> str:
+    return str(obj["metadata"]["name"])
+
+
+def labels_of(obj: Object) -> dict[str, str]:
+    return (obj.get("metadata") or {}).get("labels") or {}
+
+
+def annotations_of(obj: Object) -> dict[str, str]:
+    return (obj.get("metadata") or {}).get("annotations") or {}
+
+
+def kind_of(obj: Object) -> str:
+    """Return the kind with its group, such as `Deployment.apps` or `Pod`."""
+    return f"{obj['kind']}.{obj['apiVersion'].rpartition('/')[0]}".rstrip(".")
+
+
+def title_of(obj: Object) -> str:
+    return f"{obj['kind']} {name_of(obj)}"

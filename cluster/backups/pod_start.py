@@ -1,0 +1,140 @@
+"""Start copy Pods with the most rights that their namespace admits."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from cluster.api.resources import EVENTS, NAMESPACES, PODS
+from cluster.api.storage.claims import volume_mode
+from cluster.backups.claim_groups import ClaimGroup
+from cluster.backups.copy_pods import CopyPod, egress_policy
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.kinds import CLAIMS, NETWORK_POLICIES, SCHEDULES, SESSION, labels_of, name_of
+from cluster.backups.repository import Bucket, Repository
+from cluster.backups.restic import CA_FILE, Restic
+from cluster.backups.selection import list_all
+from cluster.backups.session import Session
+from cluster.backups.waiting import wait_until
+from cluster.backups.workloads import is_using
+from cluster.client.rest import ApiClient
+from cluster.machinery.labels import selector_of
+from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.status_errors import BadRequest, Forbidden, Invalid, NotFound
+from cluster.settings import RESTIC_IMAGE
+
+UPSTREAM_IMAGE = "docker.io/restic/restic:0.18.0"
+_START_SECONDS = 180
+_GROWTH_SECONDS = 900
+"""For a Pod that may have to wait for a new node."""
+_IMAGE_ERRORS = ("ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull")
+
+
+def is_exclusive(claim: Object) -> bool:
+    return "ReadWriteOncePod" in claim["spec"]["accessModes"]
+
+
+async def start_pods(
+    session: Session, groups: Sequence[ClaimGroup], repository: Repository, image: str, *, writable: bool
+) -> list[Restic]:
+    """Start a Pod for each group. All of them exist at the same time, so that they spread as the replicas do."""
+    client, namespace = session.client, session.namespace
+    claims = {name_of(claim): claim for claim in await list_all(client, CLAIMS, namespace)}
+    pods = [pod for pod in await list_all(client, PODS, namespace) if pod["spec"].get("nodeName")]
+    for name in filter(None, (repository.claim, *(name for group in groups for name in group.claims))):
+        _require_mountable(name, claims.get(name), pods)
+    # restic finds the previous snapshot, and the locks of killed processes, by host name. The Lease makes it exclusive.
+    hostname = f"{session.name}-{(await client.get(NAMESPACES, namespace))['metadata']['uid']}"
+    image = image or await _default_image(client)
+    if isinstance(repository.location, Bucket):
+        await _allow_egress(session, repository.location)
+    started = []
+    for group in groups:
+        plan = CopyPod(
+            group=group,
+            image=image,
+            hostname=hostname,
+            writable=writable,
+            repository_claim=repository.claim,
+            node=next((pod["spec"]["nodeName"] for pod in pods if is_using(pod, group.claims)), ""),
+            is_bound=all(claims[name]["spec"].get("volumeName") for name in group.claims),
+        )
+        started.append(await _create(session, plan, repository))
+    for restic in started:
+        await _wait_until_running(client, restic.pod, _GROWTH_SECONDS if writable else _START_SECONDS)
+        if repository.ca:
+            await restic.write_file(CA_FILE, repository.ca.encode())
+    return started
+
+
+def _require_mountable(name: str, claim: Object | None, pods: Sequence[Object]) -> None:
+    if claim is None:
+        raise BackupError(f"claim {name} does not exist")
+    if volume_mode(claim) == "Block":
+        raise BackupError(f"claim {name} is a block device, and only files can be copied")
+    if claim["metadata"].get("deletionTimestamp") or (claim.get("status") or {}).get("phase") == "Lost":
+        raise BackupError(f"claim {name} cannot be mounted, because it is being deleted or has lost its volume")
+    if is_exclusive(claim) and any(is_using(pod, [name]) for pod in pods):
+        why = f"claim {name} has the access mode ReadWriteOncePod, so it can be copied only while its Pod is stopped"
+        raise BackupError(why, reason=Reason.CLAIM_IN_USE)
+
+
+async def _default_image(client: ApiClient) -> str:
+    try:
+        await client.request("GET", SCHEDULES.root)
+    except NotFound:
+        return UPSTREAM_IMAGE
+    return RESTIC_IMAGE
+
+
+async def _allow_egress(session: Session, bucket: Bucket) -> None:
+    metadata = session.metadata()
+    policies = await list_all(session.client, NETWORK_POLICIES, session.namespace)
+    if any(
+        "Egress" in policy["spec"]["policyTypes"]
+        and SESSION not in labels_of(policy)
+        and selector_of(policy["spec"].get("podSelector") or {}).matches(metadata["labels"])
+        for policy in policies
+    ):
+        await session.client.create(NETWORK_POLICIES, egress_policy(bucket, metadata))
+
+
+async def _create(session: Session, plan: CopyPod, repository: Repository) -> Restic:
+    pod: Object = {}
+
+    async def obstacle() -> str:
+        nonlocal plan, pod
+        try:
+            pod = await session.client.create(PODS, plan.manifest(session.metadata()))
+        except (Forbidden, Invalid, BadRequest) as error:
+            why = f"the Pod that copies the files was rejected: {error}"
+            if any(text in why for text in ("service account", "status unknown for quota", "exceeded quota")):
+                return why  # the namespace is new, or earlier Pods are still counted
+            if any(text in why for text in ("must specify", "resources.requests")) and not plan.with_limits:
+                plan = replace(plan, with_limits=True)
+            elif plan.as_root:
+                plan = replace(plan, as_root=False)
+            else:
+                raise BackupError(why) from error
+            return await obstacle()
+        return ""
+
+    await wait_until(obstacle, 30)
+    return Restic(session.client, key_of(pod), repository, plan.as_root)
+
+
+async def _wait_until_running(client: ApiClient, pod: Key, seconds: float) -> None:
+    async def obstacle() -> str:
+        status = (await client.get(PODS, pod.name, namespace=pod.namespace)).get("status") or {}
+        if status.get("phase") == "Running":
+            return ""
+        states = [state for entry in status.get("containerStatuses") or () for state in entry["state"].values()]
+        message = next((part["message"] for part in (status, *states) if part.get("message")), "")
+        why = f"Pod {pod.name}, which copies the files, has not started"
+        if any(state.get("reason") in _IMAGE_ERRORS for state in states):
+            raise BackupError(f"{why}: {message}", "Specify an image with restic and a shell that the nodes can pull.")
+        if status.get("phase") in ("Failed", "Succeeded"):
+            raise BackupError(f"{why}: {message or 'its container has exited'}")
+        selector = f"involvedObject.name={pod.name},type=Warning"
+        events = (await client.list(EVENTS, namespace=pod.namespace, field_selector=selector))["items"]
+        return f"{why}: {message or (events[-1].get('message') if events else 'it is pending')}"
+
+    await wait_until(obstacle, seconds)

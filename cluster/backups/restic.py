@@ -1,0 +1,164 @@
+"""
+Run restic in a copy Pod.
+
+Standard input begins with the credentials, so they appear in no object, URL or log. After that, standard input and
+output carry SFTP for a repository on this machine. Standard error has restic's messages, a zero byte, and its output.
+"""
+
+import asyncio
+import contextlib
+import re
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import TypeVar
+
+import msgspec
+
+from cluster.backups.copy_pods import CONTAINER, REPOSITORY, SCRATCH
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.repository import Bucket, ClaimDirectory, Directory, Repository
+from cluster.backups.sftp import DirectoryServer
+from cluster.client.pod_exec import STDERR, exit_code_of, pod_command
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Key
+
+T = TypeVar("T")
+
+INCOMPLETE, NO_REPOSITORY, _LOCKED, _WRONG_PASSWORD = 3, 10, 11, 12
+"""restic's exit codes."""
+MAX_OUTPUT = 128 * 2**20
+CA_FILE = f"{SCRATCH}/ca.crt"
+_RUN = f"""\
+while IFS= read -r variable && [ -n "$variable" ]; do export "$variable"; done
+"$@" 3<&0 4>&1 </dev/null >{SCRATCH}/output
+code=$?
+printf '\\0' >&2
+cat {SCRATCH}/output >&2
+exit $code
+"""
+_RELAY = "sftp.command=sh -c 'exec 2>/dev/null; dd bs=65536 <&3 & dd bs=65536 >&4; kill $!; exit 0'"
+_LONG_RETRY = re.compile(rb"retrying after (?:\d+m)?(?:[2-9]\d|1[5-9])[.\d]*s: (.*)\n")
+"""restic would retry for 15 minutes, possibly while the application is stopped. This matches after about 30 s."""
+_SHOWN_LINES = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    exit_code: int
+    output: bytes
+    messages: list[str]
+
+    @property
+    def problem(self) -> str:
+        return "; ".join(self.messages[:_SHOWN_LINES])[:1500].rstrip(".") or f"exit code {self.exit_code}"
+
+
+class _Error(msgspec.Struct):
+    message: str = ""
+
+
+class _Message(msgspec.Struct):
+    message: str = ""
+    error: _Error = msgspec.field(default_factory=_Error)
+
+
+@dataclass(frozen=True, slots=True)
+class Restic:
+    """Runs one command at a time."""
+
+    client: ApiClient
+    pod: Key
+    repository: Repository
+    is_root: bool
+
+    async def run(self, *arguments: str, accept: Collection[int] = ()) -> Result:
+        """Run restic. With `--no-lock`, it cannot change a directory. `accept` lists exit codes that are no errors."""
+        location, variables = self.repository.location, self.repository.variables
+        if invalid := [name for name, value in variables.items() if "\n" in value or "\0" in value]:
+            raise BackupError(f"{invalid[0]} must be a single line of text")
+        environment = "".join(f"{name}={value}\n" for name, value in variables.items())
+        with contextlib.ExitStack() as stack:
+            server = None
+            match location:
+                case Directory(path):
+                    options = ["--repo=sftp:hanse:/", f"--option={_RELAY}"]
+                    server = DirectoryServer(path, writable="--no-lock" not in arguments)
+                    stack.callback(server.close)
+                case Bucket():
+                    options = [f"--repo={location}", *([f"--cacert={CA_FILE}"] if location.ca else [])]
+                case ClaimDirectory():
+                    options = [f"--repo={REPOSITORY}{location.path}"]
+            argv = ["restic", *options, "--quiet", "--retry-lock=30s", *arguments]
+            result = await self._execute(argv, f"{environment}\n".encode(), server)
+        if result.exit_code and result.exit_code not in accept:
+            raise self._failure(arguments[0], result)
+        return result
+
+    async def shell(self, script: str, *arguments: str, data: bytes = b"") -> bytes:
+        """Return the output of a script, which can read `data` from file descriptor 3."""
+        result = await self._execute(["sh", "-ec", script, "sh", *arguments], b"\n" + data, None)
+        if result.exit_code:
+            raise BackupError(f"a command in Pod {self.pod.name} failed: {result.problem}")
+        return result.output
+
+    async def write_file(self, path: str, data: bytes) -> None:
+        await self.shell('head -c "$1" <&3 >"$2"; [ "$(wc -c <"$2")" = "$1" ]', str(len(data)), path, data=data)
+
+    async def _execute(self, argv: list[str], data: bytes, server: DirectoryServer | None) -> Result:
+        received, is_running = bytearray(), True
+        async with pod_command(
+            self.client, self.pod, CONTAINER, ["sh", "-c", _RUN, "sh", *argv], stdin=True
+        ) as command:
+            await command.write(data)
+            while chunk := await command.read():
+                channel, content = chunk
+                if channel == STDERR:
+                    received += content
+                    is_running = is_running and b"\0" not in content
+                    if len(received) > MAX_OUTPUT:
+                        raise BackupError(f"restic printed more than {MAX_OUTPUT // 2**20} MiB")
+                    if is_running and (retry := _LONG_RETRY.search(received[-4096:])):
+                        raise self._unusable(retry[1].decode(errors="replace"))
+                elif server is not None:
+                    await command.write(self._serve(server, content))
+                    await asyncio.sleep(0)  # a busy stream must not delay the renewal of the Lease
+        messages, _, output = bytes(received).partition(b"\0")
+        lines = [_text_of(line) for line in messages.decode(errors="replace").splitlines() if line.strip()]
+        return Result(exit_code_of(command.status), output, list(dict.fromkeys(lines)))
+
+    def _serve(self, server: DirectoryServer, requests: bytes) -> bytes:
+        try:
+            return server.respond(requests)
+        except OSError as error:
+            raise self._unusable(error.strerror or str(error)) from error
+
+    def _unusable(self, why: str) -> BackupError:
+        return BackupError(f"cannot use the repository {self.repository.location}: {why}")
+
+    def _failure(self, verb: str, result: Result) -> BackupError:
+        location = self.repository.location
+        if result.exit_code == NO_REPOSITORY:
+            return BackupError(f"there is no repository at {location}", reason=Reason.NO_BACKUP)
+        if result.exit_code == _WRONG_PASSWORD:
+            return BackupError(f"the password of the repository {location} is wrong")
+        if result.exit_code == _LOCKED:
+            advice = "Try again later. The lock of a client that was lost expires after 30 minutes."
+            return BackupError(f"another client has locked the repository {location}", advice)
+        if result.exit_code > 128:
+            return BackupError(f"restic {verb} was killed: Pod {self.pod.name} was deleted or ran out of memory")
+        return BackupError(f"restic {verb} failed: {result.problem}")
+
+
+def _text_of(line: str) -> str:
+    try:
+        parsed = msgspec.json.decode(line, type=_Message)
+    except msgspec.DecodeError:
+        return line.strip()
+    return " ".join((parsed.error.message or parsed.message or line).split())
+
+
+def decoded(output: bytes, kind: type[T]) -> T:
+    try:
+        return msgspec.json.decode(output, type=kind)
+    except msgspec.DecodeError as error:
+        raise BackupError(f"cannot read restic's output: {error}", "Use an image with restic 0.18 or later.") from error

@@ -1,0 +1,156 @@
+"""Read the objects of an application: a namespace, or those that a selector matches and what they need."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from cluster.api.pod_references import references_of
+from cluster.api.resources import NAMESPACES, PODS, Resource, by_kind, named
+from cluster.backups.claim_groups import ClaimGroup, claim_groups
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, EXCLUDE, GROUP, annotations_of, kind_of, labels_of, name_of
+from cluster.backups.objects import GENERATED_KINDS, HELM_NAME, HELM_NAMESPACE, is_generated, is_helm_record
+from cluster.backups.workloads import can_stop, pod_of, replica_claims
+from cluster.client.discovery import preferred_resources
+from cluster.client.rest import ApiClient
+from cluster.machinery.labels import Selector
+from cluster.machinery.manifests import MODE_LABEL
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import Forbidden, NotFound
+
+_PAGE = 500
+_REFERENCED = (named("secrets"), named("configmaps"), named("serviceaccounts"))
+
+
+@dataclass(frozen=True, slots=True)
+class Application:
+    namespace: Object
+    objects: list[Object]
+    """The namespaced objects as they were read, including claims."""
+    cluster_objects: list[Object]
+    """The CRDs of those objects, and the cluster-scoped objects of their Helm releases."""
+    pods: list[Object]
+    """All Pods of the namespace."""
+    warnings: list[str] = field(default_factory=list)
+
+    @property
+    def claims(self) -> list[Object]:
+        return [obj for obj in self.objects if kind_of(obj) == CLAIMS.kind]
+
+    @property
+    def groups(self) -> list[ClaimGroup]:
+        return claim_groups(self.claims, self.pods, filter(can_stop, self.objects))
+
+
+async def list_all(client: ApiClient, resource: Resource, namespace: str = "", selector: str = "") -> list[Object]:
+    """Return the objects with their apiVersion and kind."""
+    objects: list[Object] = []
+    token = ""
+    while True:
+        page = await client.list(resource, namespace=namespace, label_selector=selector, limit=_PAGE, continue_=token)
+        objects += [{**obj, "apiVersion": resource.api_version, "kind": resource.kind} for obj in page["items"] or ()]
+        if not (token := page["metadata"].get("continue") or ""):
+            return objects
+
+
+async def read_application(
+    client: ApiClient,
+    namespace: str,
+    selector: str | Selector = "",
+    *,
+    cluster_scoped: bool = True,
+    with_excluded: bool = False,
+) -> Application:
+    """Kinds that the client may not list are named in the warnings. Claims and Pods must be readable."""
+    wanted = Selector.parse(selector) if isinstance(selector, str) else selector
+    namespace_object = await client.get(NAMESPACES, namespace)
+    served, failed = await preferred_resources(client)
+    if failed := [version for version in failed if "metrics.k8s.io/" not in version]:
+        raise BackupError(f"the API {', '.join(failed)} is unavailable, so its objects cannot be read")
+    stored = [resource for resource in served if _is_stored(resource)]
+    denied: list[str] = []
+    listed = await _list_permitted(client, [resource for resource in stored if resource.namespaced], namespace, denied)
+    objects = [obj for obj in select(listed, wanted) if with_excluded or labels_of(obj).get(EXCLUDE) != "true"]
+    shared = await _cluster_objects(client, stored, namespace, objects, denied) if cluster_scoped else []
+    warnings = [f"not included, because you may not list them: {', '.join(sorted(set(denied)))}"] if denied else []
+    return Application(namespace_object, objects, shared, [obj for obj in listed if kind_of(obj) == "Pod"], warnings)
+
+
+def _is_stored(resource: Resource) -> bool:
+    return (
+        resource.verbs >= {"list", "create"} and f"{resource.kind}.{resource.group}".rstrip(".") not in GENERATED_KINDS
+    )
+
+
+async def _list_permitted(
+    client: ApiClient, resources: Iterable[Resource], namespace: str, denied: list[str], selector: str = ""
+) -> list[Object]:
+    objects = []
+    for resource in resources:
+        try:
+            objects += await list_all(client, resource, namespace, selector)
+        except Forbidden:
+            if resource.qualified in (CLAIMS.qualified, PODS.qualified):
+                raise
+            denied.append(resource.qualified)
+    return objects
+
+
+async def _cluster_objects(
+    client: ApiClient, stored: Sequence[Resource], namespace: str, objects: Sequence[Object], denied: list[str]
+) -> list[Object]:
+    shared = []
+    if releases := {(namespace, labels_of(obj).get("name")) for obj in objects if is_helm_record(obj)}:
+        kinds = [kind for kind in stored if not kind.namespaced and kind.kind not in ("Namespace", "PersistentVolume")]
+        for obj in await _list_permitted(client, kinds, "", denied, "app.kubernetes.io/managed-by=Helm"):
+            annotations = annotations_of(obj)
+            if (annotations.get(HELM_NAMESPACE), annotations.get(HELM_NAME)) in releases:
+                shared.append(obj)
+    used = {(obj["apiVersion"], obj["kind"]) for obj in (*objects, *shared)}
+    for resource in stored:
+        kind = resource.api_version, resource.kind
+        if kind not in used or by_kind(*kind) is not None or resource.group == GROUP:
+            continue
+        try:
+            definition = await client.get(DEFINITIONS, resource.qualified)
+        except NotFound:  # an aggregated API
+            continue
+        except Forbidden:
+            denied.append(DEFINITIONS.qualified)
+        else:
+            labels_of(definition).pop(MODE_LABEL, None)  # another cluster's addon manager would prune it
+            shared.append(definition)
+    return list({obj["metadata"]["uid"]: obj for obj in shared}.values())
+
+
+def select(listed: Sequence[Object], selector: Selector) -> list[Object]:
+    """Return the objects to copy. A workload is selected by its own labels or by those of its Pods."""
+    selecting = {name_of(obj) for obj in listed if kind_of(obj) == "Service" and obj["spec"].get("selector")}
+    candidates = [
+        obj
+        for obj in listed
+        if not is_generated(obj)
+        and not (kind_of(obj) == "Endpoints" and name_of(obj) in selecting)
+        # A deleted claim keeps its data for as long as a Pod uses it.
+        and not (obj["metadata"].get("deletionTimestamp") and kind_of(obj) != CLAIMS.kind)
+    ]
+    if selector.empty:
+        return candidates
+    matching = [obj for obj in listed if any(selector.matches(labels_of(part)) for part in (obj, pod_of(obj) or obj))]
+    claims = {name_of(obj) for obj in candidates if kind_of(obj) == CLAIMS.kind}
+    needed = {reference for obj in matching for reference in _with_references(obj, claims)}
+    releases = {annotations_of(obj).get(HELM_NAME) for obj in matching} - {None}
+    return [
+        obj
+        for obj in candidates
+        if (kind_of(obj), name_of(obj)) in needed or (is_helm_record(obj) and labels_of(obj).get("name") in releases)
+    ]
+
+
+def _with_references(obj: Object, claims: set[str]) -> Iterator[tuple[str, str]]:
+    yield kind_of(obj), name_of(obj)
+    references = references_of(pod_of(obj) or {})
+    for resource in _REFERENCED:
+        yield from ((resource.kind, name) for _, name in references.names(resource.plural))
+    yield from ((CLAIMS.kind, claim) for replica in replica_claims(obj, claims) for claim in replica.values())
+    if kind_of(obj) == "Ingress.networking.k8s.io":
+        yield from (("Secret", entry.get("secretName", "")) for entry in obj["spec"].get("tls") or ())

@@ -1,0 +1,211 @@
+"""
+The Lease of a running operation. It excludes other operations, owns the copy Pods, and records what must be undone.
+
+If its holder is killed, the controller manager or the next operation takes it over and undoes that.
+"""
+
+import asyncio
+import contextlib
+import logging
+import secrets
+from collections.abc import AsyncIterator, Iterable
+
+import msgspec
+
+from cluster.api.resources import LEASES, PODS
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.hooks import run_hook
+from cluster.backups.kinds import GROUP, SESSION, annotations_of, name_of
+from cluster.backups.selection import list_all
+from cluster.backups.stopping import start_workloads, stop_workloads
+from cluster.backups.waiting import wait_until
+from cluster.backups.workloads import is_stopped
+from cluster.client.rest import ApiClient
+from cluster.clock import monotonic, utc_now
+from cluster.machinery.names import dns_subdomain
+from cluster.machinery.objects import Object, key_of
+from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
+from cluster.machinery.timestamps import format_micro_time
+
+log = logging.getLogger(__name__)
+
+EXCLUSIVE = "hanse-backup"
+"""The Lease of backups and restores."""
+LEASE_SECONDS = 30
+_RENEW_SECONDS = 3
+_UNDO = f"{GROUP}/undo"
+
+
+class _Undo(msgspec.Struct):
+    """Only names are recorded, so that the right to write Leases does not become the right to run commands."""
+
+    workloads: list[tuple[str, str, str]] = []
+    """The API version, kind and name of each workload to start."""
+    pods: list[str] = []
+    """The Pods whose post hook is due."""
+
+
+class Session:
+    def __init__(self, client: ApiClient, lease: Object) -> None:
+        self.client, self._lease = client, lease
+        self.namespace, self.name = key_of(lease)
+        self._undo = _undo_of(lease)
+
+    def metadata(self) -> Object:
+        """Return the metadata of an object that is deleted with the session."""
+        uid = self._lease["metadata"]["uid"]
+        return {
+            "generateName": f"{self.name}-",
+            "namespace": self.namespace,
+            "labels": {SESSION: self.name},
+            "ownerReferences": [{"apiVersion": LEASES.api_version, "kind": LEASES.kind, "name": self.name, "uid": uid}],
+        }
+
+    async def stop(self, workloads: Iterable[Object]) -> None:
+        """Stop workloads until `resume`. Those that another operation has stopped stay stopped."""
+        workloads = [obj for obj in workloads if not is_stopped(obj)]
+        self._undo.workloads += [(obj["apiVersion"], obj["kind"], name_of(obj)) for obj in workloads]
+        await self._record()
+        await stop_workloads(self.client, workloads)
+
+    async def run_pre_hook(self, pod: Object) -> None:
+        """Run a Pod's pre hook. `resume` runs its post hook, even if this one fails."""
+        self._undo.pods.append(name_of(pod))
+        await self._record()
+        await run_hook(self.client, pod, "pre")
+
+    async def resume(self) -> None:
+        """Start the stopped workloads and run the post hooks. Raises BackupError if the session was taken over."""
+        await self._renew()
+        for api_version, kind, name in self._undo.workloads:
+            metadata = {"namespace": self.namespace, "name": name}
+            await start_workloads(self.client, [{"apiVersion": api_version, "kind": kind, "metadata": metadata}])
+        failures = []
+        for name in reversed(self._undo.pods):
+            try:
+                await run_hook(self.client, await self.client.get(PODS, name, namespace=self.namespace), "post")
+            except (BackupError, ApiError) as error:
+                failures.append(str(error))
+        await self.cancel_resume()
+        if failures:
+            raise BackupError("; ".join(failures))
+
+    async def cancel_resume(self) -> None:
+        """Leave the workloads stopped when the session ends."""
+        self._undo = _Undo()
+        await self._record()
+
+    async def delete_pods(self, *, wait: bool) -> None:
+        selector = f"{SESSION}={self.name}"
+
+        async def obstacle() -> str:
+            pods = await list_all(self.client, PODS, self.namespace, selector)
+            return f"Pod {name_of(pods[0])} has not terminated" if pods else ""
+
+        await self.client.delete_collection(PODS, namespace=self.namespace, label_selector=selector)
+        if wait:
+            await wait_until(obstacle, 120)
+
+    @contextlib.asynccontextmanager
+    async def held(self) -> AsyncIterator[None]:
+        """Renew the Lease during the block, and then end the session."""
+        renewal = asyncio.create_task(self._keep_renewed())
+        try:
+            yield
+        except BaseException:
+            try:
+                await self._end()
+            except (ApiError, BackupError) as error:
+                log.warning("cannot clean up in namespace %s: %s", self.namespace, error)
+            raise
+        else:
+            await self._end()
+        finally:
+            renewal.cancel()
+            await asyncio.gather(renewal, return_exceptions=True)
+
+    async def _end(self) -> None:
+        await self.resume()
+        await self.delete_pods(wait=False)
+        options = {"preconditions": {"uid": self._lease["metadata"]["uid"]}}
+        await self.client.delete(LEASES, self.name, namespace=self.namespace, options=options)
+
+    async def _keep_renewed(self) -> None:
+        while True:
+            await asyncio.sleep(_RENEW_SECONDS)
+            try:
+                await self._renew()
+            except ApiError as error:
+                log.warning("cannot renew Lease %s in namespace %s: %s", self.name, self.namespace, error)
+
+    async def _renew(self) -> None:
+        await self._set("/spec/renewTime", format_micro_time(utc_now()))
+
+    async def _record(self) -> None:
+        await self._set("/metadata/annotations", {_UNDO: msgspec.json.encode(self._undo).decode()})
+
+    async def _set(self, path: str, value: object) -> None:
+        patch = [
+            {"op": "test", "path": "/spec/holderIdentity", "value": self._lease["spec"]["holderIdentity"]},
+            {"op": "add", "path": path, "value": value},
+        ]
+        try:
+            await self.client.patch(LEASES, self.name, patch, namespace=self.namespace, patch_type="json")
+        except ApiError as error:
+            if error.http_code not in (404, 422):
+                raise
+            raise BackupError(
+                f"the operation was ended, because its Lease {self.name} expired or was deleted"
+            ) from error
+
+
+def _undo_of(lease: Object) -> _Undo:
+    try:
+        undo = msgspec.json.decode(annotations_of(lease).get(_UNDO, "{}"), type=_Undo)
+        if any(dns_subdomain(name) for name in (*undo.pods, *(name for _, _, name in undo.workloads))):
+            raise ValueError("it has an invalid name")
+    except (msgspec.DecodeError, ValueError) as error:
+        raise BackupError(f"cannot read Lease {name_of(lease)}: {error}", "Delete the Lease.") from error
+    return undo
+
+
+def _new_holder() -> Object:
+    return {"holderIdentity": secrets.token_hex(8), "leaseDurationSeconds": LEASE_SECONDS}
+
+
+async def end_if_abandoned(client: ApiClient, namespace: str, name: str) -> bool:
+    """Watch a Lease, and end its session if it expires. Return False if it is renewed. No clocks are compared."""
+    try:
+        lease, began = await client.get(LEASES, name, namespace=namespace), monotonic()
+        while monotonic() - began < LEASE_SECONDS:
+            await asyncio.sleep(1)
+            if await client.get(LEASES, name, namespace=namespace) != lease:
+                return False
+        lease = await client.update(LEASES, {**lease, "spec": _new_holder()})
+    except NotFound:
+        return True
+    except Conflict:
+        return False
+    async with Session(client, lease).held():
+        log.info("cleaning up after an interrupted operation in namespace %s", namespace)
+    return True
+
+
+@contextlib.asynccontextmanager
+async def open_session(client: ApiClient, namespace: str, name: str = EXCLUSIVE) -> AsyncIterator[Session]:
+    """Take the Lease. Raises BackupError if another operation keeps it for more than a minute."""
+    metadata = {"name": name, "namespace": namespace, "labels": {SESSION: name}}
+    lease: Object = {"apiVersion": LEASES.api_version, "kind": LEASES.kind, "metadata": metadata, "spec": _new_holder()}
+
+    async def obstacle() -> str:
+        while True:
+            with contextlib.suppress(AlreadyExists):
+                lease.update(await client.create(LEASES, lease))
+                return ""
+            if not await end_if_abandoned(client, namespace, name):
+                return f"another backup or restore is still running in namespace {namespace}"
+
+    await wait_until(obstacle, 2 * LEASE_SECONDS, Reason.BUSY)
+    session = Session(client, lease)
+    async with session.held():
+        yield session

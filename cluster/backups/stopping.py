@@ -1,0 +1,103 @@
+"""Stop workloads, and start them again. Each step can be repeated."""
+
+from collections.abc import Callable, Collection, Iterable
+
+from cluster.api import resources
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.kinds import STOPPED as STOPPED, name_of, title_of
+from cluster.backups.objects import is_generated
+from cluster.backups.selection import list_all
+from cluster.backups.waiting import wait_until
+from cluster.backups.workloads import (
+    can_stop as can_stop,
+    deletes_claims_when_scaled,
+    is_stopped,
+    is_using,
+    replica_claims,
+    start_patch,
+    stop_patch,
+)
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object, key_of
+from cluster.machinery.status_errors import Conflict, NotFound
+
+WORKLOADS = tuple(map(resources.named, (
+    "deployments.apps", "statefulsets.apps", "daemonsets.apps", "replicasets.apps", "replicationcontrollers",
+    "jobs.batch", "cronjobs.batch",
+)))  # fmt: skip
+
+
+async def _workloads(client: ApiClient, namespace: str) -> list[Object]:
+    return [obj for resource in WORKLOADS for obj in await list_all(client, resource, namespace)]
+
+
+async def stopped_workloads(client: ApiClient, namespace: str, claims: Collection[str]) -> list[Object]:
+    # A ReplicaSet inherits the annotations of its Deployment.
+    workloads = [obj for obj in await _workloads(client, namespace) if not is_generated(obj)]
+    return [obj for obj in workloads if is_stopped(obj) and replica_claims(obj, claims)]
+
+
+async def workloads_using(client: ApiClient, namespace: str, claims: Collection[str]) -> list[Object]:
+    """Return the workloads to stop in order to release the claims. Raises BackupError if that would not be enough."""
+    listed = await _workloads(client, namespace)
+    uids = {obj["metadata"]["uid"] for obj in listed}
+
+    def has_workload(obj: Object) -> bool:
+        return any(owner["uid"] in uids for owner in obj["metadata"].get("ownerReferences") or ())
+
+    for pod in await pods_using(client, namespace, claims):
+        if not has_workload(pod) and not pod["metadata"].get("deletionTimestamp"):
+            why = f"Pod {name_of(pod)} uses a claim, and has no built-in workload that could start it again"
+            raise BackupError(why, "Stop the Pod yourself.", Reason.CLAIM_IN_USE)
+    workloads = [obj for obj in listed if replica_claims(obj, claims) and not (has_workload(obj) or is_generated(obj))]
+    # Changing the policy for a while is not safe where another tool reconciles the object.
+    if unsafe := next(filter(deletes_claims_when_scaled, workloads), None):
+        advice = "Set persistentVolumeClaimRetentionPolicy.whenScaled to Retain."
+        raise BackupError(f"stopping {title_of(unsafe)} would delete its claims", advice)
+    return workloads
+
+
+async def stop_workloads(client: ApiClient, workloads: Iterable[Object]) -> None:
+    for workload in workloads:
+        await _change(client, workload, stop_patch)
+
+
+async def start_workloads(client: ApiClient, workloads: Iterable[Object]) -> None:
+    for workload in workloads:
+        await _change(client, workload, start_patch)
+
+
+async def _change(client: ApiClient, workload: Object, patch_for: Callable[[Object], Object]) -> None:
+    """Patch a workload and keep its field managers, so that the next server-side apply does not conflict."""
+    resource = resources.by_kind(workload["apiVersion"], workload["kind"])
+    if resource is None or not can_stop(workload):
+        raise BackupError(f"{title_of(workload)} cannot be stopped and started")
+    namespace, name = key_of(workload)
+
+    async def attempt() -> str:
+        try:
+            current = await client.get(resource, name, namespace=namespace)
+            patch = patch_for(current)
+            patch["metadata"]["resourceVersion"] = current["metadata"]["resourceVersion"]
+            await client.patch(resource, name, patch, namespace=namespace)
+            if managers := current["metadata"].get("managedFields"):
+                await client.patch(resource, name, {"metadata": {"managedFields": managers}}, namespace=namespace)
+        except Conflict:
+            return f"another client keeps changing {title_of(workload)}"
+        except NotFound:  # a deleted workload has no Pods to stop or start
+            return ""
+        return ""
+
+    await wait_until(attempt, 60)
+
+
+async def pods_using(client: ApiClient, namespace: str, claims: Collection[str]) -> list[Object]:
+    return [pod for pod in await list_all(client, resources.PODS, namespace) if is_using(pod, claims)]
+
+
+async def wait_until_unused(client: ApiClient, namespace: str, claims: Collection[str], seconds: float = 300) -> None:
+    async def obstacle() -> str:
+        pods = await pods_using(client, namespace, claims)
+        return f"a claim is in use by Pod {', '.join(map(name_of, pods))}" if pods else ""
+
+    await wait_until(obstacle, seconds, Reason.CLAIM_IN_USE)

@@ -1,0 +1,167 @@
+"""Copy the files of claims to and from a repository. Each claim is one restic snapshot."""
+
+import contextlib
+import posixpath
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Annotated, TypeVar
+
+import msgspec
+
+from cluster.api.resources import LEASES, PODS
+from cluster.backups.claim_groups import ClaimGroup
+from cluster.backups.copy_pods import mount_path
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import SESSION, USER
+from cluster.backups.pod_start import start_pods
+from cluster.backups.repository import Repository
+from cluster.backups.restic import INCOMPLETE, NO_REPOSITORY, Restic, decoded
+from cluster.backups.session import Session, open_session
+from cluster.backups.stopping import wait_until_unused
+from cluster.backups.waiting import for_each
+from cluster.client.rest import ApiClient
+from cluster.machinery.status_errors import NotFound
+
+T = TypeVar("T")
+SnapshotId = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
+
+_COPY = "hanse-copy"
+_LOST_AND_FOUND = "lost+found"
+_VANISHED = ("no such file or directory", "at least one source file could not be read")
+_AS_OWNER = f"Pods cannot run as root in this namespace. Name the files' owner in the claim's annotation {USER}."
+
+
+class ClaimSnapshot(msgspec.Struct, frozen=True):
+    id: SnapshotId
+    bytes: int
+    files: int
+
+
+class _Summary(msgspec.Struct):
+    snapshot_id: SnapshotId
+    total_bytes_processed: int
+    total_files_processed: int
+
+
+class Volumes:
+    """Mounted claims."""
+
+    def __init__(self, session: Session, pods: Sequence[tuple[Restic, ClaimGroup]]) -> None:
+        self._session, self._pods = session, pods
+        self._is_prepared = False
+
+    @classmethod
+    async def mount(
+        cls,
+        session: Session,
+        groups: Iterable[ClaimGroup],
+        repository: Repository,
+        image: str,
+        *,
+        writable: bool = False,
+    ) -> "Volumes":
+        groups = list(groups) or [ClaimGroup()]
+        pods = await start_pods(session, groups, repository, image, writable=writable)
+        return cls(session, list(zip(pods, groups, strict=True)))
+
+    @property
+    def restic(self) -> Restic:
+        """For commands that concern the whole repository."""
+        return self._pods[0][0]
+
+    def using(self, repository: Repository) -> "Volumes":
+        """Return the same volumes with the repository of another namespace."""
+        return Volumes(self._session, [(replace(pod, repository=repository), group) for pod, group in self._pods])
+
+    async def prepare(self) -> None:
+        """Create the repository if there is none, and remove the locks of killed processes."""
+        if self._is_prepared:
+            return
+        if (await self.restic.run("unlock", accept=[NO_REPOSITORY])).exit_code:
+            await self.restic.run("init")
+        # A lock is stale if its process ID is unused. Each Pod begins with this command, so no lock has its IDs.
+        await for_each(self._pods[1:], lambda pod: pod[0].run("unlock"))
+        self._is_prepared = True
+
+    async def back_up(self, tags: Sequence[str] = (), live: bool = True) -> dict[str, ClaimSnapshot]:
+        """Copy what has changed. An unreadable file is an error, unless `live` is set and it was deleted meanwhile."""
+
+        async def copy(restic: Restic, claim: str) -> ClaimSnapshot:
+            path, options = mount_path(claim), [f"--tag={tag}" for tag in tags]
+            options.append(f"--exclude={path}/{_LOST_AND_FOUND}")
+            result = await restic.run("backup", "--json", "--no-scan", *options, path, accept=[INCOMPLETE])
+            errors = [line for line in result.messages if not (live and line.endswith(_VANISHED))]
+            if result.exit_code and (errors := [line for line in errors if not _is_retry(line)]):
+                raise BackupError(f"not all files can be read: {errors[0]}", "" if restic.is_root else _AS_OWNER)
+            summary = decoded(result.output.strip().rpartition(b"\n")[2], _Summary)
+            return ClaimSnapshot(summary.snapshot_id, summary.total_bytes_processed, summary.total_files_processed)
+
+        await self.prepare()
+        return await self._for_each_claim(copy)
+
+    async def claims_with_data(self) -> list[str]:
+        async def has_data(restic: Restic, claim: str) -> bool:
+            script = 'find "$1" -mindepth 1 -maxdepth 1 ! -name "$2" -print -quit'
+            return bool(await restic.shell(script, mount_path(claim), _LOST_AND_FOUND))
+
+        return sorted(claim for claim, is_used in (await self._for_each_claim(has_data)).items() if is_used)
+
+    async def restore(self, snapshots: Mapping[str, ClaimSnapshot]) -> None:
+        """Make the files of each mounted claim equal to its snapshot, and write them to disk."""
+
+        async def copy(restic: Restic, claim: str) -> None:
+            if claim not in snapshots:
+                raise BackupError("it has no snapshot")
+            path = mount_path(claim)
+            # Only root can set the owner and mode of the volume's own directory.
+            target = posixpath.dirname(path) if restic.is_root else path
+            options = ["--overwrite=always", f"--exclude={path.removeprefix(target)}/{_LOST_AND_FOUND}"]
+            options += ["--no-lock", "--sparse", "--delete", "--exclude-xattr=security.selinux", f"--target={target}"]
+            await restic.run("restore", "--json", *options, f"{snapshots[claim].id}:{target}")
+            await restic.shell('sync -f "$1"', path)
+
+        client, namespace = self._session.client, self._session.namespace
+        await wait_until_unused(client, namespace, snapshots, 0)
+        await self._for_each_claim(copy)
+        await wait_until_unused(client, namespace, snapshots, 0)
+
+    async def _for_each_claim(self, action: Callable[[Restic, str], Awaitable[T]]) -> dict[str, T]:
+        results: dict[str, T] = {}
+
+        async def in_pod(pod: tuple[Restic, ClaimGroup]) -> None:
+            restic, group = pod
+            for claim in group.claims:
+                try:
+                    results[claim] = await action(restic, claim)
+                except BackupError as error:
+                    raise BackupError(f"claim {claim}: {error.why}", error.next_step, error.reason) from error
+
+        await for_each(self._pods, in_pod)
+        return results
+
+
+def _is_retry(message: str) -> bool:
+    return message.startswith(("Save(<", "Load(<", "Stat(<", "List("))
+
+
+@contextlib.asynccontextmanager
+async def open_volumes(
+    client: ApiClient,
+    namespace: str,
+    groups: Iterable[ClaimGroup],
+    repository: Repository,
+    image: str = "",
+    writable: bool = False,
+) -> AsyncIterator[Volumes]:
+    """Mount claims for several copies. Backups of the namespace can run meanwhile."""
+    async with open_session(client, namespace, _COPY) as session:
+        if writable:
+            await session.delete_pods(wait=True)  # those of a killed operation may still be writing
+        yield await Volumes.mount(session, groups, repository, image, writable=writable)
+
+
+async def remove_copy_pods(client: ApiClient, namespace: str) -> None:
+    """End an `open_volumes` whose process is known to be gone, without waiting for its Lease to expire."""
+    await client.delete_collection(PODS, namespace=namespace, label_selector=f"{SESSION}={_COPY}")
+    with contextlib.suppress(NotFound):
+        await client.delete(LEASES, _COPY, namespace=namespace)

@@ -1,0 +1,113 @@
+"""The Pods that workloads create, the claims that they use, and the fields that stop them. Pure."""
+
+import json
+import re
+from collections.abc import Collection
+from typing import Any
+
+from cluster.api.quota import is_terminal
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import SESSION, STOPPED, annotations_of, kind_of, labels_of, name_of, title_of
+from cluster.machinery.objects import Object
+
+_SCALED = ("Deployment.apps", "StatefulSet.apps", "ReplicaSet.apps", "ReplicationController")
+_SWITCHES: dict[str, tuple[tuple[str, ...], Any]] = {
+    **dict.fromkeys(_SCALED, (("spec", "replicas"), 0)),
+    **dict.fromkeys(("Job.batch", "CronJob.batch"), (("spec", "suspend"), True)),
+    "DaemonSet.apps": (("spec", "template", "spec", "nodeSelector", STOPPED), "true"),
+}
+"""For each kind, the field and the value that stop its Pods."""
+_WHEN_SCALED = ("spec", "persistentVolumeClaimRetentionPolicy", "whenScaled")
+_RETAIN = (_WHEN_SCALED, "Retain")
+
+
+def can_stop(obj: Object) -> bool:
+    return kind_of(obj) in _SWITCHES
+
+
+def pod_of(obj: Object) -> Object | None:
+    """Return a Pod itself, or the Pod template of a workload."""
+    if kind_of(obj) == "Pod":
+        return obj
+    if not can_stop(obj):
+        return None
+    template: Object = obj["spec"].get("jobTemplate", obj)["spec"]["template"]
+    return template
+
+
+def mounted_claims(pod: Object) -> dict[str, str]:
+    """Return the claim of each volume that has one."""
+    volumes = [volume for volume in pod["spec"].get("volumes") or () if volume.get("persistentVolumeClaim")]
+    return {volume["name"]: volume["persistentVolumeClaim"]["claimName"] for volume in volumes}
+
+
+def replica_claims(obj: Object, claims: Collection[str]) -> list[dict[str, str]]:
+    """Return, for each distinct Pod of a workload, those of these claims that it mounts, by volume name."""
+    if (pod := pod_of(obj)) is None:
+        return []
+    shared = {volume: claim for volume, claim in mounted_claims(pod).items() if claim in claims}
+    replicas: dict[str, dict[str, str]] = {}
+    for template in obj["spec"].get("volumeClaimTemplates") or ():
+        for claim in sorted(claims):
+            if is_replica_claim(claim, f"{name_of(template)}-{name_of(obj)}"):
+                replicas.setdefault(claim.rpartition("-")[2], dict(shared))[name_of(template)] = claim
+    return list(replicas.values()) or ([shared] if shared else [])
+
+
+def is_replica_claim(claim: str, prefix: str) -> bool:
+    return re.fullmatch(rf"{re.escape(prefix)}-\d+", claim) is not None
+
+
+def is_using(pod: Object, claims: Collection[str]) -> bool:
+    """Return whether a Pod of the application can write to one of the claims, now or once it has started."""
+    is_active = not is_terminal(pod) and SESSION not in labels_of(pod)
+    return is_active and any(claim in claims for claim in mounted_claims(pod).values())
+
+
+def deletes_claims_when_scaled(workload: Object) -> bool:
+    return bool(_value_at(workload, _WHEN_SCALED) == "Delete")
+
+
+def is_stopped(workload: Object) -> bool:
+    """The annotation alone is not enough, because a rollback copies old annotations back from a ReplicaSet."""
+    path, value = _SWITCHES[kind_of(workload)]
+    return STOPPED in annotations_of(workload) and _value_at(workload, path) == value
+
+
+def stop_patch(workload: Object) -> Object:
+    """Return the merge patch that stops a workload and records how to start it."""
+    changes = [_SWITCHES[kind_of(workload)], *([_RETAIN] if deletes_claims_when_scaled(workload) else [])]
+    previous = {path[-1]: _value_at(workload, path) for path, _ in changes}
+    if is_stopped(workload):
+        previous |= _previous(workload)
+    return _patch(json.dumps(previous), changes)
+
+
+def start_patch(workload: Object) -> Object:
+    """Return the merge patch that undoes `stop_patch`. A value that was changed since then stays."""
+    previous = _previous(workload)
+    paths = [path for path, value in (_SWITCHES[kind_of(workload)], _RETAIN) if _value_at(workload, path) == value]
+    return _patch(None, [(path, previous[path[-1]]) for path in paths if path[-1] in previous])
+
+
+def _previous(workload: Object) -> Object:
+    try:
+        return dict(json.loads(annotations_of(workload).get(STOPPED, "{}")))
+    except (ValueError, TypeError):
+        raise BackupError(f"the annotation {STOPPED} of {title_of(workload)} is not a JSON object") from None
+
+
+def _patch(annotation: str | None, changes: list[tuple[tuple[str, ...], Any]]) -> Object:
+    patch: Object = {"metadata": {"annotations": {STOPPED: annotation}}}
+    for path, value in changes:
+        parent = patch
+        for key in path[:-1]:
+            parent = parent.setdefault(key, {})
+        parent[path[-1]] = value
+    return patch
+
+
+def _value_at(value: Any, path: tuple[str, ...]) -> Any:
+    for key in path:
+        value = (value or {}).get(key)
+    return value
