@@ -129,6 +129,7 @@ AUTOSCALER_BASE = Format("the last merged state of the node autoscaler")
 AUTOSCALER_CREDENTIALS = Format("the node autoscaler's credentials")
 LOG_POSITIONS = Format("the log shipper's positions")
 IMAGE_PULL = Format("the kubelet's record of an image pull")
+APPLICATION_BACKUP = Format("the record of an application backup")
 FEDERATION = Format("a federation's configuration", (_fields_added, _fields_added))
 
 

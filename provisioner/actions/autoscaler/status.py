@@ -12,6 +12,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import parse_time
+from cluster.wording import printable
 from provisioner.state import ClusterHome
 
 TIMEOUT = 10.0  # seconds
@@ -69,12 +70,8 @@ async def read_status(home: ClusterHome, *, is_external: bool) -> AutoscalerStat
     if (utc_now() - parse_time(lease["renewTime"])).total_seconds() > lease.get("leaseDurationSeconds", 0):
         return stopped
     explanations = {
-        key.removeprefix("pool."): [_printable(line) for line in text.splitlines()]
+        key.removeprefix("pool."): [printable(line) for line in text.splitlines()]
         for key, text in data.items()
         if key.startswith("pool.")
     }
-    return AutoscalerStatus(_printable(lease["holderIdentity"]), _printable(data.get("problem", "")), explanations)
-
-
-def _printable(text: str) -> str:
-    return "".join(letter if letter.isprintable() else " " for letter in text)
+    return AutoscalerStatus(printable(lease["holderIdentity"]), printable(data.get("problem", "")), explanations)
