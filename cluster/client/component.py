@@ -99,6 +99,9 @@ def parse_flags(parser: argparse.ArgumentParser, argv: Sequence[str]) -> argpars
     return options
 
 
+Background = Callable[[ApiClient], contextlib.AbstractAsyncContextManager[object]]
+
+
 def run_component(
     options: argparse.Namespace,
     name: str,
@@ -107,6 +110,7 @@ def run_component(
     elected: Callable[[int], None] = lambda transitions: None,
     pages: Mapping[str, Page] | None = None,
     checks: Checks = dict,
+    background: Background = contextlib.nullcontext,
 ) -> int:
     """
     Run the component and return its exit status.
@@ -117,10 +121,11 @@ def run_component(
         elected: With leader election, called before `lead` with a number that increases with every new leader.
         pages: Extra plain-text pages for the health port, by path.
         checks: Returns the current health checks, by name.
+        background: Work that every replica does, whether or not it leads.
     """
     start_logging(options.v)
     try:
-        run_service(run_until_signal(_run(options, name, lead, elected, pages, checks), name))
+        run_service(run_until_signal(_run(options, name, lead, elected, pages, checks, background), name))
     except (LeadershipLost, KubeconfigError) as error:
         log.error("%s", error)
         return 1
@@ -134,6 +139,7 @@ async def _run(
     elected: Callable[[int], None],
     pages: Mapping[str, Page] | None,
     checks: Checks,
+    background: Background,
 ) -> None:
     settings = ElectionSettings(
         options.leader_elect_lease_duration, options.leader_elect_renew_deadline, options.leader_elect_retry_period
@@ -143,6 +149,7 @@ async def _run(
         # Lease renewals use separate connections so that they never queue behind a burst of controller writes.
         ApiClient.from_kubeconfig(options.kubeconfig, user_agent=f"kube-{name}/leader-election", connections=2) as own,
         serving_secure_port(options, client, pages, checks),
+        background(client),
     ):
         notify_ready()
         if not options.leader_elect:

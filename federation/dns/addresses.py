@@ -83,14 +83,14 @@ def node_addresses(
     # In a single-node cluster, kubeadm excludes the only node from load balancing.
     chosen = [node for node in usable if _NO_BALANCING not in (node["metadata"].get("labels") or {})] or usable
     chosen = sorted(chosen, key=lambda node: str(node["metadata"]["name"]))
-    for addresses_of in (_external_ips, node_ips):
+    for addresses_of in (external_ips, node_ips):
         per_node = [own for node in chosen if (own := _in_families(addresses_of(node), families))]
         if per_node:
             return tuple(dict.fromkeys(address for own in per_node[:MAX_NODES] for address in own))
     return ()
 
 
-def _external_ips(node: Mapping[str, Any]) -> list[str]:
+def external_ips(node: Mapping[str, Any]) -> list[str]:
     listed = (node.get("status") or {}).get("addresses") or ()
     return [entry["address"] for entry in listed if entry.get("type") == "ExternalIP"]
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 
 from federation.dns.policies import DEFAULT, FAILOVER, GEO, LOCALITY, WEIGHTED, DnsPolicy
-from federation.dns.recordsets import RecordSet, Target
+from federation.dns.recordsets import RecordSet, Target, checked_host
 
 READY, SUSPECT, LEAVING = "Ready", "Suspect", "Leaving"
 FIRST_FAILBACK_SECONDS = 15.0
@@ -44,6 +44,10 @@ class MemberFacts:
     """A rollout keeps it out of the answers, unless no other cluster serves."""
 
     @property
+    def all_addresses(self) -> tuple[str, ...]:
+        return (*self.addresses, *self.resolved)
+
+    @property
     def serves(self) -> bool:
         # A Suspect member's last report still counts. An Unreachable or leaving member does not serve.
         return self.phase in (READY, SUSPECT) and bool(self.ready) and bool(self.addresses or self.hostnames)
@@ -66,6 +70,10 @@ class FederatedService:
     @property
     def global_name(self) -> str:
         return f"{self._start}.{self.domain}"
+
+    def probe_host(self, policy: DnsPolicy) -> str:
+        """Return the name that HTTP probes request: the first one that users chose, if there is any."""
+        return checked_host((*self.hosts, *_hosts(policy, self.domain), self.global_name)[0])
 
     def region_name(self, region: str) -> str:
         return f"{self._start}.{region}.{self.domain}".lower()
@@ -316,7 +324,7 @@ def _records_for(
 def _targets_by_type(members: Sequence[MemberFacts], policy: DnsPolicy) -> dict[str, tuple[Target, ...]]:
     by_type: dict[str, list[Target]] = {}
     for member in members:
-        for address in dict.fromkeys((*member.addresses, *member.resolved)):
+        for address in dict.fromkeys(member.all_addresses):
             rtype = "A" if ip_address(address).version == 4 else "AAAA"
             by_type.setdefault(rtype, []).append(_target(address, member, policy))
     return {rtype: tuple(targets) for rtype, targets in by_type.items()}

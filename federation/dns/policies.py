@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from cluster.machinery.objects import Object
 from federation.dns.addresses import AUTO
+from federation.dns.probes.targets import Probe
 from federation.dns.recordsets import HealthCheck
 
 LOCALITY, ROUND_ROBIN, WEIGHTED, FAILOVER, GEO = "Locality", "RoundRobin", "Weighted", "Failover", "Geo"
@@ -31,7 +32,10 @@ class DnsPolicy:
     stale_seconds: int = 300
     addresses: str = AUTO
     """The address source; see federation.dns.addresses."""
+    probe: Probe | None = None
+    """The health check as the federation's hosts run it."""
     check: HealthCheck | None = None
+    """The health check as Route 53 runs it."""
 
 
 DEFAULT = DnsPolicy()
@@ -54,6 +58,7 @@ def read_policy(spec: Object) -> DnsPolicy:
         },
         stale_seconds=spec.get("staleSeconds", 300),
         addresses=spec.get("addresses") or AUTO,
+        probe=_probe(spec["healthCheck"]) if "healthCheck" in spec else None,
         check=_health_check(spec.get("healthCheck")),
     )
 
@@ -65,12 +70,18 @@ def _geo_locations(geo: Object) -> tuple[str, ...]:
     )
 
 
-def _health_check(spec: Object | None) -> HealthCheck | None:
-    if not spec:
-        return None
+def _probe(spec: Object) -> Probe:
     protocol = spec.get("protocol") or "TCP"
-    path = "" if protocol == "TCP" else spec.get("path") or "/"
-    return HealthCheck(protocol, spec["port"], path, spec.get("intervalSeconds", 30), spec.get("failures", 3))
+    fields = {"port": "port", "interval": "intervalSeconds", "timeout": "timeoutSeconds", "failures": "failures"}
+    given = {name: spec[key] for name, key in fields.items() if key in spec}
+    return Probe(protocol, path="" if protocol == "TCP" else spec.get("path") or "/")._replace(**given)
+
+
+def _health_check(spec: Object | None) -> HealthCheck | None:
+    if not spec or "port" not in spec:
+        return None
+    probe, interval = _probe(spec), 10 if spec.get("intervalSeconds", 30) < 30 else 30
+    return HealthCheck(probe.protocol, probe.port, probe.path, interval, probe.failures)
 
 
 def policy_for(service: Object, namespaced: Iterable[Object], cluster_wide: Iterable[Object]) -> DnsPolicy:

@@ -53,6 +53,11 @@ Group = dict[str, RecordSet]
 """The records of one name, by type."""
 
 
+def checked_host(name: str) -> str:
+    """Return the Host header for health checks of a name, which may be a wildcard."""
+    return name.replace("*", "health-check", 1)
+
+
 def managed_types(name: str) -> tuple[str, ...]:
     """Return the record types that the federation reads and writes at a name. It leaves all others alone."""
     return ("A", "AAAA", "CNAME", *(("TXT",) if name.startswith(CHALLENGE_PREFIX) else ()))

@@ -63,10 +63,9 @@ def ingress_facts(ingress: Object, ready_of: ReadyOf) -> ServiceFacts:
     )
 
 
-def route_facts(route: Object, gateway_of: Callable[[Key], Object | None], ready_of: ReadyOf) -> ServiceFacts:
-    """Return the addresses of the Gateways that accepted an HTTPRoute, and the readiness of its backends."""
+def accepted_parents(route: Object, gateway_of: Callable[[Key], Object | None]) -> Iterable[tuple[Object, Object]]:
+    """Yield the reference and the Gateway of each parent that accepted an HTTPRoute."""
     namespace = route["metadata"]["namespace"]
-    addresses: list[Object] = []
     for parent in (route.get("status") or {}).get("parents") or ():
         accepted = any(
             condition["type"] == "Accepted" and condition["status"] == "True"
@@ -74,7 +73,14 @@ def route_facts(route: Object, gateway_of: Callable[[Key], Object | None], ready
         )
         reference = parent["parentRef"]
         gateway = gateway_of(Key(reference.get("namespace") or namespace, reference["name"])) if accepted else None
-        addresses += ((gateway or {}).get("status") or {}).get("addresses") or ()
+        if gateway is not None:
+            yield reference, gateway
+
+
+def route_facts(route: Object, gateway_of: Callable[[Key], Object | None], ready_of: ReadyOf) -> ServiceFacts:
+    """Return the addresses of the Gateways that accepted an HTTPRoute, and the readiness of its backends."""
+    statuses = [gateway.get("status") or {} for _, gateway in accepted_parents(route, gateway_of)]
+    addresses = [address for status in statuses for address in status.get("addresses") or ()]
     return ServiceFacts(
         tuple(
             dict.fromkeys(address["value"] for address in addresses if address.get("type", "IPAddress") == "IPAddress")

@@ -123,15 +123,23 @@ spec:
                       description: 'Client continents. Requires the route53 provider.'
               healthCheck:
                 type: object
-                required: [port]
                 description: >-
-                  A Route 53 health check for each cluster, in addition to the federation's probes, for immediate failover.
-                  Private addresses are not checked and count as healthy.
+                  Probes each address from every federation host, and removes it while most of them fail to reach it. The last
+                  addresses are never removed. If port is set, Route 53 also checks public addresses by itself.
                 properties:
                   protocol: {type: string, enum: [HTTP, HTTPS, TCP], default: TCP}
-                  port: {type: integer, minimum: 1, maximum: 65535}
-                  path: {type: string, maxLength: 255}
-                  intervalSeconds: {type: integer, enum: [10, 30], default: 30}
-                  failures: {type: integer, minimum: 1, maximum: 10, default: 3}
+                  port:
+                    type: integer
+                    minimum: 1
+                    maximum: 65535
+                    description: A port of the application. The default is a Service's first TCP port, or that of an Ingress or listener.
+                  path: {type: string, maxLength: 255, description: 'For HTTP and HTTPS. The default is /.'}
+                  intervalSeconds:
+                    type: integer
+                    minimum: 1
+                    maximum: 300
+                    description: The default is 2. Route 53 uses 10 for a value below 30, and otherwise 30.
+                  timeoutSeconds: {type: integer, minimum: 1, maximum: 10, description: The default is 2.}
+                  failures: {type: integer, minimum: 1, maximum: 10, default: 3, description: Consecutive failures that remove an address.}
               staleSeconds: {type: integer, description: How long the last records are kept when every cluster appears unhealthy.,
                 minimum: 0, default: 300}

@@ -80,6 +80,23 @@ spec:
                         path: {type: string, maxLength: 255}
                         interval: {type: integer}
                         failures: {type: integer}
+              probes:
+                type: array
+                maxItems: 1024
+                description: The health checks that every federation host runs.
+                items:
+                  type: object
+                  required: [address, port]
+                  properties:
+                    cluster: {type: string, maxLength: 253}
+                    address: {type: string, maxLength: 64}
+                    protocol: {type: string, enum: [HTTP, HTTPS, TCP]}
+                    port: {type: integer, minimum: 1, maximum: 65535}
+                    host: {type: string, maxLength: 512}
+                    path: {type: string, maxLength: 255}
+                    interval: {type: integer, minimum: 1}
+                    timeout: {type: integer, minimum: 1}
+                    failures: {type: integer, minimum: 1}
           status:
             type: object
             properties:

@@ -16,6 +16,7 @@ from cluster.machinery.objects import Key, Object
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.controllers.dns.member_view import MemberView
 from federation.dns.addresses import AUTO, ServiceFacts
+from federation.dns.probes.targets import Exposure
 from federation.membership.health import READY, SUSPECT
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
 
@@ -77,6 +78,15 @@ class MemberServices:
             return ServiceFacts((), (), 0)
         current = watched.view is watched.coming and watched.task is not None
         return service_facts if service_facts is None or current else replace(service_facts, current=False)
+
+    def exposure(self, cluster: str, service: Key, source: str) -> Exposure | None:
+        """Return where clients reach the Service, or None if unknown."""
+        view = self._watched[cluster].view if cluster in self._watched else None
+        try:
+            return view.exposure(service, source) if view else None
+        except (AttributeError, KeyError, TypeError, ValueError):
+            log.exception("cluster %s returned malformed ports for Service %s", cluster, service)
+            return Exposure({})
 
     def on_change(self, call: Callable[[Key], None]) -> None:
         """Register a callback for each Service whose facts change in any member."""

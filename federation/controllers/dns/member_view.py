@@ -2,7 +2,7 @@
 Informers for the federated Services, Ingresses and HTTPRoutes in one member, and the DNS facts derived from them.
 
 Each member has three watches, limited to managed objects, and one for its CRDs. Gateways and HTTPRoutes are watched if
-it serves them, and Nodes once a Service uses node addresses. federation.dns.addresses selects the addresses.
+it serves them, and Nodes once their addresses are needed. federation.dns.addresses selects the addresses.
 """
 
 import asyncio
@@ -19,7 +19,9 @@ from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.net.node_addresses import node_ips
 from federation.dns.addresses import AUTO, NODES, ServiceFacts, facts_of, wants_nodes
-from federation.dns.routes import ingress_facts, record_key, route_facts, route_of
+from federation.dns.probes.exposure import ingress_exposure, route_exposure, service_exposure
+from federation.dns.probes.targets import Exposure
+from federation.dns.routes import accepted_parents, ingress_facts, record_key, route_facts, route_of
 
 log = logging.getLogger(__name__)
 
@@ -89,6 +91,25 @@ class MemberView:
             if not self._nodes.has_synced:
                 return None
         return facts_of(service, self._endpoints.by_index("service", str(key)), self._nodes.list(), source)
+
+    def exposure(self, key: Key, source: str) -> Exposure | None:
+        """Return where clients reach a Service, Ingress or HTTPRoute, or None if that is not known yet."""
+        if self.facts(key, source) is None:
+            return None
+        if (kind_and_key := route_of(key)) is None:
+            service = self._services.get(key)
+            return service_exposure(service, self._nodes.list(), source) if service else Exposure({})
+        self._nodes_wanted.set()
+        if not self._nodes.has_synced:
+            return None
+        kind, key = kind_and_key
+        route = self._ingresses.get(key) if kind == "Ingress" else self._gateways.get(HTTP_ROUTES, key)
+        if route is None:
+            return Exposure({})
+        if kind == "Ingress":
+            return ingress_exposure(route, self._nodes.list())
+        parents = accepted_parents(route, lambda gateway: self._gateways.get(GATEWAYS, gateway))
+        return route_exposure(parents, self._nodes.list())
 
     def _route_facts(self, kind: str, key: Key) -> ServiceFacts | None:
         if kind == "Ingress":
@@ -177,6 +198,8 @@ class MemberView:
         for service in self._services.list():
             if wants_nodes(service, NODES):
                 self._changed(key_of(service))
+        for key in filter(route_of, self.keys()):
+            self._changed(key)
 
 
 def _service_of(obj: Object) -> Key:

@@ -4,10 +4,8 @@ from collections.abc import Callable, Iterable
 
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object, key_of
-from cluster.machinery.timestamps import format_time
-from federation.api.resources import DNS_RECORD_SETS
+from federation.controllers.dns.conditions import set_condition
 from federation.dns.host_claims import HostClaims
 from federation.dns.policies import DEFAULT, policy_for
 from federation.dns.recordsets import RecordSet
@@ -15,7 +13,6 @@ from federation.dns.routes import route_of
 
 OWNED = "NamesOwned"
 """DNSRecordSet condition, present and False while some requested names belong to others."""
-MAX_MESSAGE = 4000
 
 
 class NameOwners:
@@ -57,21 +54,11 @@ class NameOwners:
         refused = self._claims.refused(names, key.namespace, by_administrator=cluster_scoped)
         self._refused.pop(key, None)
         if refused:
-            self._refused[key] = "; ".join(refused.values())[:MAX_MESSAGE]
+            self._refused[key] = "; ".join(refused.values())
         return tuple(record for record in records if record.name not in refused)
 
     async def report(self, key: Key, stored: Object | None) -> None:
         """Record the result of `permitted` in the DNSRecordSet. Raises Conflict if `stored` is outdated."""
         message = self._refused.pop(key, "")
-        if stored is None:
-            return
-        conditions = (stored.get("status") or {}).get("conditions") or []
-        if next((condition.get("message") for condition in conditions if condition["type"] == OWNED), "") == message:
-            return
-        conditions = [condition for condition in conditions if condition["type"] != OWNED]
-        if message:
-            failed = {"type": OWNED, "status": "False", "reason": "OwnedByAnother", "message": message}
-            conditions.append({**failed, "lastTransitionTime": format_time(utc_now())})
-        version = {"resourceVersion": stored["metadata"]["resourceVersion"]}
-        change = {"metadata": version, "status": {"conditions": conditions}}
-        await self._client.patch(DNS_RECORD_SETS, key.name, change, namespace=key.namespace, subresource="status")
+        if stored is not None:
+            await set_condition(self._client, stored, OWNED, ("False", "OwnedByAnother", message) if message else None)

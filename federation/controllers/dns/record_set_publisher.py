@@ -7,6 +7,7 @@ and only then are removed names dropped. federation.dns.endpoints computes the r
 changes.
 """
 
+import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -21,7 +22,9 @@ from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.timestamps import parse_time
 from federation.api.resources import DNS_RECORD_SETS
+from federation.controllers.dns.conditions import set_condition
 from federation.controllers.dns.name_owners import NameOwners
+from federation.controllers.dns.probe_results import ProbeResults
 from federation.controllers.dns.record_sets import RecordSets
 from federation.controllers.dns.zone_publisher import ZonePublisher
 from federation.dns.addresses import ServiceFacts
@@ -29,6 +32,8 @@ from federation.dns.endpoints import READY, SUSPECT, DnsState, FederatedService,
 from federation.dns.host_claims import HostClaims
 from federation.dns.plan import BRAKE_ABOVE
 from federation.dns.policies import DnsPolicy, policy_for
+from federation.dns.probes.reachability import REACHABLE, Reachability, assess
+from federation.dns.probes.targets import Exposure, Probe, listed_networks, probes_of
 from federation.dns.providers.provider import Provider
 from federation.dns.recordsets import RecordSet, from_spec
 from federation.dns.routes import KINDS, hosts_in, is_challenge, record_key, route_of
@@ -57,6 +62,9 @@ class MemberServices(Protocol):
 
         `source` is one of the address sources in federation.dns.addresses.
         """
+
+    def exposure(self, cluster: str, service: Key, source: str) -> Exposure | None:
+        """Return where clients reach the Service, or None if unknown."""
 
     def on_change(self, call: Callable[[Key], None]) -> None:
         """Register a callback for each Service whose facts change in any member."""
@@ -147,6 +155,7 @@ class RecordSetPublisher:
         claimants = (sources.policies, sources.cluster_policies, sources.ingresses)
         claims = HostClaims(settings.federation, settings.domain, settings.name_servers)
         self._owners = NameOwners(client, claims, claimants, self.enqueue_all)
+        self._results = ProbeResults(client, sources.record_sets, self._controller.enqueue)
         self._add_handlers()
 
     async def run(self) -> None:
@@ -155,7 +164,10 @@ class RecordSetPublisher:
             await informer.wait_synced()
         await self._sources.routes.wait_known()
         self._owners.routes_changed(self._sources.routes.list(HTTP_ROUTES))
-        await self._controller.run()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._results.run(), name="results of DNS probes")
+            await self._results.leases.wait_synced()
+            await self._controller.run()
 
     def enqueue_all(self) -> None:
         """Enqueue every object that has DNS names."""
@@ -175,7 +187,7 @@ class RecordSetPublisher:
             self.enqueue_all()
 
         def cluster_changed(old: Object, new: Object) -> None:
-            if _location_and_phase(old) != _location_and_phase(new) or is_drained(old) != is_drained(new):
+            if any(read(old) != read(new) for read in (_location_and_phase, is_drained, listed_networks)):
                 everything(new)
 
         def service_deleted(obj: Object) -> None:
@@ -254,9 +266,10 @@ class RecordSetPublisher:
             self._memory.pop(key, None)
             return await self._publish(key, old, (), stored)
         name = FederatedService(key.namespace, key.name, self._settings.federation, self._settings.domain, hosts)
+        reachability = self._reachability(key, name, members, policy)
         decided = decide(
             name,
-            members,
+            reachability.members,
             policy,
             memory,
             now=self._clock(),
@@ -265,12 +278,29 @@ class RecordSetPublisher:
         )
         self._memory[key] = decided
         records = self._owners.permitted(key, service, s.policies.list(key.namespace), decided.records)
-        later = await self._publish(key, old, with_shares(records, limits), stored)
+        later = await self._publish(key, old, with_shares(records, limits), stored, reachability.probes)
         await self._owners.report(key, s.record_sets.get(key) if records else None)
+        if records and (current := s.record_sets.get(key)):
+            await set_condition(self._client, current, REACHABLE, reachability.condition)
         times = [later.after] if later else []
         if decided.again is not None:
             times.append(max(decided.again - self._clock(), MIN_REQUEUE))
         return Requeue(min(times)) if times else None
+
+    def _reachability(
+        self, key: Key, name: FederatedService, members: list[MemberFacts], policy: DnsPolicy
+    ) -> Reachability:
+        if policy.probe is None:
+            return Reachability(members)
+        networks = {key_of(cluster).name: listed_networks(cluster) for cluster in self._sources.clusters.list()}
+        return assess(
+            policy.probe._replace(host="" if policy.probe.protocol == "TCP" else name.probe_host(policy)),
+            [member for member in members if member.cluster in networks],
+            probes_of(self._sources.record_sets.get(key)),
+            exposure_in=lambda cluster: self._members.exposure(cluster, key, policy.addresses),
+            networks_of=networks.__getitem__,
+            error_of=lambda probe: self._results.error(key, probe),
+        )
 
     def _is_drained(self, name: str, limits: Mapping[str, int]) -> bool:
         return limits.get(name) == 0 or is_drained(self._sources.clusters.get(Key("", name)) or {})
@@ -326,22 +356,27 @@ class RecordSetPublisher:
         return MemberFacts(name, region, zones, phase, facts.addresses, facts.hostnames, facts.ready, resolved)
 
     async def _publish(
-        self, key: Key, old: tuple[RecordSet, ...], new: tuple[RecordSet, ...], stored: Object | None
+        self,
+        key: Key,
+        old: tuple[RecordSet, ...],
+        new: tuple[RecordSet, ...],
+        stored: Object | None,
+        probes: tuple[Probe, ...] = (),
     ) -> Requeue | None:
         if self._zone is None:
-            await self._record_sets.store(key, new, stored)
+            await self._record_sets.store(key, new, stored, probes)
             return None
         # Keep removed names in the DNSRecordSet until they are out of the zone, so that a crash cannot leak them.
         names = {record.name for record in new}
         leaving = tuple(record for record in old if record.name not in names)
-        await self._record_sets.store(key, (*new, *leaving), stored)
+        await self._record_sets.store(key, (*new, *leaving), stored, probes)
         touched = {record.name for record in (*old, *new)}
         if not await self._zone.publish(key, new, touched, synced=self._sources.synced):
             return Requeue(RETRY_PROVIDER)
         if leaving:
             self._requeue_claimants(record.name for record in leaving)
             now = await self._client.get(DNS_RECORD_SETS, key.name, namespace=key.namespace)
-            await self._record_sets.store(key, new, now)
+            await self._record_sets.store(key, new, now, probes)
         return Requeue(RESYNC_SECONDS) if new else None
 
     async def _publish_as_given(self, key: Key, records: tuple[RecordSet, ...]) -> Requeue | None:

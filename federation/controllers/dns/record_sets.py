@@ -11,6 +11,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.resources import DNS_RECORD_SETS
+from federation.dns.probes.targets import Probe
 from federation.dns.recordsets import RecordSet, to_spec
 
 log = logging.getLogger(__name__)
@@ -25,7 +26,9 @@ class RecordSets:
         self._client = client
         self._in_zone = in_zone
 
-    async def store(self, key: Key, records: tuple[RecordSet, ...], stored: Object | None) -> None:
+    async def store(
+        self, key: Key, records: tuple[RecordSet, ...], stored: Object | None, probes: tuple[Probe, ...] = ()
+    ) -> None:
         """Write the DNSRecordSet if it changed, or delete it if there are no records."""
         if not records:
             if stored is not None:
@@ -33,6 +36,8 @@ class RecordSets:
                 await self._delete(key)
             return
         spec = to_spec(records)
+        if probes:
+            spec["probes"] = [probe._asdict() for probe in probes]
         finalizers = [FINALIZER] if self._in_zone else []
         if stored is None:
             metadata = {"name": key.name, "namespace": key.namespace, "finalizers": finalizers}

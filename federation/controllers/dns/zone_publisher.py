@@ -8,11 +8,10 @@ import logging
 from collections.abc import Collection
 
 from cluster.client.rest import ApiClient
-from cluster.clock import utc_now
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import NotFound
-from cluster.machinery.timestamps import format_time
 from federation.api.resources import DNS_RECORD_SETS
+from federation.controllers.dns.conditions import set_condition
 from federation.dns.plan import Desired, Observed, plan_changes
 from federation.dns.providers.provider import Provider, ProviderError
 from federation.dns.recordsets import RecordSet, by_name
@@ -20,7 +19,6 @@ from federation.dns.recordsets import RecordSet, by_name
 log = logging.getLogger(__name__)
 
 PUBLISHED = "Published"
-MAX_MESSAGE = 4000  # maximum length of a condition message
 
 
 class ZonePublisher:
@@ -76,32 +74,11 @@ class ZonePublisher:
         """Set the Published condition of the DNSRecordSet if it changed."""
         try:
             stored = await self._client.get(DNS_RECORD_SETS, key.name, namespace=key.namespace)
-            status = _status(stored, reason, message[:MAX_MESSAGE], success_message[:MAX_MESSAGE])
-            if status != stored.get("status"):
-                await self._client.patch(
-                    DNS_RECORD_SETS, key.name, {"status": status}, namespace=key.namespace, subresource="status"
-                )
+            failure = ("False", reason or "Held", message) if reason or message else None
+            await set_condition(self._client, stored, PUBLISHED, failure or ("True", "InZone", success_message))
         except NotFound:
             pass  # the DNSRecordSet was deleted
 
 
 def _is_owned_by(existing: Observed, key: Key) -> bool:
     return existing.owner is not None and existing.owner.obj == str(key)
-
-
-def _status(stored: Object, reason: str, message: str, well: str) -> Object:
-    before = stored.get("status") or {}
-    present: Object = next(
-        (condition for condition in before.get("conditions") or () if condition["type"] == PUBLISHED), {}
-    )
-    value = "False" if reason or message else "True"
-    wanted = {
-        "type": PUBLISHED,
-        "status": value,
-        "reason": reason or ("Held" if message else "InZone"),
-        "message": message or well,
-    }
-    now = format_time(utc_now())
-    since = present.get("lastTransitionTime", now) if present.get("status") == value else now
-    others = [condition for condition in before.get("conditions") or () if condition["type"] != PUBLISHED]
-    return {**before, "conditions": [{**wanted, "lastTransitionTime": since}, *others]}

@@ -23,7 +23,7 @@ from federation.dns.providers import route53_records as records
 from federation.dns.providers.provider import ProviderError
 from federation.dns.providers.route53_api import PACE, RefusedCall, Rejected, Route53Api
 from federation.dns.providers.route53_records import Set
-from federation.dns.recordsets import Group, HealthCheck, managed_types, zone_text
+from federation.dns.recordsets import Group, HealthCheck, checked_host, managed_types, zone_text
 
 log = logging.getLogger(__name__)
 
@@ -32,8 +32,6 @@ MAX_RECORDS, MAX_CHARACTERS = 1000, 32_000
 """Limits per batch: number of records, and total characters of their values."""
 CACHE_SECONDS = 30.0  # seconds to cache the zone; a stale cache fails the batch and is then refreshed
 SYNC_POLL_SECONDS, SYNC_TIMEOUT = 2.0, 120.0  # seconds between polls of a change's status, and before a warning
-WILDCARD_CHECK_LABEL = "health-check"
-"""Replaces `*` in the Host header of a health check."""
 _NO_CHECK, _REFERENCE_USED = "NoSuchHealthCheck", "HealthCheckAlreadyExists"
 LAG = Gauge("federation_dns_route53_sync_seconds", "Time for the last change to reach all Route 53 servers.")
 
@@ -247,7 +245,7 @@ class Route53Provider:
         """Return the health check ID for each cluster, reusing existing checks."""
         present = [str(record_set.get("HealthCheckId")) for record_set in old]
         existing = {self._checks[identity]: identity for identity in present if identity in self._checks}
-        check_ids, host = {}, name.replace("*", WILDCARD_CHECK_LABEL, 1)
+        check_ids, host = {}, checked_host(name)
         for cluster, (address, health_check) in records.clusters_to_check(group).items():
             check = Check(address, health_check, "" if health_check.protocol == "TCP" else host)
             if check not in existing:

@@ -1,0 +1,40 @@
+"""Finds the ports on which a member offers a Service, Ingress or HTTPRoute to clients. Pure."""
+
+from collections.abc import Iterable, Sequence
+
+from cluster.machinery.objects import Object
+from cluster.net.node_addresses import node_ips
+from federation.dns.addresses import external_ips, wants_nodes
+from federation.dns.probes.targets import Exposure
+
+_WEB_PORTS: dict[int | str, int] = {"HTTP": 80, "HTTPS": 443}
+
+
+def service_exposure(service: Object, nodes: Sequence[Object], source: str) -> Exposure:
+    ports = [port for port in service["spec"].get("ports") or () if port.get("protocol", "TCP") == "TCP"]
+    if wants_nodes(service, source):
+        return Exposure({port["port"]: port["nodePort"] for port in ports if port.get("nodePort")}, _addresses(nodes))
+    return Exposure({port["port"]: port["port"] for port in ports})
+
+
+def ingress_exposure(ingress: Object, nodes: Sequence[Object]) -> Exposure:
+    return Exposure({"TCP": 443 if ingress["spec"].get("tls") else 80, **_WEB_PORTS}, _addresses(nodes))
+
+
+def route_exposure(parents: Iterable[tuple[Object, Object]], nodes: Sequence[Object]) -> Exposure:
+    """`parents` are the references that were accepted, each with its Gateway."""
+    ports: dict[int | str, int] = {}
+    for reference, gateway in parents:
+        for listener in gateway["spec"]["listeners"]:
+            name, port = listener["name"], listener["port"]
+            attached = reference.get("sectionName", name) == name and reference.get("port", port) == port
+            if attached and listener["protocol"] in _WEB_PORTS:
+                ports.setdefault(listener["protocol"], port)
+                ports[port] = port
+    # A tenant's Gateway could name the port of another program on the Nodes.
+    is_usual = set(ports.values()) <= set(_WEB_PORTS.values())
+    return Exposure(ports, _addresses(nodes if is_usual else ()))
+
+
+def _addresses(nodes: Sequence[Object]) -> frozenset[str]:
+    return frozenset(address for node in nodes for address in (*external_ips(node), *node_ips(node)))
