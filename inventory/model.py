@@ -435,7 +435,7 @@ class ZoneSettings:
     provider: str = "embedded"
     """One of ZONE_PROVIDERS."""
     servers: tuple[str, ...] = ()
-    """rfc2136: the zone's name servers as ADDRESS[:PORT], its primary first."""
+    """rfc2136: the zone's name servers as ADDRESS[:PORT], its primary first. webhook: its URL."""
     zone_id: str = ""
     """route53: the hosted zone ID. If empty, the zone is looked up by name."""
     private: bool = False
@@ -444,8 +444,8 @@ class ZoneSettings:
     """embedded: the secondary name servers, as [NAME=]ADDRESS[:PORT]."""
 
 
-ZONE_PROVIDERS = ("embedded", "rfc2136", "route53")
-"""The federation's own name servers, any server that accepts RFC 2136 updates, and Amazon Route53."""
+ZONE_PROVIDERS = ("embedded", "rfc2136", "route53", "cloudflare", "hetzner", "webhook")
+"""The federation's own name servers, any server that accepts RFC 2136 updates, hosted DNS, or external-dns."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -103,6 +103,38 @@ def combined(options: Sequence[Decorator]) -> Decorator:
     return decorate
 
 
+def dns_provider_options(key_file: click.Path, unset: str | None) -> Decorator:
+    """Return a decorator that adds the options of external DNS providers. See `federation_init_options`."""
+    return combined(
+        (
+            click.option(
+                "--dns-server",
+                "dns_servers",
+                multiple=True,
+                metavar="ADDRESS[:PORT]",
+                help="rfc2136: name server of the zone, primary first; may be repeated. webhook: its URL.",
+            ),
+            click.option(
+                "--dns-key-file",
+                type=key_file,
+                help="rfc2136: TSIG key for zone updates, in tsig-keygen format.",
+            ),
+            click.option(
+                "--dns-credentials-file",
+                type=key_file,
+                help="cloudflare, hetzner: file with the API token. "
+                "route53: AWS credentials file (default: boto3's credential chain).",
+            ),
+            click.option(
+                "--dns-zone-id", default=unset, help="route53: hosted zone ID (default: look it up by zone name)."
+            ),
+            click.option(
+                "--dns-private-zone", is_flag=True, default=None, help="route53: use the private hosted zone."
+            ),
+        )
+    )
+
+
 def federation_init_options(dns_provider: click.ParamType[Any], key_file: click.Path, unset: str | None) -> Decorator:
     """
     Return a decorator that adds the options of both `init` commands.
@@ -119,31 +151,10 @@ def federation_init_options(dns_provider: click.ParamType[Any], key_file: click.
                 "--dns-provider",
                 default=unset,
                 type=dns_provider,
-                help="DNS provider: embedded (default), rfc2136 or route53.",
+                help="DNS provider: embedded (default), rfc2136, route53, cloudflare, hetzner or webhook."
+                " The files of its options are copied.",
             ),
-            click.option(
-                "--dns-server",
-                "dns_servers",
-                multiple=True,
-                metavar="ADDRESS[:PORT]",
-                help="rfc2136: name server of the zone, primary first; may be repeated.",
-            ),
-            click.option(
-                "--dns-key-file",
-                type=key_file,
-                help="rfc2136: TSIG key for zone updates, in tsig-keygen format. The file is copied.",
-            ),
-            click.option(
-                "--dns-credentials-file",
-                type=key_file,
-                help="route53: AWS credentials file, which is copied (default: boto3's credential chain).",
-            ),
-            click.option(
-                "--dns-zone-id", default=unset, help="route53: hosted zone ID (default: look it up by zone name)."
-            ),
-            click.option(
-                "--dns-private-zone", is_flag=True, default=None, help="route53: use the private hosted zone."
-            ),
+            dns_provider_options(key_file, unset),
             click.option(
                 "--dns-secondary",
                 "dns_secondaries",

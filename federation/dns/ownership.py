@@ -10,7 +10,7 @@ the leader's epoch, which fences earlier leaders.
 import secrets
 from dataclasses import dataclass
 
-PREFIX = "_fedowner."
+PREFIX = "_fedowner"
 EPOCH_SIZE = 1 << 32
 """Number of generations available to one leader."""
 
@@ -28,7 +28,12 @@ class Owner:
 
 
 def owner_name(name: str) -> str:
-    return PREFIX + name
+    return f"{PREFIX}.{name}"
+
+
+def portable_owner_name(name: str) -> str:
+    """Return the owner name for providers that may accept an asterisk only as the first label."""
+    return f"{PREFIX}-wildcard{name[1:]}" if name.startswith("*.") else owner_name(name)
 
 
 def wildcard_probe(name: str) -> str:

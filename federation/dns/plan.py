@@ -7,6 +7,7 @@ No name is removed while the sources are not synced, or if more than half of the
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from federation.dns.edits import is_within
 from federation.dns.ownership import Owner, foreign_owner_message, next_generation
 from federation.dns.recordsets import Group, canonical_value
 from federation.dns.routes import display_name
@@ -107,7 +108,7 @@ def _deletion_guard_reason(removals: int, owned: int, *, synced: bool, confirmed
 
 def next_owner(change: Change, zone: str, federation: str, epoch: int | None) -> Owner | str:
     """Return the owner record to write with a change, or the reason why this leader must not make it."""
-    if not f".{change.name}".endswith(f".{zone}"):
+    if not is_within(change.name, zone):
         return f"{change.name} is not a name inside the zone {zone}"
     before = change.before.owner if change.before else None
     generation = next_generation(epoch, before.generation if before else None)

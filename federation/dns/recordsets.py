@@ -100,6 +100,15 @@ def by_name(records: Iterable[RecordSet]) -> dict[str, Group]:
     return groups
 
 
+def flattened(records: Iterable[RecordSet]) -> tuple[RecordSet, ...]:
+    """Replace each CNAME that points to an earlier one of these names with that name's records."""
+    groups: dict[str, Group] = {}
+    for name, group in by_name(records).items():
+        target = groups.get(group["CNAME"].targets[0].value, group) if "CNAME" in group else group
+        groups[name] = {rtype: record._replace(name=name) for rtype, record in target.items()}
+    return tuple(record for group in groups.values() for record in group.values())
+
+
 def from_spec(spec: Object) -> tuple[RecordSet, ...]:
     """Parse the records in a DNSRecordSet's spec."""
     return tuple(

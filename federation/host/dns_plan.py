@@ -101,7 +101,7 @@ async def _observe_embedded_zone(description: FederationConfig, uid: str, wanted
         filtered: Group = {}
         for rtype in group or ("A", "AAAA", "CNAME"):
             async with slots:
-                ttl, values = await _query(description, name, rtype)
+                ttl, values = await query_embedded(description, name, rtype)
             record = group.get(rtype)
             if record is not None and record.ttl == ttl and _may_answer(record, values):
                 filtered[rtype] = values_only(group)[rtype]
@@ -128,7 +128,7 @@ def _name_servers(description: FederationConfig) -> list[tuple[str, int]]:
     return [(own_address, description.dns_port)]
 
 
-async def _query(description: FederationConfig, name: str, rtype: str) -> tuple[int, list[str]]:
+async def query_embedded(description: FederationConfig, name: str, rtype: str) -> tuple[int, list[str]]:
     """Return the TTL and values from the first name server that responds. Raises ProviderError."""
     query = dns.message.make_query(name, rtype, flags=0)
     errors = []

@@ -24,7 +24,7 @@ class ProviderFiles:
     key: Path | None = None
     """TSIG key for rfc2136."""
     credentials: Path | None = None
-    """AWS credentials for route53."""
+    """AWS credentials for route53, or an API token."""
 
 
 NO_FILES = ProviderFiles()
@@ -44,7 +44,9 @@ async def configure_provider(
     options = home.provider(wanted)
     if files.key is not None:
         options = dataclasses.replace(options, key_file=files.key)
-    if files.credentials is not None:
+    # One provider must never get the credentials of another.
+    is_switched = present is not None and present.dns_provider != wanted.dns_provider
+    if files.credentials is not None or is_switched:
         options = dataclasses.replace(options, credentials_file=files.credentials)
     try:
         check_options(options)
@@ -68,6 +70,8 @@ async def configure_provider(
                     next_step="Fix the error and run the same command again; nothing was started.",
                 ) from error
             warnings = [f"cannot update zone {wanted.dns_zone} from this host: {error}"]
+    if is_switched and files.credentials is None:
+        home.dns_credentials.unlink(missing_ok=True)
     for source, kept in ((files.key, home.dns_key), (files.credentials, home.dns_credentials)):
         if source is not None:
             home.path.mkdir(mode=0o700, parents=True, exist_ok=True)

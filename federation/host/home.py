@@ -29,7 +29,7 @@ from cluster.stored_formats import (
     parsed,
     with_version_header,
 )
-from federation.dns.providers.choose import EMBEDDED, RFC2136, ROUTE53, ProviderOptions
+from federation.dns.providers.choose import EMBEDDED, RFC2136, SDKS, ProviderOptions
 from federation.dns.secondaries import read_secondary
 from federation.errors import FederateError, WrongInputError
 
@@ -44,7 +44,7 @@ class FederationConfig:
     dns_zone: str
     dns_provider: str = EMBEDDED
     dns_servers: tuple[str, ...] = ()
-    """For rfc2136: the zone's name servers, primary first."""
+    """For rfc2136: the zone's name servers, primary first. For webhook: its URL."""
     dns_zone_id: str = ""
     """For route53: the hosted zone ID. If empty, the zone is looked up by name."""
     dns_private_zone: bool = False
@@ -185,14 +185,14 @@ class Home:
 
     @property
     def dns_credentials(self) -> Path:
-        """The copied credentials for route53."""
+        """The copied credentials for route53, cloudflare or hetzner."""
         return self.path / "dns-credentials"
 
     def provider(self, description: FederationConfig) -> ProviderOptions:
         """Return the DNS provider options, including the stored credential files."""
         kind = description.dns_provider
         key = self.dns_key if kind == RFC2136 and self.dns_key.exists() else None
-        credentials = self.dns_credentials if kind == ROUTE53 and self.dns_credentials.exists() else None
+        credentials = self.dns_credentials if kind in SDKS and self.dns_credentials.exists() else None
         return ProviderOptions(
             kind,
             description.dns_zone,

@@ -86,6 +86,8 @@ def init(
         home.write(wanted)  # first, so that `destroy` can remove anything created later
     try:
         warnings = asyncio.run(configure_provider(home, present, wanted, files))
+        if present is not None and present.dns_provider != wanted.dns_provider:
+            home.write(wanted)  # the stored credentials now belong to the new provider
         zone = [f"--dns-zone={wanted.dns_zone}", *zone_flags(home, wanted)]
         done = provision(["init", home.name, *zone, *options.arguments()], report)
     except WrongInputError:

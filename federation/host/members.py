@@ -93,7 +93,8 @@ def member_dns_settings(home: Home, servers: Sequence[str]) -> MemberDnsSettings
     if not description.on_hosts:
         own = [f"{description.bind_address}:{description.dns_port}"]
     own += filter(None, description.dns_secondaries.split(","))
-    configured = list(servers) or (list(description.dns_servers) if description.dns_provider != EMBEDDED else own)
+    external = list(home.provider(description).name_servers)
+    configured = list(servers) or (external if description.dns_provider != EMBEDDED else own)
     try:
         secondaries = [read_secondary(text) for text in configured]
         usable = [secondary for secondary in secondaries if not ip_address(secondary.address).is_unspecified]

@@ -117,7 +117,7 @@ def _ready(obj: Object, *, ready: bool) -> Object:
     return obj
 
 
-def _members(count: int, behaves: dict[str, Peculiarities]) -> dict[str, Peculiarities]:
+def fake_members(count: int, behaves: dict[str, Peculiarities]) -> dict[str, Peculiarities]:
     names = [f"m{at}" for at in range(count)]
     return {
         name: replace(behaves.get(name, Peculiarities()), load_balancer=address(at)) for at, name in enumerate(names)
@@ -127,7 +127,7 @@ def _members(count: int, behaves: dict[str, Peculiarities]) -> dict[str, Peculia
 async def _published(federation: FakeFleet, port: int) -> Names:
     count, names = len(federation.members), Names(federation, port)
     await federation.wait_phase(*federation.members)
-    await _make_application(federation, count)
+    await make_application(federation, count)
     await names.until([address(at) for at in range(count)])
     return names
 
@@ -137,7 +137,7 @@ async def simulated_names(home: Path, members: int, **behaves: Peculiarities) ->
     """Yield the same as `named_world`, in this process and in virtual time."""
     settings = DnsServerSettings("127.0.0.1", free_port(), ZONE, {f"ns1.{ZONE}": ["127.0.0.1"]}, rate_limit=0)
     async with (
-        running_federation(home, _members(members, behaves), *_MANAGER_FLAGS) as stack,
+        running_federation(home, fake_members(members, behaves), *_MANAGER_FLAGS) as stack,
         background(serve(settings, stack.api)),
     ):
         yield await _published(stack, settings.port)
@@ -147,7 +147,7 @@ async def simulated_names(home: Path, members: int, **behaves: Peculiarities) ->
 async def named_world(home: Path, members: int) -> AsyncIterator[Names]:
     """Yield a federation whose members m0, m1, … are Ready and are all published for Service shop/web."""
     port = free_port()
-    async with world(home, behaves=_members(members, {}), flags=_MANAGER_FLAGS) as federation:
+    async with world(home, behaves=fake_members(members, {}), flags=_MANAGER_FLAGS) as federation:
         server = Server(
             "federation-dns",
             "",
@@ -169,7 +169,7 @@ async def named_world(home: Path, members: int) -> AsyncIterator[Names]:
             await stop(server)
 
 
-async def _make_application(federation: FakeFleet, members: int) -> None:
+async def make_application(federation: FakeFleet, members: int) -> None:
     namespace: Object = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}
     spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
     service: Object = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web", "namespace": "shop"}}

@@ -20,7 +20,7 @@ from federation.controllers.dns.member_services import MemberServices
 from federation.controllers.dns.member_view import INGRESSES
 from federation.controllers.dns.record_set_publisher import PublishSettings, RecordSetPublisher, Sources
 from federation.controllers.watch_members import ClusterStatusController
-from federation.dns.providers.choose import EMBEDDED, ProviderOptions, provider_of
+from federation.dns.providers.choose import EMBEDDED, PLAIN_PROVIDERS, ProviderOptions, provider_of
 from federation.dns.providers.provider import Provider, ProviderError
 
 log = logging.getLogger(__name__)
@@ -50,7 +50,13 @@ async def run_dns_controller(client: ApiClient, watching: ClusterStatusControlle
     sources = Sources(services, placements, *shared, ingresses, routes)
     members = MemberServices(watching.clusters, watching.secrets, client.config)
     servers = options.name_servers if options.provider.kind == EMBEDDED else ()
-    settings = PublishSettings(options.federation, await federation_uid(client), options.zone, name_servers=servers)
+    settings = PublishSettings(
+        options.federation,
+        await federation_uid(client),
+        options.zone,
+        name_servers=servers,
+        is_plain_zone=options.provider.kind in PLAIN_PROVIDERS,
+    )
     provider = provider_of(options.provider, settings.uid, options.epoch)
     hostnames = Hostnames()
     publish = RecordSetPublisher(

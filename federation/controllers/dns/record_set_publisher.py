@@ -35,7 +35,7 @@ from federation.dns.policies import DnsPolicy, policy_for
 from federation.dns.probes.reachability import REACHABLE, Reachability, assess
 from federation.dns.probes.targets import Exposure, Probe, listed_networks, probes_of
 from federation.dns.providers.provider import Provider
-from federation.dns.recordsets import RecordSet, from_spec
+from federation.dns.recordsets import RecordSet, flattened, from_spec
 from federation.dns.routes import KINDS, hosts_in, is_challenge, record_key, route_of
 from federation.dns.traffic_shares import with_shares
 from federation.membership.health import UNREACHABLE
@@ -80,6 +80,8 @@ class PublishSettings:
     """Seconds."""
     name_servers: tuple[str, ...] | None = ()
     """Names that are never published; see HostClaims."""
+    is_plain_zone: bool = False
+    """The provider batches concurrent changes, and would leave a name empty while it swaps addresses and a CNAME."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,7 +153,7 @@ class RecordSetPublisher:
         self._seen_deleted: set[Key] = set()
         self._brake = (float("-inf"), False)
         """The cached result of the mass-deletion check, as (expiry, result)."""
-        self._controller = Controller("publish-dns", self.reconcile, workers=2)
+        self._controller = Controller("publish-dns", self.reconcile, workers=32 if settings.is_plain_zone else 2)
         claimants = (sources.policies, sources.cluster_policies, sources.ingresses)
         claims = HostClaims(settings.federation, settings.domain, settings.name_servers)
         self._owners = NameOwners(client, claims, claimants, self.enqueue_all)
@@ -277,7 +279,8 @@ class RecordSetPublisher:
             default_ttl=self._settings.default_ttl,
         )
         self._memory[key] = decided
-        records = self._owners.permitted(key, service, s.policies.list(key.namespace), decided.records)
+        records = flattened(decided.records) if self._settings.is_plain_zone else decided.records
+        records = self._owners.permitted(key, service, s.policies.list(key.namespace), records)
         later = await self._publish(key, old, with_shares(records, limits), stored, reachability.probes)
         await self._owners.report(key, s.record_sets.get(key) if records else None)
         if records and (current := s.record_sets.get(key)):
@@ -353,6 +356,9 @@ class RecordSetPublisher:
         if facts is None or not (facts.current or answered or phase not in (READY, SUSPECT)):
             return MemberFacts(name, region, zones, phase)
         resolved = tuple(address for hostname in facts.hostnames for address in self._resolve(hostname))
+        if self._settings.is_plain_zone and facts.hostnames:
+            addresses = (*facts.addresses, *(resolved or memory.published_for(name)[0]))
+            return MemberFacts(name, region, zones, phase, addresses, (), facts.ready)
         return MemberFacts(name, region, zones, phase, facts.addresses, facts.hostnames, facts.ready, resolved)
 
     async def _publish(

@@ -1,17 +1,25 @@
 """Validates the DNS provider options and creates the provider, importing its dependencies only when it is used."""
 
 import importlib.util
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.cli_support.extras import install_command
 from federation.dns.key_files import KeyFileError, TsigSecret, read_key_file
-from federation.dns.providers.provider import Provider
+from federation.dns.providers.plain_zone import PlainZoneProvider, RecordApi
+from federation.dns.providers.provider import Provider, ProviderError
+from federation.dns.providers.tokens import read_token
 from federation.dns.secondaries import read_secondary
 
 EMBEDDED, RFC2136, ROUTE53 = "embedded", "rfc2136", "route53"
-PROVIDERS = (EMBEDDED, RFC2136, ROUTE53)
+CLOUDFLARE, HETZNER, WEBHOOK = PLAIN_PROVIDERS = "cloudflare", "hetzner", "webhook"
+"""The providers of plain_zone.py. They cannot swap addresses and a CNAME in one step."""
+PROVIDERS = (EMBEDDED, RFC2136, ROUTE53, *PLAIN_PROVIDERS)
+SDKS = {ROUTE53: "boto3", CLOUDFLARE: "cloudflare", HETZNER: "hcloud"}
+"""The providers that take a credentials file, and the package of the extra that is named after each."""
+_WEBHOOK_URL = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:]+\])(:[0-9]{1,5})?(/[\w./-]*)?", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +28,7 @@ class ProviderOptions:
     """One of PROVIDERS."""
     zone: str = ""
     servers: tuple[str, ...] = ()
-    """RFC 2136: the zone's name servers as ADDRESS or ADDRESS:PORT, its primary first."""
+    """RFC 2136: the zone's name servers as ADDRESS or ADDRESS:PORT, its primary first. Webhook: its URL."""
     key_file: Path | None = None
     """RFC 2136: the TSIG key file in tsig-keygen format."""
     zone_id: str = ""
@@ -28,7 +36,12 @@ class ProviderOptions:
     private: bool = False
     """Route 53: select the private zone with that name."""
     credentials_file: Path | None = None
-    """Route 53: an AWS credentials file with the profile `default`. None uses boto3's credential chain."""
+    """A file with an API token, or for Route 53 with the profile `default`. There, None uses boto3's chain."""
+
+    @property
+    def name_servers(self) -> tuple[str, ...]:
+        """The zone's name servers, as far as the options name them."""
+        return self.servers if self.kind == RFC2136 else ()
 
 
 class OptionsError(ValueError):
@@ -41,11 +54,17 @@ def check_options(options: ProviderOptions) -> None:
         raise OptionsError(f"unknown DNS provider {options.kind!r}; expected one of {', '.join(PROVIDERS)}")
     if options.kind != ROUTE53 and (options.zone_id or options.private):
         raise OptionsError("--dns-zone-id and --dns-private-zone belong to the DNS provider route53")
-    if options.kind != ROUTE53 and options.credentials_file:
-        raise OptionsError("--dns-credentials-file belongs to the DNS provider route53")
-    if options.kind == ROUTE53 and importlib.util.find_spec("boto3") is None:
-        raise OptionsError(f"the DNS provider route53 needs the package boto3: {install_command('route53')}")
+    if options.kind not in SDKS and options.credentials_file:
+        raise OptionsError(f"--dns-credentials-file belongs to the DNS providers {', '.join(SDKS)}")
+    if (package := SDKS.get(options.kind)) and importlib.util.find_spec(package) is None:
+        command = install_command(options.kind)
+        raise OptionsError(f"the DNS provider {options.kind} needs the package {package}: {command}")
+    if options.kind in (CLOUDFLARE, HETZNER):
+        _token_file(options)
     flags = {"--dns-server": options.servers, "--dns-key-file": options.key_file}
+    if options.kind == WEBHOOK:
+        _check_webhook_url(options.servers)
+        del flags["--dns-server"]
     if options.kind == RFC2136:
         if missing := [name for name, value in flags.items() if not value]:
             raise OptionsError(f"the DNS provider rfc2136 needs {' and '.join(missing)}")
@@ -78,7 +97,41 @@ def provider_of(options: ProviderOptions, federation: str, epoch: int | None) ->
             options.zone, federation, epoch, options.zone_id, options.private, credentials_file=options.credentials_file
         )
         return Route53Provider(wanted)
+    if options.kind in PLAIN_PROVIDERS:
+        return PlainZoneProvider(_record_api(options), options.zone, federation, epoch)
     return None
+
+
+def _record_api(options: ProviderOptions) -> RecordApi:
+    if options.kind == CLOUDFLARE:
+        from federation.dns.providers.cloudflare_api import CloudflareApi
+
+        return CloudflareApi(options.zone, _token_file(options))
+    if options.kind == HETZNER:
+        from federation.dns.providers.hetzner_api import HetznerApi
+
+        return HetznerApi(options.zone, _token_file(options))
+    from federation.dns.providers.webhook_api import WebhookApi
+
+    return WebhookApi(options.zone, options.servers[0])
+
+
+def _token_file(options: ProviderOptions) -> Path:
+    if options.credentials_file is None:
+        raise OptionsError(f"the DNS provider {options.kind} needs --dns-credentials-file, with an API token")
+    try:
+        read_token(options.credentials_file)
+    except ProviderError as error:
+        raise OptionsError(str(error)) from error
+    return options.credentials_file
+
+
+def _check_webhook_url(servers: tuple[str, ...]) -> None:
+    if len(servers) != 1 or not _WEBHOOK_URL.fullmatch(servers[0]):
+        raise OptionsError(
+            "the DNS provider webhook needs one --dns-server with a URL such as http://127.0.0.1:8888, "
+            "without a password or a query"
+        )
 
 
 def _key_file(options: ProviderOptions) -> Path:

@@ -1,10 +1,11 @@
 """The DNS provider interface. Providers are independent of each other and of Kubernetes."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Protocol
 
+from federation.dns.edits import Edit
 from federation.dns.plan import Change, Observed
-from federation.dns.recordsets import Group
+from federation.dns.recordsets import Group, RecordSet
 
 
 class ProviderError(Exception):
@@ -16,7 +17,7 @@ class Provider(Protocol):
         """Return the part of a group that this provider can represent, for comparison with the zone."""
 
     def omitted(self, group: Group) -> str:
-        """Describe requested features that `express` drops because of the addresses. Empty if there are none."""
+        """Describe requested features that `express` drops. Empty if there are none."""
 
     async def check(self) -> Sequence[str]:
         """
@@ -34,10 +35,16 @@ class Provider(Protocol):
 
     async def apply(self, changes: Iterable[Change]) -> Mapping[str, str]:
         """
-        Apply the changes, atomically per name. Return the reason for each name that was rejected or did not change.
+        Apply the changes. Return the reason for each name that was rejected or did not change.
 
         Raises ProviderError.
         """
+
+    async def records_within(self, zone: str, names: Collection[str]) -> Sequence[RecordSet]:
+        """Return the records in a subzone: at least its delegation, or else those of `names`. Raises ProviderError."""
+
+    async def edit(self, edits: Sequence[Edit]) -> None:
+        """Edit the records of a delegation, which has no owner records. Raises ProviderError."""
 
     async def run(self) -> None:
         """Run the provider's background work until cancelled."""

@@ -12,7 +12,7 @@ Source: RFC 2136 (§2.4 prerequisites), RFC 8945 (TSIG), RFC 4592 (wildcards).
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 import dns.asyncquery
@@ -27,6 +27,7 @@ import dns.update
 
 from cluster.clock import unix_time
 from cluster.process.cancellation import propagate_cancellation
+from federation.dns.edits import Edit, is_within, plain_record, values_of
 from federation.dns.key_files import KeyFileError, TsigSecret
 from federation.dns.ownership import Owner, owner_name, read_owner, wildcard_probe
 from federation.dns.plan import Change, Observed, content, next_owner
@@ -114,6 +115,31 @@ class Rfc2136Provider:
         ordered = list(changes)
         results = await asyncio.gather(*(self._apply(change) for change in ordered))
         return {change.name: why for change, why in zip(ordered, results, strict=True) if why}
+
+    async def records_within(self, zone: str, names: Collection[str]) -> Sequence[RecordSet]:
+        """Read the referral to a subzone, or the names if there is none."""
+        query = dns.message.make_query(zone, "NS", flags=0)
+        query.use_tsig(self._key())
+        answer = await self._exchange(query)
+        if any(rrset.rdtype == dns.rdatatype.NS and rrset.name == query.question[0].name for rrset in answer.answer):
+            raise ProviderError(f"{self._primary} also serves {zone}, which hides the delegation; edit it by hand")
+        if answer.flags & dns.flags.AA:
+            return [record for entry in (await self.observe(names)).values() for record in entry.group.values()]
+        referral = (
+            plain_record(str(rrset.name), dns.rdatatype.to_text(rrset.rdtype), rrset.ttl, map(str, rrset))
+            for rrset in (*answer.authority, *answer.additional)
+        )
+        return [record for record in referral if is_within(record.name, zone)]
+
+    async def edit(self, edits: Sequence[Edit]) -> None:
+        """Make the edits in one update."""
+        message = dns.update.UpdateMessage(self._zone, keyring=self._key())
+        for name, rtype, _, after in edits:
+            message.delete(f"{name}.", rtype)
+            if after:
+                message.add(f"{name}.", after.ttl, rtype, *(zone_text(rtype, value) for value in values_of(after)))
+        if (rcode := (await self._exchange(message)).rcode()) != dns.rcode.NOERROR:
+            raise ProviderError(f"{self._primary} answers {dns.rcode.to_text(rcode)}; may the key change NS records?")
 
     async def _apply(self, change: Change) -> str:
         owner = next_owner(

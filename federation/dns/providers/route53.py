@@ -10,20 +10,21 @@ import asyncio
 import hashlib
 import logging
 import uuid
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
 from cluster.client.metrics import Gauge
 from cluster.clock import monotonic
+from federation.dns.edits import Edit, is_within, plain_record
 from federation.dns.ownership import Owner, owner_name, read_owner
 from federation.dns.plan import Change, Observed, next_owner
 from federation.dns.providers import route53_records as records
 from federation.dns.providers.provider import ProviderError
 from federation.dns.providers.route53_api import PACE, RefusedCall, Rejected, Route53Api
 from federation.dns.providers.route53_records import Set
-from federation.dns.recordsets import Group, HealthCheck, checked_host, managed_types, zone_text
+from federation.dns.recordsets import Group, HealthCheck, RecordSet, checked_host, managed_types, zone_text
 
 log = logging.getLogger(__name__)
 
@@ -59,14 +60,6 @@ class _Work:
     change: Change
     before: tuple[Set, ...]
     after: tuple[Set, ...]
-
-    @property
-    def changes(self) -> list[dict[str, object]]:
-        steps = [
-            *(("DELETE", record_set) for record_set in self.before),
-            *(("CREATE", record_set) for record_set in self.after),
-        ]
-        return [{"Action": action, "ResourceRecordSet": record_set} for action, record_set in steps]
 
     @property
     def size(self) -> tuple[int, int]:
@@ -189,6 +182,27 @@ class Route53Provider:
                 refused.update(await self._submit(batch))
         return refused
 
+    async def records_within(self, zone: str, names: Collection[str]) -> Sequence[RecordSet]:
+        """See Provider."""
+        await self._refresh_cache()
+        return [
+            plain_record(name, record_set["Type"], record_set.get("TTL", 0), records.texts(record_set))
+            for name, record_sets in self._sets.items()
+            for record_set in record_sets
+            if is_within(name, zone)
+        ]
+
+    async def edit(self, edits: Sequence[Edit]) -> None:
+        """Make the edits in one batch."""
+        old = [entry for edit in edits for entry in self._sets.get(edit.name, ()) if entry["Type"] == edit.type]
+        new = [entry for edit in edits if edit.after for entry in records.sets_of({edit.type: edit.after}, {})]
+        self._until = 0.0
+        try:
+            batch = {"Changes": _replacement(old, new)}
+            await self._api.call("change_resource_record_sets", HostedZoneId=await self._zone(), ChangeBatch=batch)
+        except Rejected as rejected:
+            raise ProviderError(f"Route53 rejected the records: {rejected}") from rejected
+
     async def _prepare(self, change: Change) -> _Work | str:
         """Convert a change to API form, or return why it is not allowed."""
         name, settings = change.name, self._settings
@@ -211,7 +225,7 @@ class Route53Provider:
         return _Work(change, (*old, *marks), tuple(after))
 
     async def _submit(self, batch: Sequence[_Work]) -> dict[str, str]:
-        changes = [change for work in batch for change in work.changes]
+        changes = [change for work in batch for change in _replacement(work.before, work.after)]
         try:
             answer = await self._api.call(
                 "change_resource_record_sets", HostedZoneId=await self._zone(), ChangeBatch={"Changes": changes}
@@ -302,6 +316,11 @@ class Route53Provider:
                     log.warning("Route53 has not propagated change %s to all servers after %.0f s", identity, waited)
                     break
                 await asyncio.sleep(SYNC_POLL_SECONDS)
+
+
+def _replacement(before: Iterable[Set], after: Iterable[Set]) -> list[dict[str, object]]:
+    steps = (("DELETE", before), ("CREATE", after))
+    return [{"Action": action, "ResourceRecordSet": record_set} for action, sets in steps for record_set in sets]
 
 
 def _batches(work: Sequence[_Work]) -> list[list[_Work]]:

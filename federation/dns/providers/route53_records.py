@@ -222,5 +222,5 @@ def name_of(record_set: Set) -> str:
 
 
 def texts(record_set: Set) -> list[str]:
-    """Return the values of a TXT set."""
-    return [canonical_value("TXT", record["Value"]) for record in record_set.get("ResourceRecords") or ()]
+    """Return the values of a record set."""
+    return [canonical_value(record_set["Type"], record["Value"]) for record in record_set.get("ResourceRecords") or ()]

@@ -104,7 +104,7 @@ zone:
 RESOLVER = """
 options {{ directory "{where}"; listen-on port {port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }};
   pid-file "{where}/pid"; session-keyfile "{where}/session.key"; recursion yes; dnssec-validation no; servfail-ttl 0;
-  forward only; forwarders {{ 127.0.0.1 port {server}; }}; }};
+  forward only; forwarders {{ {address} port {server}; }}; }};
 controls {{ }};
 """
 KEY = 'key "{name}" {{ algorithm hmac-sha256; secret "{secret}"; }};'
@@ -161,10 +161,10 @@ async def secondary_server(server: str, where: Path, primary: int, key: str) -> 
 
 
 @contextlib.asynccontextmanager
-async def resolver(where: Path, server: int) -> AsyncIterator[int]:
+async def resolver(where: Path, server: int, address: str = "127.0.0.1") -> AsyncIterator[int]:
     """Run BIND as a caching resolver that sends every query to the server at that port, and yield its port."""
     port = free_port()
-    text = RESOLVER.format(where=where, port=port, server=server)
+    text = RESOLVER.format(where=where, port=port, server=server, address=address)
     async with _running(where, text, ["/usr/sbin/named", "-g", "-n", "1", "-c", str(where / "conf")]):
         yield port
 

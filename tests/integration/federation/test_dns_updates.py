@@ -18,12 +18,14 @@ from federation.controllers.dns.hostnames import Hostnames
 from federation.dns.key_files import TsigSecret
 from federation.dns.ownership import Owner, owner_name
 from federation.dns.plan import Change, Desired, plan_changes
+from federation.dns.providers.choose import ProviderOptions
 from federation.dns.providers.followers import Followers, Server
 from federation.dns.providers.provider import ProviderError
 from federation.dns.providers.rfc2136 import Rfc2136Provider, Rfc2136Settings, update_message
 from federation.dns.recordsets import Group, RecordSet, Target
+from tests.integration.federation.delegations import check_delegation
 from tests.integration.federation.interleaved_zone import interleaved
-from tests.integration.federation.name_servers import SECRET, ZONE, missing, name_server
+from tests.integration.federation.name_servers import SECRET, ZONE, key_file, missing, name_server
 from tests.long_runs import long_run
 from tests.waiting import TIMEOUT
 
@@ -238,3 +240,9 @@ async def test_challenges_keep_their_case_also_below_wildcards(port: int) -> Non
     assert await put(provider, "a", {name: {} for name in names}) == {}
     assert await provider.observe(names) == {}
     assert await values(port, names[1], "TXT") == ['"v=spf1 -all"']
+
+
+@always_with_knot
+async def test_delegation(port: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    parent = ProviderOptions("rfc2136", ZONE, (f"127.0.0.1:{port}",), key_file(tmp_path / "key", "fed-a"))
+    await check_delegation(parent, monkeypatch)

@@ -12,9 +12,12 @@ from federation.dns.ownership import owner_name
 from federation.dns.plan import Change, Desired, plan_changes
 from federation.dns.policies import read_policy
 from federation.dns.providers import route53_records
+from federation.dns.providers.choose import ProviderOptions
 from federation.dns.providers.provider import ProviderError
 from federation.dns.providers.route53 import Route53Provider, Route53Settings
 from federation.dns.recordsets import Group, RecordSet, Target, by_name
+from tests.integration.federation.delegations import check_delegation
+from tests.long_runs import long_run
 from tests.moto_server import moto_server
 
 ZONE = "example.com"
@@ -323,3 +326,9 @@ async def test_challenges_keep_their_case(client: Any, zone_id: str) -> None:
         assert (await provider(zone_id).observe([name]))[name].group == group
     assert await bring(provider(zone_id), {name: {}}) == {}
     assert sets(client, zone_id, name) == []
+
+
+@long_run
+@pytest.mark.timeout(300)
+async def test_delegation(zone_id: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    await check_delegation(ProviderOptions("route53", ZONE, zone_id=zone_id), monkeypatch)

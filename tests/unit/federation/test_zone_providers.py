@@ -82,3 +82,26 @@ def test_credentials_are_read_as_an_editor_saves_them(tmp_path: Path) -> None:
     for encoding in ("utf-8", "utf-8-sig", "utf-16"):
         file.write_bytes(text.encode(encoding))
         assert Route53Api(0.0, file)._credentials() == {"aws_access_key_id": "AKIA", "aws_secret_access_key": "a%b"}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("init prod --dns-provider=cloudflare", "needs --dns-credentials-file"),  # the stored token is Hetzner's
+        ("init prod --dns-credentials-file={file}", "must contain the API token and nothing else"),
+        ("init prod --dns-provider=webhook --dns-server=127.0.0.1", "needs one --dns-server with a URL"),
+        ("init prod --dns-provider=webhook --dns-server=http://a:secret@127.0.0.1", "without a password"),
+        ("dns delegate --dns-provider=hetzner", "the federation has no name servers"),
+    ],
+)
+def test_wrong_options_are_rejected(
+    home: Home, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, arguments: str, message: str
+) -> None:
+    monkeypatch.setattr("federation.dns.providers.choose._record_api", lambda _: pytest.fail("accepted"))
+    home.write(FederationConfig("prod", "fed.example.com", "hetzner"))
+    home.dns_credentials.write_text("secret")
+    (tmp_path / "file").write_text("HCLOUD_TOKEN=secret")
+    rejected = CliRunner().invoke(federate, [word.format(file=tmp_path / "file") for word in arguments.split()])
+    assert (rejected.exit_code, home.dns_credentials.read_text()) == (2, "secret")
+    assert message in rejected.output
+    assert "secret" not in rejected.output
