@@ -2,7 +2,7 @@
 Definitions of the federation's own kinds, which its API server serves like custom resources.
 
 Each file holds one definition. The cluster-scoped variants of policies and Placements are derived from the namespaced
-ones.
+ones. The kinds of automatic HTTPS are shared with clusters.
 """
 
 import functools
@@ -11,6 +11,7 @@ from typing import Any
 
 import yaml
 
+from cluster.api.acme.kinds import certificate_definitions
 from cluster.api.custom_resource import established
 from cluster.machinery.objects import Object, copy_object
 
@@ -24,7 +25,7 @@ _CLUSTER_SCOPED_KINDS = ("PropagationPolicy", "OverridePolicy", "DNSPolicy", "Pl
 @functools.cache
 def definitions() -> tuple[Object, ...]:
     """Return all definitions, established and sorted by name. The result is shared and must not be modified."""
-    by_name: dict[str, Object] = {}
+    by_name = {definition["metadata"]["name"]: definition for definition in certificate_definitions(GROUP)}
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # ten times faster, which matters at command startup
     for path in sorted((Path(__file__).parent / "definitions").glob("*.yaml")):
         definition = yaml.load(path.read_text(), Loader=loader)  # noqa: S506

@@ -19,6 +19,7 @@ from cluster.process.environment import collect_garbage_rarely
 from federation.dns.flags import add_name_servers_flag
 from federation.dns.key_files import KeyFileError
 from federation.dns.providers.choose import EMBEDDED, PROVIDERS, OptionsError, ProviderOptions, check_options
+from federation.dns.secondaries import read_secondary
 
 LIFETIME = 90 * 86400.0
 """Default agent certificate lifetime in seconds, the same as for cluster certificates."""
@@ -47,6 +48,14 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         "--dns-credentials-file", type=Path, help="route53: AWS credentials file (default: boto3's credential chain)"
     )
     add_name_servers_flag(parser)
+    parser.add_argument(
+        "--dns-zone-server",
+        type=read_secondary,
+        action="append",
+        default=[],
+        metavar="[NAME=]ADDRESS[:PORT]",
+        help="embedded name server or secondary that must have the records of ACME challenges; may be repeated",
+    )
     add_bool(parser, "--multicluster-services", True, "enable the Multi-Cluster Services API (ServiceExport)")
     sign = parser.add_argument_group("agent certificate signing")
     sign.add_argument("--cluster-signing-cert-file", type=Path, help="client CA certificate of the API server")
@@ -78,6 +87,7 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
     from federation.controller_manager.publish_profiles import ClusterProfileController
     from federation.controller_manager.share_quotas import QuotaShareController
     from federation.controllers.admit_agents import AgentCertificateController, Signer
+    from federation.controllers.certificates.controller import run_certificate_controller
     from federation.controllers.dns.controller import DnsOptions, run_dns_controller
     from federation.controllers.import_services import ServiceImportController
     from federation.controllers.keep_remedies import ClusterRemedyController
@@ -103,10 +113,9 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
                 members.clusters, members.secrets, client.config, isolated=lambda: members.isolated
             )
             tasks.create_task(imports.run(), name="imports")
+        dns = DnsOptions(options.federation_name, options.dns_zone, _provider(options), epoch, options.dns_name_servers)
+        tasks.create_task(run_certificate_controller(client, dns, options.dns_zone_server), name="certificates")
         if options.dns_zone:
-            dns = DnsOptions(
-                options.federation_name, options.dns_zone, _provider(options), epoch, options.dns_name_servers
-            )
             tasks.create_task(run_dns_controller(client, members, dns), name="names")
         if options.cluster_signing_cert_file and options.cluster_signing_key_file:
             signer = Signer(

@@ -6,6 +6,7 @@ namespaced kinds to the default ones. Members aggregate their own copies.
 import asyncio
 
 from cluster.api import resources
+from cluster.api.acme.kinds import certificates_in
 from cluster.api.cluster_roles import aggregated_rules
 from cluster.client.controller import Controller
 from cluster.client.informer import Informer
@@ -18,7 +19,7 @@ from federation.controllers.templates import MAX_BACKOFF
 CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")
 _POLICIES = (own.DNS_POLICIES, own.OVERRIDE_POLICIES, own.PROPAGATION_POLICIES, own.SCALING_SCHEDULES)
 _RULES = {
-    "view": (["get", "list", "watch"], (*_POLICIES, own.DNS_RECORD_SETS, own.PLACEMENTS)),
+    "view": (["get", "list", "watch"], (*_POLICIES, own.DNS_RECORD_SETS, own.PLACEMENTS, certificates_in(GROUP))),
     "edit": (["create", "delete", "deletecollection", "patch", "update"], _POLICIES),
 }
 DEFAULT_ROLES: dict[str, Object] = {

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from cluster.dns.names import encode_labels, encode_name, is_below, parent, split_name
 from cluster.dns.owned_names import OwnedNames
-from cluster.dns.wire import ANY_HINFO, Answer, Rcode, Record, Type, soa_rdata
+from cluster.dns.wire import ANY_HINFO, Answer, Rcode, Record, Type, soa_rdata, txt_rdata
 from cluster.machinery.memo import MIB, Memo
 from cluster.machinery.objects import Key
 from federation.dns.recordsets import RecordSet, Target
@@ -190,7 +190,7 @@ class FederationZone:
         by_name: dict[bytes, Values] = {}
         for record in records:
             rtype = Type.__members__.get(record.type)
-            if rtype not in (Type.A, Type.AAAA, Type.CNAME):
+            if rtype not in (Type.A, Type.AAAA, Type.CNAME, Type.TXT):
                 continue
             try:
                 name = encode_name(record.name)
@@ -312,6 +312,8 @@ def _value(rtype: int, ttl: int, target: Target) -> Value | None:
     networks = tuple(ip_network(network, strict=False) for network in target.networks)
     if rtype == Type.CNAME:
         return Value(encode_name(target.value), ttl, None, ())
+    if rtype == Type.TXT:
+        return Value(txt_rdata(target.value), ttl, None, ())
     address = ip_address(target.value)
     fits = address.version == (4 if rtype == Type.A else 6)
     return Value(address.packed, ttl, target.weight, networks) if fits else None

@@ -33,6 +33,7 @@ METRIC_TYPES = {"Counter": "counter", "CountedElsewhere": "counter", "Gauge": "g
 METRIC_SOURCES = {
     "cluster/client": "Services that run controllers or record Events",
     "cluster/controller_manager": "Controller manager",
+    "cluster/acme": "Controller manager and federation controller manager",
     "cluster/kubelet": "kubelet",
     "cluster/kube_proxy": "kube-proxy",
     "cluster/ingress": "Ingress controller",

@@ -1,22 +1,24 @@
 """
-Generates placement Events from a template's Placement when a client requests the Events of that one object.
+Generates Events from a template's Placement and ManagedCertificates when a client requests those of that one object.
 
 Unfiltered Event lists omit them, since they would include some for every federated object.
 """
 
 import datetime as dt
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from cluster.acme.conditions import condition_in
+from cluster.api.acme.kinds import UP_TO_DATE, event_type
 from cluster.api.resources import Resource
 from cluster.apiserver.negotiation import OBJECT, PARTIAL, View
 from cluster.clock import utc_now
 from cluster.machinery.field_selectors import FieldSelector
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import parse_time
-from federation.placement.status.events import events
+from federation.placement.status.events import EventEntry, as_events
 
-Placements = Callable[[str, Key], Sequence[Object]]
-"""Returns the Placements of objects with this kind (in any group), namespace and name."""
+EventsOf = Callable[[str, Key], Sequence[Object]]
+"""Returns the Events of objects with this kind (in any group), namespace and name."""
 _SIMPLE = {"involvedObject": "regarding", "source": "deprecatedSource", "message": "note", "count": "deprecatedCount"}
 _SIMPLE |= {"firstTimestamp": "deprecatedFirstTimestamp", "lastTimestamp": "deprecatedLastTimestamp"}
 _SIMPLE |= {"reportingComponent": "reportingController"}
@@ -25,7 +27,7 @@ _COLUMNS = ("Last Seen", "Type", "Reason", "Object", "Message")
 
 
 def placement_events_for(
-    resource: Resource, namespace: str, fields: str, view: View, placements: Placements
+    resource: Resource, namespace: str, fields: str, view: View, events_of: EventsOf
 ) -> Object | None:
     """Return the Events in the form of a member response, or None if the request is not for a single object."""
     involved = _involved_object(fields, namespace)
@@ -35,12 +37,23 @@ def placement_events_for(
     selector = FieldSelector.parse(fields)
     kept = [
         event
-        for placement in (placement for key in keys for placement in placements(kind, key))
-        for event in events(placement)
+        for key in keys
+        for event in events_of(kind, key)
         if namespace in ("", event["metadata"]["namespace"])
         and all(_matches_field(event, term.field, term.value) is term.equal for term in selector.terms)
     ]
     return _format_for_view(kept, resource, view) if kept else None
+
+
+def certificate_events(certificates: Iterable[Object], kind: str, key: Key) -> Iterator[Object]:
+    """Yield an Event with the state of each certificate that an Ingress or Gateway requests."""
+    for certificate in certificates:
+        metadata, state = certificate["metadata"], condition_in(certificate, UP_TO_DATE)
+        for owner in metadata.get("ownerReferences") or ():
+            if state and (owner["kind"], owner["name"]) == (kind, key.name):
+                message, reason = f"Secret {metadata['name']}: {state['message']}", state["reason"]
+                entry = EventEntry(event_type(reason), f"Certificate{reason}", message, state["lastTransitionTime"])
+                yield from as_events([entry], {**owner, "namespace": key.namespace}, metadata)
 
 
 def _involved_object(fields: str, namespace: str) -> tuple[str, list[Key]] | None:

@@ -315,7 +315,17 @@ class MemberViews:
         from federation.apiserver.views.placement_events import placement_events_for  # imported late; rarely needed
 
         fields = wanted.params.get("fieldSelector", "")
-        return placement_events_for(call.kind.resource, call.route.namespace, fields, wanted.view, self._placements)
+        return placement_events_for(call.kind.resource, call.route.namespace, fields, wanted.view, self._events_of)
+
+    def _events_of(self, kind: str, key: Key) -> Sequence[Object]:
+        from federation.apiserver.views.placement_events import certificate_events
+        from federation.placement.status.events import events
+
+        derived = [event for placement in self._placements(kind, key) for event in events(placement)]
+        served = self._registry.find(GROUP, "v1beta1", "managedcertificates")
+        if served is not None and key.namespace:
+            derived += certificate_events(self._registry.list(served.resource, key.namespace), kind, key)
+        return derived
 
     def _placements(self, kind: str, key: Key) -> Sequence[Object]:
         """Return the Placements of objects with this kind, in any API group."""

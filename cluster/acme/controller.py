@@ -1,0 +1,172 @@
+"""Keeps a valid certificate in each Secret that an annotated Ingress or Gateway refers to."""
+
+import asyncio
+from collections.abc import Sequence
+
+from cluster.acme.issuance import FINISHING, Issuance
+from cluster.acme.issuers import Issuers
+from cluster.acme.metrics import export_certificate, forget_certificate
+from cluster.acme.order_store import OrderStore, certificate_of, progress_in, read_secret
+from cluster.acme.reports import Outcome, Reports, valid_until
+from cluster.acme.requests import Request
+from cluster.acme.solver import Solver
+from cluster.acme.sources import Sources, on_any_change
+from cluster.acme.tls_secrets import Issued, issued_in
+from cluster.api.acme.kinds import ISSUED, ISSUING
+from cluster.api.acme.names import MANAGED
+from cluster.api.resources import SECRETS
+from cluster.client.controller import Controller, Requeue
+from cluster.client.events import EventRecorder
+from cluster.client.informer import Informer
+from cluster.client.rest import ApiClient
+from cluster.clock import unix_time
+from cluster.machinery.objects import Key, Object
+
+RECHECK = 600.0
+"""The longest wait in seconds, so that a change of the system's clock delays no renewal."""
+FOREIGN_RECHECK = 15.0
+"""Seconds between reads of a user's own Secret, which is not watched."""
+DEBOUNCE = 0.2  # seconds
+_ALL = Key("", "all")
+
+
+class CertificateController:
+    """
+    Args:
+        group: The API group of CertificateIssuers and ManagedCertificates.
+        namespace: Where account keys and orders are stored.
+    """
+
+    def __init__(
+        self,
+        client: ApiClient,
+        sources: Sources,
+        solver: Solver,
+        *,
+        group: str,
+        namespace: str,
+        events: EventRecorder | None = None,
+    ) -> None:
+        self._client, self._sources, self._solver = client, sources, solver
+        self._secrets = Informer(client, SECRETS, label_selector=f"{MANAGED}=true")
+        self._orders = OrderStore(client, namespace)
+        self._reports = Reports(client, group, events)
+        self._issuers = Issuers(client, group, namespace, sources.changed.set)
+        self._certificates = Controller("managed-certificates", self._reconcile, workers=3)
+        self._challenges = Controller("acme-challenges", self._publish, workers=1)
+        self._requests: dict[Key, Request] = {}
+        on_any_change(self._secrets, self._certificates.enqueue)
+        on_any_change(self._reports.informer, self._certificates.enqueue)
+        on_any_change(self._orders.informer, self._order_changed)
+
+    def _order_changed(self, secret: Object) -> None:
+        self._certificates.queue.add(certificate_of(secret))
+        self.publish_again()
+
+    def publish_again(self) -> None:
+        self._challenges.queue.add(_ALL)
+
+    async def run(self, solver_informers: Sequence[Informer]) -> None:
+        """Run until cancelled, together with the sources and the solver's informers."""
+        own = (self._secrets, self._orders.informer, self._reports.informer, self._issuers.informer)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._sources.run(), name="sources of certificates")
+                for informer in (*own, *solver_informers):
+                    tasks.create_task(informer.run(), name=f"{informer.resource.plural} for certificates")
+                for informer in (*own, *solver_informers):
+                    await informer.wait_synced()
+                await self._read_requests()
+                for controller in (self._issuers.controller, self._certificates, self._challenges):
+                    tasks.create_task(controller.run(), name=controller.name)
+                while True:
+                    await self._sources.changed.wait()
+                    await asyncio.sleep(DEBOUNCE)
+                    await self._read_requests()
+        finally:
+            for key in self._requests:
+                forget_certificate(key)
+
+    async def _read_requests(self) -> None:
+        previous, self._requests = self._requests, await self._sources.requests()
+        for key in previous.keys() | self._requests.keys():
+            self._certificates.queue.add(key)
+        self.publish_again()
+
+    async def _publish(self, _: Key) -> None:
+        """The stored orders decide what is published, so that no restart leaves a challenge behind."""
+        challenges = [
+            (request, challenge)
+            for secret in self._orders.informer.list()
+            if (request := self._requests.get(certificate_of(secret))) and (order := progress_in(secret).order)
+            for challenge in order.challenges
+        ]
+        await self._solver.publish(challenges)
+
+    async def _reconcile(self, key: Key) -> Requeue | None:
+        request, issued = self._requests.get(key), issued_in(self._secrets.get(key))
+        if request is None:
+            forget_certificate(key)
+            await self._forget(key)
+            return None
+        now = unix_time()
+        export_certificate(key, issued, ready=issued is not None and issued.serves(request.hosts, now))
+        again = min(now + RECHECK, issued.expires) if issued and now < issued.expires else now + RECHECK
+        if all(map(self._solver.is_delivered, request.users)):
+            await self._forget(key)  # only the metrics remain, so that alerts fire while the federation is down
+        else:
+            outcome = await self._maintain(request, issued)
+            await self._reports.write(request, issued, outcome)
+            again = min(again, outcome.again)
+        return Requeue(max(again - unix_time(), DEBOUNCE))
+
+    async def _forget(self, key: Key) -> None:
+        """The certificate's Secret is kept, so that an application that is installed again needs no new order."""
+        await self._orders.delete(key)
+        await self._reports.delete(key)
+
+    async def _maintain(self, request: Request, issued: Issued | None) -> Outcome:
+        issuer = self._issuers.informer.get(Key("", request.issuer))
+        if request.problem:
+            outcome = Outcome("InvalidRequest", request.problem)
+        elif issuer is None:
+            outcome = Outcome("IssuerNotFound", f"there is no CertificateIssuer named {request.issuer!r}")
+        elif refusal := _namespace_refusal(request, issuer) or self._solver.refusal(request, issuer):
+            outcome = Outcome("Refused", refusal)
+        elif issued is not None and issued.is_current(request.hosts, issuer["spec"]["server"], unix_time()):
+            outcome = Outcome(ISSUED, valid_until(issued), issued.renews)
+        else:
+            return await self._replace(request, issuer, issued)
+        await self._orders.abandon(request.secret)
+        return outcome
+
+    async def _replace(self, request: Request, issuer: Object, cached: Issued | None) -> Outcome:
+        secret = await read_secret(self._client, request.secret)
+        if secret is not None and (issued_in(secret) is None or self._solver.is_delivered(secret)):
+            await self._orders.abandon(request.secret)
+            message = "the Secret has content from another source and is left unchanged; delete it or use another name"
+            return Outcome("SecretNotManaged", message, unix_time() + FOREIGN_RECHECK)
+        if issued_in(secret) != cached:
+            return Outcome(ISSUING, FINISHING)  # the informer's event causes another reconcile
+        registration = self._issuers.registration(issuer)
+        if registration.account is None:
+            if registration.error:
+                return Outcome("IssuerNotReady", f"CertificateIssuer {request.issuer}: {registration.error}")
+            return Outcome(ISSUING, "the issuer's account is being registered")
+        return await Issuance(
+            self._client,
+            self._solver,
+            request,
+            issuer,
+            registration.account,
+            self._issuers.register_again,
+            await self._orders.load(request.secret),
+            secret,
+        ).advance()
+
+
+def _namespace_refusal(request: Request, issuer: Object) -> str:
+    allowed = issuer["spec"].get("namespaces")
+    if allowed is None or request.secret.namespace in allowed:
+        return ""
+    return f"this namespace is not in spec.namespaces of CertificateIssuer {request.issuer}"

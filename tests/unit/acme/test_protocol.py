@@ -1,0 +1,39 @@
+"""Responses that Pebble never sends."""
+
+import asyncio
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from cluster.acme.orders import AcmeError, UnknownAccount
+from cluster.acme.protocol import MAX_RETRY_AFTER, RATE_LIMIT_PAUSE, Account
+from cluster.pki.authority import make_private_key, private_key_pem
+
+
+@pytest.mark.parametrize(
+    ("status", "problem", "retry_after", "expected"),
+    [
+        (429, "rateLimited", "7200", (AcmeError, False, 7200)),
+        (429, "rateLimited", "soon", (AcmeError, False, RATE_LIMIT_PAUSE)),
+        (503, "", "Fri, 01 Jan 2100 00:00:00 GMT", (AcmeError, False, MAX_RETRY_AFTER)),
+        (400, "badNonce", "", (AcmeError, False, 0)),
+        (400, "rejectedIdentifier", "", (AcmeError, True, 0)),
+        (400, "accountDoesNotExist", "", (UnknownAccount, False, 0)),
+        (200, "", "", (AcmeError, False, 0)),
+    ],
+)
+async def test_errors_say_when_to_try_again(status: int, problem: str, retry_after: str, expected: object) -> None:
+    async def respond(request: web.BaseRequest) -> web.Response:
+        headers = {"Replay-Nonce": "AAAA", "Retry-After": retry_after}
+        if request.method != "POST":
+            return web.json_response(dict.fromkeys(("newNonce", "newOrder"), str(request.url)), headers=headers)
+        if not problem:
+            return web.Response(status=status, text="<html>", headers=headers)
+        return web.json_response({"type": f"urn:ietf:params:acme:error:{problem}"}, status=status, headers=headers)
+
+    async with RawTestServer(respond) as server:
+        account = Account(str(server.make_url("/")), b"", private_key_pem(make_private_key()), "account")
+        with pytest.raises(AcmeError) as raised:
+            await asyncio.to_thread(account.new_order, ["a.test"])
+    assert (raised.type, raised.value.final, raised.value.retry_after) == expected
