@@ -11,7 +11,7 @@ from cluster.process.atomic_file import write_atomically
 from cluster.single_process.identity import Identity, ensure_identity
 from federation.dns.key_files import read_key_file, write_new_key
 from federation.dns.providers.choose import EMBEDDED
-from federation.dns.secondaries import read_secondary
+from federation.dns.secondaries import Secondary, read_secondary
 from federation.host.dns_provider import provider_flags
 from federation.host.home import FederationConfig, Home
 from federation.host.processes import Processes, Service
@@ -105,6 +105,7 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
             f"--cluster-signing-key-file={identity.ca_key}",
             *([f"--bind-address={description.bind_address}"] if description.metrics_port else []),
             *_metrics_flags(description.metrics_port, identity),
+            *(f"--dns-zone-server={server}" for server in _zone_servers(description)),
             *provider_flags(home, description), name_servers, version,
         )),
         Service(DNS_SERVICE, (
@@ -127,6 +128,14 @@ def _name_servers(description: FederationConfig) -> list[str]:
         return []
     secondaries = [read_secondary(text).name for text in description.dns_secondaries.split(",") if text]
     return [f"ns1.{description.dns_zone}", *(name for name in secondaries if name.endswith(f".{description.dns_zone}"))]
+
+
+def _zone_servers(description: FederationConfig) -> list[str]:
+    """Return the addresses of the embedded name server and of its secondaries."""
+    if description.dns_provider != EMBEDDED:
+        return []
+    own = Secondary(_reachable(description.bind_address), description.dns_port)
+    return [str(own), *filter(None, description.dns_secondaries.split(","))]
 
 
 def _metrics_flags(port: int, identity: Identity) -> list[str]:

@@ -36,7 +36,7 @@ PARTS = {
     # The integration tests, including those marked long_run.
     "apiserver": _integration("apiserver", "clients", "etcd"),
     "node": _integration("compare", "conformance", "ingress", "kubelet", "network"),
-    "federation": _integration("federation"),
+    "federation": _integration("acme", "federation"),
     "services": _integration("release", "test_*.py"),
     # The machine tests, including those marked long_run. These four parts each create the five-node cluster.
     "applications": _machines("1_*", "2_*", "3_*", "9_destroy"),
