@@ -7,15 +7,17 @@ Propagates placed objects to members and publishes DNS records for federated Ser
 
 import argparse
 import asyncio
+import contextlib
 import datetime as dt
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 from cluster.api import versions
-from cluster.client.component import add_bool, add_component_flags, go_duration, parse_flags, run_component
+from cluster.client.component import Background, add_bool, add_component_flags, go_duration, parse_flags, run_component
 from cluster.client.rest import ApiClient
 from cluster.process.environment import collect_garbage_rarely
+from federation.controllers.dns.prober import probing
 from federation.dns.flags import add_name_servers_flag
 from federation.dns.key_files import KeyFileError
 from federation.dns.providers.choose import EMBEDDED, PROVIDERS, OptionsError, ProviderOptions, check_options
@@ -39,13 +41,13 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         action="append",
         default=[],
         metavar="ADDRESS[:PORT]",
-        help="rfc2136: name server of the zone, primary first; may be repeated",
+        help="rfc2136: name server of the zone, primary first; may be repeated. webhook: its URL",
     )
     parser.add_argument("--dns-key-file", type=Path, help="rfc2136: TSIG key file in tsig-keygen format")
     parser.add_argument("--dns-zone-id", default="", help="route53: hosted zone ID (default: look it up by name)")
     parser.add_argument("--dns-private-zone", action="store_true", help="route53: use the private hosted zone")
     parser.add_argument(
-        "--dns-credentials-file", type=Path, help="route53: AWS credentials file (default: boto3's credential chain)"
+        "--dns-credentials-file", type=Path, help="file with the API token, or for route53 with AWS credentials"
     )
     add_name_servers_flag(parser)
     parser.add_argument(
@@ -140,7 +142,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         await run_controllers(client, options, epochs[-1] if epochs else None)
 
     collect_garbage_rarely()
-    return run_component(options, "federation-controller-manager", lead, elected=epochs.append)
+    background: Background = probing if options.dns_zone else contextlib.nullcontext
+    return run_component(options, "federation-controller-manager", lead, elected=epochs.append, background=background)
 
 
 if __name__ == "__main__":
