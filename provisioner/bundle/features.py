@@ -35,8 +35,14 @@ class ReleaseFeature(StrEnum):
     """Its images are imported with `ctr images import --local`, which takes half the CPU time."""
     CLOUD_SECRET = "cloud-secret"  # noqa: S105 - the name of a feature
     """The cloud controllers can read their credentials from a Secret, which Hetzner needs."""
+    AUTOMATIC_HTTPS = "automatic-https"
+    """The controller managers obtain certificates with ACME. That of a federation accepts `--dns-zone-server`."""
     EMULATED_VERSION = "emulated-version"
     """The services accept `--emulated-version`, and can serve the Kubernetes version before the release's newest."""
+    DNS_PROVIDERS = "dns-providers"
+    """The federation has the DNS providers cloudflare, hetzner and webhook."""
+    BACKUPS = "backups"
+    """It has restic's image, and the controllers of BackupSchedules and VolumeRestores."""
 
 
 def features_missing_from(declared: Collection[str] | None, versions: ReleaseVersions) -> frozenset[ReleaseFeature]:
