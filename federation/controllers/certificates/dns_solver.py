@@ -114,7 +114,7 @@ class DnsSolver:
         if not servers and not self._is_external:
             raise AcmeError("the name servers are unknown; set spec.dns.nameServers in the CertificateIssuer")
         if not servers:
-            known = _servers(self._options.provider.servers)
+            known = _servers(self._options.provider.name_servers)
             if not known and age < ANYCAST_DELAY:
                 return "the DNS provider is distributing the TXT records"
             servers = await zone_servers(self._options.zone, known)

@@ -18,6 +18,8 @@ LOOKUP_TIMEOUT = 5.0  # seconds
 async def zone_servers(zone: str, known: Sequence[Server]) -> list[Server]:
     """Return the known servers and those in the zone's NS records. Raises AcmeError if there are none."""
     names = await _look_up(zone, "NS", known)
+    if not names and not known and zone.count(".") > 1:  # the names are a part of the provider's larger zone
+        return await zone_servers(zone.partition(".")[2], known)
     addresses = await asyncio.gather(*(_addresses(name, known if name.endswith(f".{zone}") else ()) for name in names))
     others = {address for group in addresses for address in group} - {server.address for server in known}
     if not known and not others:
@@ -40,6 +42,8 @@ async def _look_up(name: str, rtype: str, servers: Sequence[Server]) -> list[str
         return []
     except (OSError, dns.exception.DNSException) as error:
         raise AcmeError(f"cannot look up {name}, which is needed to find the name servers: {error}") from error
+    if rtype == "NS" and answer.canonical_name != answer.qname:
+        return []  # an alias is not a zone
     return [record.to_text().rstrip(".") for record in answer]
 
 
