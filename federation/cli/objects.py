@@ -89,7 +89,22 @@ def promote(objects: tuple[str, ...], cluster: str, federation: str | None, as_j
 @OBJECTS
 @click.option("--from", "source", required=True, help="Source cluster.")
 @click.option("--to", "target", required=True, help="Target cluster.")
+@click.option("--with-data", is_flag=True, help="Copy the files of PersistentVolumeClaims. The Pods stop briefly.")
 @click.option("--leave-data", is_flag=True, help="Move even though PersistentVolumeClaim data is not copied.")
+@click.option(
+    "--exclude", "excluded", multiple=True, metavar="KIND[/NAME]", help="Leave out of a namespace; may be repeated."
+)
+@click.option(
+    "--storage-class", "storage_classes", multiple=True, metavar="OLD=NEW", help="Replace a class; may be repeated."
+)
+@click.option(
+    "--repository",
+    default="",
+    metavar="LOCATION",
+    help="Copy through this directory or s3:URL, with $RESTIC_PASSWORD, instead of a temporary directory.",
+)
+@click.option("--image", default="", help="Image with restic and a shell, for the Pods that copy the files.")
+@click.option("--rollback", is_flag=True, help="Undo an unfinished move of data or of a namespace.")
 @NAMESPACE
 @DRY_RUN
 @click.option(
@@ -104,15 +119,25 @@ def promote(objects: tuple[str, ...], cluster: str, federation: str | None, as_j
 @JSON
 def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **options: Any) -> None:
     """
-    Move federated objects to another cluster. The old copy is deleted after the new one is ready.
+    Move federated objects, or a whole namespace, to another cluster.
 
-    Objects that were promoted together move together. If the target is not ready in time, the move is rolled back.
+    Objects that were promoted together move together. The old copy is deleted after the new one is ready. If the
+    target is not ready in time, the move is rolled back.
+
+    With --with-data or namespace/NAME, the source stops before the target starts, and its data is retained. A
+    namespace need not be federated. --dry-run reports what blocks such a move. Repeat the command to resume it.
     """
 
     with report_errors(as_json):
-        done = asyncio.run(migrations.move(homes.select_home(federation), objects, report=_printer(as_json), **options))
+        home = homes.select_home(federation)
+        done = asyncio.run(migrations.move(home, objects, migrations.MoveOptions(**options), _printer(as_json)))
+        blockers = done.get("blockers") or ()
+        for blocker in blockers:
+            _printer(as_json)(f"Blocked: {blocker}.")
         if as_json:
             print_json(done)
+        if blockers:
+            raise click.exceptions.Exit(1)
 
 
 @click.command()

@@ -1,18 +1,26 @@
 """Runs promotions, moves and rebalancing for the command line, and converts their errors."""
 
 import contextlib
+import os
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from cluster.api.resources import Resource
+from cluster.backups.errors import BackupError
+from cluster.backups.repository import PASSWORD, ClaimDirectory, Repository, parse_location
 from cluster.client.rest import ApiClient
+from cluster.machinery.names import dns_label, dns_subdomain
 from cluster.machinery.status_errors import ApiError
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.host.control_plane import client
 from federation.host.fleet import Fleet, fleet
 from federation.host.home import Home
 from federation.host.kinds import find_kind, served
-from federation.migration.move import Mover
+from federation.migration.cutover.operation import Operation, other_move_error
+from federation.migration.cutover.record import Journal, Request
+from federation.migration.cutover.transfer import Transfer
+from federation.migration.move import Mover, refs_of
 from federation.migration.progress import Unfinished
 from federation.migration.promote import Promoter, Refused
 from federation.migration.rebalance import describe, rebalance as reschedule
@@ -42,33 +50,122 @@ async def promote(
             return {"cluster": cluster, "objects": [str(obj.ref) for obj in plan.objects], "dryRun": dry_run}
 
 
-async def move(
-    home: Home,
-    objects: Sequence[str],
-    *,
-    source: str,
-    target: str,
-    namespace: str,
-    leave_data: bool,
-    dry_run: bool,
-    seconds: int,
-    report: ProgressCallback,
-) -> dict[str, Any]:
-    """Move objects and return a summary, also for a dry run. Raises FederateError."""
-    async with fleet(home, (source, target)) as members:
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MoveOptions:
+    source: str
+    target: str
+    namespace: str
+    with_data: bool
+    leave_data: bool
+    excluded: Sequence[str]
+    storage_classes: Sequence[str]
+    repository: str
+    image: str
+    rollback: bool
+    dry_run: bool
+    seconds: int
+
+
+async def move(home: Home, objects: Sequence[str], options: MoveOptions, report: ProgressCallback) -> dict[str, Any]:
+    """Move objects or a namespace and return a summary, also for a dry run. Raises FederateError."""
+    source, target = options.source, options.target
+    async with fleet(home, () if options.rollback else (source, target)) as members:
         with _convert_errors(f"nothing was moved from {source} to {target}"):
-            phase = (members.clusters[target].get("status") or {}).get("phase") or "Pending"
-            if phase != "Ready":
-                raise Refused(f"{target} is {phase}")
-            mover = Mover(members.federation, report)
             named = await _resolve_objects(members, objects)
-            plan = await mover.plan(named, namespace, source, target, leave_data=leave_data)
-            for line in plan.lines() if dry_run else ():
-                report(line)
-            if not dry_run:
-                await mover.execute(plan, seconds)
-            refs = [str(ref) for policy in plan.policies for ref in policy.refs]
-            return {"from": source, "to": target, "objects": refs, "dryRun": dry_run}
+            request = await _request(members, named, options)
+            if request.objects and not (options.with_data or options.rollback):
+                summary = await _move_running(members, named, options, report)
+            else:
+                transfer = Transfer(home.path / "moves", _repository(options.repository), options.image)
+                operation = Operation(
+                    members.federation,
+                    lambda name: members.member(name).client,
+                    request,
+                    transfer,
+                    options.seconds,
+                    report,
+                )
+                with transfer.lock(request.namespace):
+                    summary = await (
+                        operation.roll_back() if options.rollback else operation.move(dry_run=options.dry_run)
+                    )
+            return {"from": source, "to": target, **summary, "dryRun": options.dry_run}
+
+
+async def _move_running(
+    members: Fleet, named: Sequence[tuple[Resource, str]], options: MoveOptions, report: ProgressCallback
+) -> dict[str, Any]:
+    if record := await Journal(members.federation, options.namespace).read():
+        raise other_move_error(record)
+    phase = (members.clusters[options.target].get("status") or {}).get("phase") or "Pending"
+    if phase != "Ready":
+        raise Refused(f"{options.target} is {phase}")
+    mover = Mover(members.federation, report)
+    plan = await mover.plan(named, options.namespace, options.source, options.target, leave_data=options.leave_data)
+    for line in plan.lines() if options.dry_run else ():
+        report(line)
+    if not options.dry_run:
+        await mover.execute(plan, options.seconds)
+    return {"objects": [str(ref) for ref in refs_of(plan.policies)]}
+
+
+def _invalid(why: str) -> WrongInputError:
+    return WrongInputError("nothing was moved", why=why, next_step="See `federate migrate move --help`.")
+
+
+async def _request(members: Fleet, named: Sequence[tuple[Resource, str]], options: MoveOptions) -> Request:
+    """Check the arguments. Raises WrongInputError."""
+    whole = next((name for resource, name in named if resource.qualified == "namespaces"), "")
+    namespace = whole or options.namespace
+    classes = {old: new for old, _, new in (text.partition("=") for text in options.storage_classes)}
+    mistakes = {
+        "a namespace moves alone: do not name other objects": whole and len(named) > 1,
+        f"--namespace differs from namespace/{whole}": options.namespace not in ("default", namespace),
+        f"{namespace!r} is not the name of a namespace": dns_label(namespace),
+        "--with-data and --leave-data exclude each other": options.with_data and options.leave_data,
+        "--rollback has no dry run": options.rollback and options.dry_run,
+        "--exclude applies only to a namespace": options.excluded and not whole,
+        "--storage-class must have the form OLD=NEW": any(map(dns_subdomain, classes.values())),
+        "--storage-class needs --with-data or a namespace": classes and not (whole or options.with_data),
+        "--repository and --image need --with-data": (options.repository or options.image)
+        and not (options.with_data or options.rollback),
+    }
+    if mistake := next((message for message, applies in mistakes.items() if applies), ""):
+        raise _invalid(mistake)
+    kinds = await served(members.member(options.source).client) if options.excluded else []
+    return Request(
+        source=options.source,
+        target=options.target,
+        namespace=namespace,
+        objects=() if whole else tuple(f"{resource.qualified}/{name}" for resource, name in named),
+        with_data=options.with_data,
+        leave_data=options.leave_data,
+        excluded=tuple(sorted(_excluded(text, kinds) for text in options.excluded)),
+        storage_classes=classes,
+    )
+
+
+def _excluded(text: str, kinds: Sequence[Resource]) -> str:
+    kind, slash, name = text.partition("/")
+    try:
+        resource = find_kind(kind, kinds)
+    except WrongInputError as error:
+        raise _invalid(f"cannot exclude {text!r}, because the source does not serve this kind") from error
+    return f"{resource.kind}.{resource.group}".rstrip(".") + slash + name
+
+
+def _repository(text: str) -> Repository | None:
+    if not text:
+        return None
+    try:
+        location = parse_location(text, os.environ)
+    except BackupError as error:
+        raise _invalid(error.why) from error
+    if isinstance(location, ClaimDirectory):
+        raise _invalid("--repository must be a directory or a bucket, which both clusters can use")
+    if not os.environ.get(PASSWORD):
+        raise _invalid(f"--repository needs a password in the environment variable {PASSWORD}")
+    return Repository(location, os.environ[PASSWORD])
 
 
 async def rebalance(
@@ -116,7 +213,7 @@ async def _kinds_and_names(federation: ApiClient, objects: Sequence[str]) -> lis
 def _convert_errors(action: str) -> Iterator[None]:
     try:
         yield
-    except Refused as error:
+    except (Refused, BackupError) as error:
         raise FederateError(
             action, why=str(error), next_step="Fix the error and run the same command again."
         ) from error

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from cluster.api.resources import Resource
+from cluster.backups.stopping import WORKLOADS
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
@@ -33,6 +34,9 @@ from federation.placement.policies import propagation_policy_of
 from federation.placement.rollout.stages import REMAINING
 from federation.placement.workloads import pod_template
 
+WORKLOAD_KINDS = {(resource.group, resource.kind): resource for resource in WORKLOADS}
+CHOOSE_DATA = "copy the data with --with-data, or start without it with --leave-data"
+
 
 @dataclass(frozen=True, slots=True)
 class PolicyChange:
@@ -53,9 +57,16 @@ class Move:
     target: str
     policies: tuple[PolicyChange, ...]
 
+    @property
+    def workloads(self) -> list[PolicyChange]:
+        return [change for change in self.policies if change.handed_over]
+
+    @property
+    def others(self) -> list[PolicyChange]:
+        return [change for change in self.policies if not change.handed_over]
+
     def lines(self) -> list[str]:
-        workloads = [str(ref) for change in self.policies if change.handed_over for ref in change.refs]
-        others = [str(ref) for change in self.policies if not change.handed_over for ref in change.refs]
+        workloads, others = refs_of(self.workloads), refs_of(self.others)
         return [
             *(f"{other}: in both clusters until workloads have moved" for other in others),
             *(f"{workload}: ready in {self.target}, then removed from {self.source}" for workload in workloads),
@@ -91,12 +102,14 @@ class Mover:
         # After an interrupted move, the workloads may already be in the target.
         if not any([(await read_placement(self.federation, ref)).holds(source) for ref in refs]):
             raise Refused(f"{', '.join(map(str, refs))} {'is' if len(refs) == 1 else 'are'} not in {source}")
+        # Workloads that were promoted with the named objects move too.
+        workloads = filter(is_workload, refs)
+        templates += [
+            await self._template(WORKLOAD_KINDS[ref.group, ref.kind], ref.name, namespace) for ref in workloads
+        ]
         for template in templates:
             if keeps_data(template) and not leave_data:
-                raise Refused(
-                    f"{ref_of(template)} keeps data in PersistentVolumeClaims, which stay in {source}: copy the data "
-                    "first, then use --leave-data"
-                )
+                raise Refused(f"{ref_of(template)} keeps data in PersistentVolumeClaims: {CHOOSE_DATA}")
         for change in changes.values():
             await self._check_stages(change.pinned, source, target)
         return Move(source, target, tuple(changes.values()))
@@ -128,31 +141,36 @@ class Mover:
         placed = await read_placement(self.federation, ref)
         if placed.record is None:
             raise Refused(f"{ref} is not placed: see `kubectl get placements -n {ref.namespace}`")
-        policy = await self._policy(placed.record.policy)
+        if placed.schedule:
+            raise Refused(f"{ref} runs where the data of BackupSchedule {placed.schedule} is: use --with-data")
+        policy = await self.policy(placed.record.policy)
         if policy is not None and is_pin(policy):
             label = f"{MIGRATION}={policy['metadata']['labels'][MIGRATION]}"
             all_of_it = await self.federation.list(PROPAGATION_POLICIES, namespace=ref.namespace, label_selector=label)
-            return [self._policy_change(item) for item in all_of_it.get("items") or ()]
+            return [await self._policy_change(item) for item in all_of_it.get("items") or ()]
         if placed.record.evicting:
             raise Refused(f"{ref} is already moving: wait until its Placement has no evictions")
         clusters = {assignment.cluster for assignment in placed.record.clusters}
+        if keeps_data(template):  # its replicas must not go to a third cluster
+            clusters = placed.running or clusters
         name = f"{application_name(ref)}-moved"
         derived = derive_policy(policy, name, application, template, clusters)
         return [PolicyChange(None, derived, (ref,), pod_template(template) is not None)]
 
-    def _policy_change(self, policy: Object) -> PolicyChange:
+    async def _policy_change(self, policy: Object) -> PolicyChange:
         namespace = policy["metadata"]["namespace"]
         refs = tuple(
             ref_of({**selector, "metadata": {"name": selector["name"], "namespace": namespace}})
             for selector in policy["spec"]["resourceSelectors"]
             if not is_probe(selector)
         )
+        refs = tuple([ref for ref in refs if (await read_placement(self.federation, ref)).record is not None])
         # Both promotion and move keep workloads and other objects in separate policies.
-        workloads = not policy["metadata"]["name"].endswith("-parts") and any(_runs_pods(ref) for ref in refs)
+        workloads = not policy["metadata"]["name"].endswith("-parts") and any(is_workload(ref) for ref in refs)
         typed = {"apiVersion": PROPAGATION_POLICIES.api_version, "kind": PROPAGATION_POLICIES.kind, **policy}
         return PolicyChange(typed, typed, refs, workloads)
 
-    async def _policy(self, key: str) -> Object | None:
+    async def policy(self, key: str) -> Object | None:
         if not key:
             return None
         namespace, _, name = key.rpartition("/")
@@ -161,24 +179,26 @@ class Mover:
 
     async def execute(self, move: Move, seconds: float) -> None:
         """Execute the move. Raises Refused if it was rolled back, or ApiError."""
-        others = [change for change in move.policies if not change.handed_over]
-        workloads = [change for change in move.policies if change.handed_over]
+        others, workloads = move.others, move.workloads
         try:
-            await self._put(move, others, seconds, both=True)
+            await self.put(move, others, seconds, both=True)
             await self._wait(others, lambda placed: placed.lacks(move.target), seconds)
             if others:
                 self.report(f"{_names(others)} in {move.source} and {move.target}.")
-            await self._put(move, workloads, seconds, both=False)
+            await self.put(move, workloads, seconds, both=False)
             await self._wait(workloads, lambda placed: placed.lacks(move.target), seconds)
             if workloads:
                 self.report(f"{_names(workloads)} ready in {move.target}.")
         except (Unfinished, ApiError, TimeoutError) as error:
-            await self._roll_back(move)
+            await self.restore_policies(move)
             raise Refused(
                 f"{str(error) or 'timed out'}; the policies were restored, and {move.source} is unchanged"
             ) from error
         # The target now serves. The federation completes the move even if this command stops.
-        await self._put(move, others, seconds, both=False)
+        await self.leave_source(move, seconds)
+
+    async def leave_source(self, move: Move, seconds: float) -> None:
+        await self.put(move, move.others, seconds, both=False)
 
         def lacks(placed: Placed) -> str:
             return f"{placed.ref} is still in {move.source}" if placed.holds(move.source) else ""
@@ -190,7 +210,8 @@ class Mover:
         else:
             self.report(f"{_names(move.policies)} removed from {move.source}.")
 
-    async def _put(self, move: Move, policies: Sequence[PolicyChange], seconds: float, *, both: bool) -> None:
+    async def put(self, move: Move, policies: Sequence[PolicyChange], seconds: float, *, both: bool) -> None:
+        """Point the policies to the target instead of the source, or to `both`."""
         for change in policies:
             wanted = retarget_policy(change.pinned, move.source, move.target, both=both)
             spec = wanted["spec"]
@@ -208,9 +229,9 @@ class Mover:
             self.report(f"PropagationPolicy {_key(change.pinned)}: {', '.join(clusters_of(wanted))}.")
 
     async def _wait(self, policies: Sequence[PolicyChange], lacks: Callable[[Placed], str], seconds: float) -> None:
-        await until(self.federation, [ref for change in policies for ref in change.refs], lacks, seconds)
+        await until(self.federation, refs_of(policies), lacks, seconds)
 
-    async def _roll_back(self, move: Move) -> None:
+    async def restore_policies(self, move: Move) -> None:
         for policy_change in move.policies:
             metadata = policy_change.pinned["metadata"]
             if policy_change.before is None:
@@ -227,16 +248,12 @@ class Mover:
                 )
 
 
-def _runs_pods(ref: Ref) -> bool:
-    return ref.kind in {
-        "Deployment",
-        "StatefulSet",
-        "DaemonSet",
-        "ReplicaSet",
-        "ReplicationController",
-        "Job",
-        "CronJob",
-    }
+def refs_of(policies: Sequence[PolicyChange]) -> list[Ref]:
+    return [ref for change in policies for ref in change.refs]
+
+
+def is_workload(ref: Ref) -> bool:
+    return (ref.group, ref.kind) in WORKLOAD_KINDS
 
 
 def _names(policies: Sequence[PolicyChange]) -> str:

@@ -26,6 +26,17 @@ class Placed:
         self.ref = ref
         self.record: Record | None = record_of(placement) if placement is not None else None
         self.reports: dict[str, Report] = reports_of(placement) if placement is not None else {}
+        self.schedule: str = ((placement or {}).get("spec", {}).get("follows") or {}).get("schedule") or ""
+        """The BackupSchedule whose data the object follows."""
+
+    @property
+    def assigned(self) -> set[str]:
+        return {assignment.cluster for assignment in self.record.clusters} if self.record else set()
+
+    @property
+    def running(self) -> set[str]:
+        """The assigned clusters, except for those with zero replicas."""
+        return {entry.cluster for entry in self.record.clusters if entry.running != 0} if self.record else set()
 
     def holds(self, cluster: str) -> bool:
         """Return whether the cluster has, or may still have, a copy."""

@@ -1,0 +1,73 @@
+"""The state of the workloads and Pods in one namespace of a member. Pure."""
+
+from collections.abc import Collection, Iterable
+
+from cluster.api.quota import is_terminal
+from cluster.backups.kinds import SESSION, labels_of
+from cluster.backups.workloads import mounted_claims
+from cluster.machinery.objects import Object
+from federation.api.refs import Ref, ref_of
+
+
+class Workloads:
+    def __init__(self, workloads: Iterable[Object], pods: Iterable[Object]) -> None:
+        self.by_ref = {ref_of(workload): workload for workload in workloads}
+        self._by_uid = {workload["metadata"]["uid"]: workload for workload in self.by_ref.values()}
+        self._pods = [pod for pod in pods if SESSION not in labels_of(pod)]
+        self.active = [pod for pod in self._pods if not is_terminal(pod)]
+
+    def among(self, refs: Iterable[Ref]) -> list[Object]:
+        return [self.by_ref[ref] for ref in refs if ref in self.by_ref]
+
+    def top(self, pod: Object) -> Object:
+        """Return the built-in workload that runs a Pod, directly or through another one, or else the Pod itself."""
+        return self._owner(self._owner(pod))
+
+    def _owner(self, obj: Object) -> Object:
+        uids = (owner["uid"] for owner in obj["metadata"].get("ownerReferences") or () if owner.get("controller"))
+        return self._by_uid.get(next(uids, ""), obj)
+
+    def why_running(self, refs: Collection[Ref]) -> str:
+        """Return why the workloads do not count as stopped, or an empty string."""
+        for workload in self.among(refs):
+            spec = workload["spec"]
+            if spec.get("replicas") or (workload["kind"] in ("Job", "CronJob") and not spec.get("suspend")):
+                return f"{ref_of(workload)} is not stopped"
+        return next((f"{ref_of(pod)} still runs" for pod in self.active if ref_of(self.top(pod)) in refs), "")
+
+    def why_unready(self, refs: Iterable[Ref]) -> str:
+        for ref in refs:
+            if ref not in self.by_ref:
+                return f"{ref} does not exist"
+            if not is_ready(self.by_ref[ref]):
+                problems = (_problem_of(pod) for pod in self.active if ref_of(self.top(pod)) == ref)
+                problem = next(filter(None, problems), "")
+                return f"{ref} is not ready" + (f" ({problem})" if problem else "")
+        return ""
+
+    def may_have_written(self, claims: Collection[str]) -> bool:
+        """Return whether a container has started in a Pod that mounts one of the claims."""
+        return any(
+            status.get("containerID") or "waiting" not in status["state"] or status.get("restartCount")
+            for pod in self._pods
+            if not set(mounted_claims(pod).values()).isdisjoint(claims)
+            for status in _container_statuses(pod)
+        )
+
+
+def is_ready(workload: Object) -> bool:
+    """Return whether a workload has Pods that serve, and all of them are ready."""
+    status = workload.get("status") or {}
+    wanted = workload["spec"].get("replicas", status.get("desiredNumberScheduled")) or 0
+    return bool(0 < wanted <= (status.get("readyReplicas", status.get("numberReady")) or 0))
+
+
+def _container_statuses(pod: Object) -> list[Object]:
+    status = pod.get("status") or {}
+    return [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
+
+
+def _problem_of(pod: Object) -> str:
+    waiting = [status["state"].get("waiting") or {} for status in _container_statuses(pod)]
+    conditions = (pod.get("status") or {}).get("conditions") or ()
+    return next((str(entry["message"]) for entry in (*waiting, *conditions) if entry.get("message")), "")
