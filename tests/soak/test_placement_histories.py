@@ -45,3 +45,9 @@ def test_no_desired_object_is_deleted_in_hundred_thousand_histories() -> None:
             if not done % 25:
                 print(f"{done * EACH} histories, {len(wrong)} groups of {EACH} went wrong", flush=True)
     assert not wrong, f"{len(wrong)} groups of {EACH} went wrong:\n" + "\n\n".join(wrong[:3])
+
+
+@pytest.mark.timeout(600)
+def test_no_desired_object_is_deleted_when_autoscalers_scale_to_zero() -> None:
+    for number in range(500):
+        run_history(number, to_zero=True)

@@ -48,6 +48,8 @@ class World:
     api: SimulatedApi
     wider: bool = False
     """Also use overflow groups and replaced Jobs."""
+    to_zero: bool = False
+    """Start with an autoscaler that may scale to zero, and let it act often."""
     members: dict[str, SimulatedMember] = field(default_factory=dict)
     story: list[str] = field(default_factory=list)
     wrong: list[str] = field(default_factory=list)
@@ -88,20 +90,20 @@ class World:
             self.fail("desired Pods were removed")
 
 
-def run_history(seed: int, *, wider: bool = False) -> list[str]:
+def run_history(seed: int, *, wider: bool = False, to_zero: bool = False) -> list[str]:
     """Run one simulation and return its event log. Raises AssertionError."""
     with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
-        return runner.run(_history(seed, wider=wider))
+        return runner.run(_history(seed, wider=wider, to_zero=to_zero))
 
 
-async def _history(seed: int, *, wider: bool) -> list[str]:
+async def _history(seed: int, *, wider: bool, to_zero: bool) -> list[str]:
     chance = random.Random(seed)
     loop = asyncio.get_running_loop()
 
     def now() -> dt.datetime:
         return START + dt.timedelta(seconds=loop.time())
 
-    world = World(seed, chance, SimulatedApi(chance), wider)
+    world = World(seed, chance, SimulatedApi(chance), wider, to_zero)
     sources = sources_of(world.api)
     client: ApiClient = world.api  # type: ignore[assignment]
     with mock.patch.object(controller, "ISOLATION_POLL_SECONDS", 600.0):
@@ -144,7 +146,13 @@ async def _live(world: World) -> None:
     await asyncio.sleep(1)  # let all informers see every cluster
     _deploy(world, chance.randint(1, 8))
     await asyncio.sleep(60)
+    if world.to_zero:
+        world.tell(f"* an autoscaler {_autoscaler(world)}")
+        await asyncio.sleep(10)
     for _ in range(chance.randint(3, 8)):
+        if world.to_zero and (decision := _load(world)):
+            world.tell(f"* the autoscaler {decision}")
+            await asyncio.sleep(5)
         name, act = chance.choice(_TROUBLES)
         if (reported := act(world)) is not None:
             world.tell(f"* {name} {reported}".rstrip())
@@ -261,7 +269,7 @@ def _autoscaler(world: World) -> str:
         return "goes"
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     metadata = {"name": SCALER.name, "namespace": SCALER.namespace}
-    spec = {"minReplicas": 1, "maxReplicas": 12, "scaleTargetRef": target}
+    spec = {"minReplicas": 0 if world.to_zero else 1, "maxReplicas": 12, "scaleTargetRef": target}
     kind = {"apiVersion": AUTOSCALERS.api_version, "kind": AUTOSCALERS.kind}
     world.api.put(AUTOSCALERS, {**kind, "metadata": metadata, "spec": spec})
     return "comes"
@@ -273,9 +281,12 @@ def _load(world: World) -> str | None:
     if not scaled:
         return None
     member, count = world.chance.choice(scaled), world.chance.randint(1, 5)
+    if world.to_zero and world.chance.random() < 0.6:
+        count = 0
     change = count - member.copies[WEB].wanted
     member.autoscale(WEB, count)
-    world.asked.append((asyncio.get_running_loop().time(), max(1, world.asked[-1][1] + min(0, change))))
+    minimum = 0 if world.to_zero else 1
+    world.asked.append((asyncio.get_running_loop().time(), max(minimum, world.asked[-1][1] + min(0, change))))
     return f"in {member.name} wants {count}"
 
 

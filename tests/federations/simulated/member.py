@@ -263,7 +263,8 @@ class SimulatedMember:
             scaled = self.copies.get(Ref("apps", "Deployment", ref.namespace, ref.name))
             if scaled is None or scaled.scaled is None:
                 return {"desiredReplicas": 0}
-            return {"desiredReplicas": scaled.scaled, "lastScaleTime": self._now()}
+            conditions = [{"type": "ScaledToZero", "status": str(scaled.scaled == 0)}]
+            return {"desiredReplicas": scaled.scaled, "lastScaleTime": self._now(), "conditions": conditions}
         return {"replicas": copy.wanted, "readyReplicas": self._said(ref), "observedGeneration": copy.generation}
 
     def _forget_dead(self, ref: Ref, left: int | None) -> None:
@@ -316,7 +317,7 @@ class SimulatedMember:
         copy.autoscaled, copy.observed = given.replicas is None, part.generation or 0
         if given.replicas is None and (given.least or 0) > copy.wanted:
             copy.wanted = given.least or 0
-        elif given.replicas is None and not copy.wanted:
+        elif given.replicas is None and not copy.wanted and copy.scaled != 0:
             copy.wanted = given.initial or 0
         if given.replicas is not None and given.running != copy.wanted:
             copy.generation += 1

@@ -29,3 +29,8 @@ def test_desired_replicas_are_never_removed(first: int) -> None:
 )
 def test_rare_histories_converge(number: int) -> None:
     run_history(number, wider=True)
+
+
+def test_a_workload_that_scales_to_zero_can_move() -> None:
+    for number in range(50, 50 + EACH):
+        run_history(number, to_zero=True)

@@ -193,6 +193,13 @@ async def test_replicas_stay_as_they_are_when_an_autoscaler_takes_them_over(stac
             await links.place(fresh, {"name": member.name, "initialReplicas": 3, "leastReplicas": least})
             marks = {"metadata__annotations__federation.hanse.io/least-replicas": str(least)}
             await links.there(member.name, DEPLOYMENTS, fresh, spec__replicas=count, **marks)
+        await links.place(fresh, {"name": member.name, "initialReplicas": 3})
+        fresh = await label(fresh, "idle")
+        copy = await links.there(member.name, DEPLOYMENTS, fresh, metadata__labels__round="idle")
+        copy["spec"]["replicas"] = 0  # its autoscaler scales it to zero
+        member.put(DEPLOYMENTS, copy)
+        await links.place(fresh, {"name": member.name, "initialReplicas": 3, "scaledReplicas": 0, "leastReplicas": 2})
+        await links.there(member.name, DEPLOYMENTS, fresh, spec__replicas=2)
 
 
 async def test_repeated_drift_backs_off(stack: Stack, east: FakeMember) -> None:
