@@ -37,6 +37,7 @@ from provisioner.phases.settings.images import pending_images
 from provisioner.phases.settings.own_ca import check_own_ca
 from provisioner.phases.settings.variables import report_missing_hardening
 from provisioner.phases.start_monitoring import require_prometheus
+from provisioner.phases.start_name_servers import require_dns_provider
 from provisioner.phases.validate_hosts import unfit_hosts
 from provisioner.phases.zone_keys import pending_zone_keys
 from provisioner.plan import Observed, needing_files
@@ -66,6 +67,7 @@ async def observe(run: Run, *, dry: bool = False, may_be_cut_off: bool = False) 
         bundle = finding.result() or UNBUILT
         require_prometheus(run, bundle.digest)
         require_bird(run, bundle.digest)
+        require_dns_provider(run, bundle.digest)
         require_uploader(run, bundle.digest)
         report_missing_hardening(run, bundle.digest)
         now = utc_now()
