@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 
 from federation.dns.policies import DEFAULT, FAILOVER, GEO, LOCALITY, WEIGHTED, DnsPolicy
-from federation.dns.recordsets import RecordSet, Target, checked_host
+from federation.dns.recordsets import RecordSet, Target
 
 READY, SUSPECT, LEAVING = "Ready", "Suspect", "Leaving"
 FIRST_FAILBACK_SECONDS = 15.0
@@ -71,9 +71,9 @@ class FederatedService:
     def global_name(self) -> str:
         return f"{self._start}.{self.domain}"
 
-    def probe_host(self, policy: DnsPolicy) -> str:
-        """Return the name that HTTP probes request: the first one that users chose, if there is any."""
-        return checked_host((*self.hosts, *_hosts(policy, self.domain), self.global_name)[0])
+    def site_names(self, policy: DnsPolicy) -> tuple[str, ...]:
+        """Return the names that HTTP probes can request, beginning with those that users chose."""
+        return self.hosts or (*_hosts(policy, self.domain), self.global_name)
 
     def region_name(self, region: str) -> str:
         return f"{self._start}.{region}.{self.domain}".lower()

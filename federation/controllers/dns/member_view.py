@@ -61,6 +61,7 @@ class MemberView:
         self._gateways = ServedKinds(client, (GATEWAYS, HTTP_ROUTES), self._gateway_changed, statuses=True)
         self._nodes = Informer(client, resources.NODES)
         self._nodes_wanted = asyncio.Event()
+        self._follows_nodes = False
         if nodes:
             self._nodes_wanted.set()
         self._endpoints: Informer | None = None
@@ -154,7 +155,8 @@ class MemberView:
                 await self._nodes_wanted.wait()
                 await self._start_nodes(tasks)
                 self._notify_node_services()
-            self._nodes.add_handler(None, self._node_changed, lambda _: self._notify_node_services())
+            self._nodes.add_handler(self._node_added, self._node_changed, lambda _: self._notify_node_services())
+            self._follows_nodes = True
 
     async def _start_nodes(self, tasks: asyncio.TaskGroup) -> None:
         tasks.create_task(self._nodes.run(), name=f"Nodes of {self.name}")
@@ -189,6 +191,10 @@ class MemberView:
         self._services.add_handler(service, lambda _, new: service(new), service)
         endpoints.add_handler(slices, lambda _, new: slices(new), slices)
         self._ingresses.add_handler(route_changed, lambda _, new: route_changed(new), route_changed)
+
+    def _node_added(self, _: Object) -> None:
+        if self._follows_nodes:  # a new handler is first called for every existing Node
+            self._notify_node_services()
 
     def _node_changed(self, old: Object, new: Object) -> None:
         if _address_fields(old) != _address_fields(new):  # ignore heartbeats

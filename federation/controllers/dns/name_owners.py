@@ -45,13 +45,16 @@ class NameOwners:
         if self._claims.put("HTTPRoute", *key, route):
             self._changed()
 
+    def refused(self, key: Key, obj: Object, policies: Iterable[Object], names: Iterable[str]) -> dict[str, str]:
+        """Return the reason for each name that the object may not use."""
+        cluster_scoped = route_of(key) is None and policy_for(obj, policies, ()) is DEFAULT
+        return self._claims.refused(names, key.namespace, by_administrator=cluster_scoped)
+
     def permitted(
         self, key: Key, obj: Object, policies: Iterable[Object], records: tuple[RecordSet, ...]
     ) -> tuple[RecordSet, ...]:
         """Return the records that the object may publish. `policies` are the DNSPolicies of its namespace."""
-        cluster_scoped = route_of(key) is None and policy_for(obj, policies, ()) is DEFAULT
-        names = dict.fromkeys(record.name for record in records)
-        refused = self._claims.refused(names, key.namespace, by_administrator=cluster_scoped)
+        refused = self.refused(key, obj, policies, dict.fromkeys(record.name for record in records))
         self._refused.pop(key, None)
         if refused:
             self._refused[key] = "; ".join(refused.values())

@@ -35,7 +35,7 @@ from federation.dns.policies import DnsPolicy, policy_for
 from federation.dns.probes.reachability import REACHABLE, Reachability, assess
 from federation.dns.probes.targets import Exposure, Probe, listed_networks, probes_of
 from federation.dns.providers.provider import Provider
-from federation.dns.recordsets import RecordSet, flattened, from_spec
+from federation.dns.recordsets import RecordSet, checked_host, flattened, from_spec
 from federation.dns.routes import KINDS, hosts_in, is_challenge, record_key, route_of
 from federation.dns.traffic_shares import with_shares
 from federation.membership.health import UNREACHABLE
@@ -268,7 +268,7 @@ class RecordSetPublisher:
             self._memory.pop(key, None)
             return await self._publish(key, old, (), stored)
         name = FederatedService(key.namespace, key.name, self._settings.federation, self._settings.domain, hosts)
-        reachability = self._reachability(key, name, members, policy)
+        reachability = self._reachability(key, service, name, members, policy)
         decided = decide(
             name,
             reachability.members,
@@ -291,13 +291,16 @@ class RecordSetPublisher:
         return Requeue(min(times)) if times else None
 
     def _reachability(
-        self, key: Key, name: FederatedService, members: list[MemberFacts], policy: DnsPolicy
+        self, key: Key, obj: Object, name: FederatedService, members: list[MemberFacts], policy: DnsPolicy
     ) -> Reachability:
         if policy.probe is None:
             return Reachability(members)
+        sites = name.site_names(policy)
+        refused = self._owners.refused(key, obj, self._sources.policies.list(key.namespace), sites)
+        host = next((checked_host(site) for site in sites if site not in refused), "")
         networks = {key_of(cluster).name: listed_networks(cluster) for cluster in self._sources.clusters.list()}
         return assess(
-            policy.probe._replace(host="" if policy.probe.protocol == "TCP" else name.probe_host(policy)),
+            policy.probe._replace(host="" if policy.probe.protocol == "TCP" else host),
             [member for member in members if member.cluster in networks],
             probes_of(self._sources.record_sets.get(key)),
             exposure_in=lambda cluster: self._members.exposure(cluster, key, policy.addresses),

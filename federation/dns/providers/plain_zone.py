@@ -164,8 +164,8 @@ class PlainZoneProvider:
             size += values
         await self._submit(batch)
 
-    async def _submit(self, batch: Sequence[_Pending]) -> None:
-        """Write a batch. If it is rejected, each of its names is tried alone."""
+    async def _submit(self, batch: Sequence[_Pending], *, is_retry: bool = False) -> None:
+        """Write a batch. If it is rejected, the zone is read again and each name is tried alone."""
         await self._refresh()
         edits: list[Edit] = []
         for entry in batch:
@@ -178,8 +178,8 @@ class PlainZoneProvider:
         for entry in batch:
             if not rejection:
                 entry.error = ""
-            elif len(batch) > 1:
-                await self._submit([entry])
+            elif not is_retry:
+                await self._submit([entry], is_retry=True)
             else:
                 entry.error = f"cannot change {entry.change.name}: {rejection}"
                 self._rejected[entry.change.name] = (self._clock() + REJECTION_PAUSE, entry.change.after, entry.error)

@@ -21,8 +21,10 @@ from federation.dns.recordsets import by_name, canonical_value
 from tests.fakes.dns_providers import SIMULATIONS, TOKEN, ZONE
 from tests.federations.names import Names, address, fake_members, make_application
 from tests.federations.world import world
+from tests.integration.federation.command import federate
 from tests.integration.federation.delegations import check_delegation
 from tests.long_runs import long_run
+from tests.ports import free_port
 from tests.waiting import until, until_equal
 
 WEB, CHALLENGE = f"web.{ZONE}", f"_acme-challenge.web.{ZONE}"
@@ -46,6 +48,12 @@ async def zone(request, tmp_path, monkeypatch):
 
 def provider(zone, epoch=1, uid="uid", name=ZONE):
     return provider_of(dataclasses.replace(zone.options, zone=name), uid, epoch)
+
+
+def provider_flags(zone):
+    token = zone.options.credentials_file
+    access = f"--dns-credentials-file={token}" if token else f"--dns-server={zone.url}"
+    return f"--dns-zone={ZONE}", f"--dns-provider={zone.options.kind}", access
 
 
 def records(name, ttl=5, **values):
@@ -118,6 +126,13 @@ async def test_rejected_name_blocks_no_other_and_is_not_sent_again_immediately(z
     assert (await publish(at, groups), zone.requests) == (errors, [])
 
 
+async def test_change_succeeds_although_the_cached_record_was_deleted(zone):
+    at = provider(zone)
+    await publish(at, records(WEB, A=[A]))
+    zone.replace(WEB, "A")
+    assert (await publish(at, records(WEB, A=[B])), zone.values(WEB)) == ({}, [B])
+
+
 @only("hetzner")
 async def test_interrupted_changes_are_completed_and_leave_no_orphan(zone):
     for writes, values in itertools.product((1, 2), ({"A": [A], "AAAA": ["2001:db8::1"]}, {})):
@@ -167,8 +182,7 @@ async def test_delegation(zone, monkeypatch):
 @long_run
 @pytest.mark.timeout(300)
 async def test_controller_manager_fails_over_without_cnames_and_publishes_challenges(zone, tmp_path):
-    access = f"--dns-credentials-file={tmp_path / 'token'}" if zone.needs_token else f"--dns-server={zone.url}"
-    flags = ("--federation-name=fed", f"--dns-zone={ZONE}", f"--dns-provider={zone.options.kind}", access)
+    flags = ("--federation-name=fed", *provider_flags(zone))
     async with world(tmp_path, behaves=fake_members(2, {}), flags=flags) as federation:
         names, regional = Names(federation, 0), f"web.shop.fed.svc.eu.{ZONE}"
         await federation.wait_phase(*federation.members)
@@ -185,3 +199,20 @@ async def test_controller_manager_fails_over_without_cnames_and_publishes_challe
         await federation.api.delete(DNS_RECORD_SETS, "a.acme", namespace=SYSTEM_NAMESPACE)
         await federation.api.delete(resources.SERVICES, "web", namespace="shop")
         await until(lambda: not zone.records, "an empty zone")
+
+
+@long_run
+@pytest.mark.timeout(300)
+@only("hetzner", "webhook")
+async def test_init_checks_and_stores_the_provider(zone, tmp_path):
+    async def run(*arguments):
+        return await asyncio.to_thread(federate, tmp_path / "home", *arguments)
+
+    try:
+        created = await run("init", "far", *provider_flags(zone), f"--secure-port={free_port()}", "--no-start-at-boot")
+        assert (created["started"], created["warnings"]) == (["apiserver", "controller-manager"], [])
+        assert zone.requests
+        (tmp_path / "token").unlink()
+        assert (await run("dns", "plan"), (await run("init", "far"))["started"]) == ({"steps": []}, [])
+    finally:
+        await run("destroy", "far")

@@ -8,6 +8,7 @@ import pytest
 
 from cluster.api import resources
 from federation.api.resources import CLUSTERS, DNS_RECORD_SETS
+from federation.controllers.dns.member_view import INGRESSES
 from federation.controllers.dns.prober import Prober
 from federation.dns.probes.reports import EXPIRY_SECONDS, PROBER
 from federation.dns.probes.targets import NETWORKS
@@ -47,7 +48,8 @@ class Probers:
 
     async def condition(self):
         await asyncio.sleep(1)
-        [condition] = (await self.record_set())["status"]["conditions"]
+        conditions = (await self.record_set())["status"]["conditions"]
+        [condition] = (condition for condition in conditions if condition["type"] == "Reachable")
         return f"{condition['status']}: {condition['message']}"
 
     async def leases(self):
@@ -63,7 +65,8 @@ async def probed(tmp_path, monkeypatch):
         for host in HOSTS:
             await stack.enter_async_context(probers.running[host])
             await probers.restart(host)
-        await names.policy(healthCheck={"protocol": "HTTP"}, hosts=["www"], failbackSeconds=0)
+        # The first host is reserved, so probes must not request it.
+        await names.policy(healthCheck={"protocol": "HTTP"}, hosts=["ns7", "www"], failbackSeconds=0)
         yield names, probers
 
 
@@ -124,3 +127,21 @@ async def test_generated_histories_of_blocked_paths_and_restarts(tmp_path, monke
                 assert set(await names.ask()) <= {A, B}
             failures = [address for _, address in probers.blocked]
             assert await names.ask() == ([address for address in (A, B) if failures.count(address) < 2] or [A, B])
+
+
+async def test_ingress_is_probed_on_nodes_without_an_annotation(tmp_path, monkeypatch):
+    async with probed(tmp_path, monkeypatch) as (names, probers):
+        spec = {"rules": [{"host": "*.apps.example.com"}]}
+        await probers.api.create(INGRESSES, {"metadata": {"name": "web", "namespace": "shop"}, "spec": spec})
+        await asyncio.sleep(2)
+        nodes = ["10.1.0.1", "10.2.0.1"]
+        for member, address in zip(names.world.members.values(), nodes, strict=True):
+            node = {"metadata": {"name": "n"}, "status": {"addresses": [{"type": "InternalIP", "address": address}]}}
+            member.put(resources.NODES, {"apiVersion": "v1", "kind": "Node", "spec": {}, **node})
+            member.put_status(resources.NODES, {**member.objects(resources.NODES)[0], "status": node["status"]})
+            [ingress] = member.objects(INGRESSES, "shop")
+            member.put_status(INGRESSES, {**ingress, "status": {"loadBalancer": {"ingress": [{"ip": address}]}}})
+        probers.blocked = {(host, nodes[0]) for host in HOSTS}
+        await asyncio.sleep(10)
+        assert probers.attempts == {(address, 80, "health-check.apps.example.com") for address in nodes}
+        assert await names.ask("a.apps.example.com") == nodes[1:]
