@@ -25,11 +25,11 @@ def mode_of(service: Object | None) -> str | None:
     return mode
 
 
-def free_port(seed: str, taken: Collection[int]) -> int:
+def free_port(seed: str, taken: Collection[int], ports: range = CHOSEN_RANGE) -> int:
     """Return a free port. It depends on the seed, so that a dry run predicts it. Raises NoFreePortError."""
     start = zlib.crc32(seed.encode())
-    for offset in range(len(CHOSEN_RANGE)):
-        if (port := CHOSEN_RANGE[(start + offset) % len(CHOSEN_RANGE)]) not in taken:
+    for offset in range(len(ports)):
+        if (port := ports[(start + offset) % len(ports)]) not in taken:
             return port
     raise NoFreePortError
 

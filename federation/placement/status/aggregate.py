@@ -14,7 +14,7 @@ from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
 from federation.placement.kind_rules import NO_RULE, KindRule, RuleError, evaluate_status
-from federation.placement.status.conditions import MESSAGE_LIMIT, merge_conditions, number
+from federation.placement.status.conditions import MESSAGE_LIMIT, is_true, merge_conditions, number
 from federation.placement.status.job_status import aggregate_job
 from federation.placement.tenancy.quota_shares import federation_status
 from federation.placement.workloads import STATEFUL_SET, group_kind
@@ -269,6 +269,16 @@ def _condition(template: Object, reports: Sequence[Reported], kind: str, reason:
     return condition | ({"lastTransitionTime": since} if since else {})
 
 
+def _service_export(_: Object, reports: Sequence[Reported]) -> Object:
+    """Merge the conditions of the members that have the Service. Some types exist only where they apply."""
+    exporting = [report for report in reports if is_true(report.status, "Valid")] or reports
+    by_type: dict[str, dict[str, Object]] = {}
+    for report in exporting:
+        for condition in (report.status or {}).get("conditions") or ():
+            by_type.setdefault(condition["type"], {})[report.cluster] = {"conditions": [condition]}
+    return {"conditions": [merged for statuses in by_type.values() for merged in merge_conditions(statuses)]}
+
+
 _SPECIAL: Mapping[tuple[str, str], Callable[[Object, Sequence[Reported]], Object]] = {
     ("batch", "Job"): _job,
     ("batch", "CronJob"): _cron_job,
@@ -276,6 +286,7 @@ _SPECIAL: Mapping[tuple[str, str], Callable[[Object, Sequence[Reported]], Object
     ("networking.k8s.io", "Ingress"): _load_balancer,
     ("", "PersistentVolumeClaim"): _claim,
     ("", "ResourceQuota"): _quota,
+    ("multicluster.x-k8s.io", "ServiceExport"): _service_export,
 }
 
 
