@@ -307,12 +307,12 @@ def _dns(record_sets: Sequence[Object]) -> dict[str, int]:
     }
 
 
-def _errors(record_set: Object) -> list[str]:
+def _errors(record_set: Object, statuses: tuple[str, ...] = ("False",)) -> list[str]:
     conditions = (record_set.get("status") or {}).get("conditions") or []
     return [
         str(condition.get("message") or condition["type"])
         for condition in conditions
-        if condition.get("status") == "False"
+        if condition.get("status") in statuses
     ]
 
 
@@ -335,7 +335,7 @@ async def dns_records(home: Home) -> list[dict[str, Any]]:
             ],
             "stale": bool(record.get("stale")),
             "of": f"{record_set['metadata']['namespace']}/{record_set['metadata']['name']}",
-            "faults": _errors(record_set),
+            "faults": _errors(record_set, ("False", "Unknown")),
         }
         for record_set in record_sets
         for record in (record_set.get("spec") or {}).get("records") or []
