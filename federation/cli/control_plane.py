@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from cluster.api import versions
+from cluster.api.printers.ages import human_duration
 from cluster.cli_support.options import ASK_BECOME_PASS, FEDERATION_CLOUD_OPTIONS, federation_init_options, pop_flags
 from cluster.clock import utc_now
 from cluster.shell_quoting import export_command
@@ -333,6 +334,11 @@ def format_status(report: dict[str, Any], now: dt.datetime) -> Iterator[str]:
     for hold in report.get("rollouts") or ():
         name = f"{hold['namespace']}/{hold['name']}".lstrip("/")
         yield f"  {hold['kind']} {name}: {hold['phase']}: {hold['message']}"
+    for data in report.get("data") or ():
+        seconds = data["backupAgeSeconds"]
+        backup = "no backup" if seconds is None else f"the last backup is {human_duration(seconds)} old"
+        details = filter(None, (data["cluster"] and f"in {data['cluster']}", backup, data["message"]))
+        yield f"Data of {data['namespace']}/{data['name']}: {'; '.join(details)}"
     dns = report["dns"]
     yield (
         f"DNS: {pluralize(dns['records'], 'record')} of {pluralize(dns['recordSets'], 'Service')}; "

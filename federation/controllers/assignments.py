@@ -3,9 +3,11 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+import msgspec
 from msgspec.structs import replace
 
 from cluster.machinery.objects import Key, Object, key_of
+from federation.placement.data.state import Restore
 from federation.placement.kind_rules import NO_PATHS, KindPaths
 from federation.placement.plans import Assignment
 from federation.placement.record import assignment_of, paths_of
@@ -48,6 +50,10 @@ class ClusterAssignment:
     """Field paths from the KindRule for the template's kind."""
     release: Release = NO_RELEASE
     """The revision and the budgets that the rollout gives this cluster."""
+    origin: str = ""
+    """For a BackupSchedule: the origin of the current data's backups."""
+    restore: Restore | None = None
+    """For a BackupSchedule: the restore that this cluster runs instead."""
 
     @property
     def empty(self) -> bool:
@@ -58,6 +64,9 @@ def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
     spec = placement["spec"]
     template = spec["template"]
     entry = _entry_for_cluster(spec.get("clusters"), cluster)
+    data = spec.get("data") or {}
+    restore = data.get("restore") or {}
+    is_data_unknown = "data" in spec and "cluster" not in data
     return ClusterAssignment(
         home=key_of(placement),
         uid=template.get("uid") or "",
@@ -67,10 +76,12 @@ def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
         evicting=_entry_for_cluster(spec.get("evicting"), cluster) is not None,
         tombstones=tombstones_of(placement, cluster),
         overwrite=spec.get("conflictResolution") == "Overwrite",
-        suspended=bool(spec.get("suspended")) or cluster in (spec.get("suspendedIn") or ()),
+        suspended=is_data_unknown or bool(spec.get("suspended")) or cluster in (spec.get("suspendedIn") or ()),
         stopped=cluster in (spec.get("stoppedIn") or ()),
         paths=paths_of(spec),
         release=release_of(spec, cluster),
+        origin=data.get("origin") or "",
+        restore=msgspec.convert(restore, Restore) if restore.get("cluster") == cluster else None,
     )
 
 

@@ -14,7 +14,7 @@ from typing import Any
 from cluster.api.resources import Resource
 from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.authority import PkiError
@@ -31,6 +31,7 @@ from federation.host.supervisor import SUPERVISOR, supervisor_of
 from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.membership.remedies import is_drained
 from federation.membership.taints import as_text
+from federation.placement.status.data import data_summary
 from federation.placement.status.holds import holds_of
 
 START_SECONDS = 45.0
@@ -238,6 +239,7 @@ async def status(home: Home) -> dict[str, Any]:
         name.lower(): counted[name] for name in ("Applied", "Pending", "Conflict", "Failed", "Deleting")
     }
     report["rollouts"] = [hold for placement in (*placements, *wide) for hold in holds_of(placement)]
+    report["data"] = [data_summary(placement, utc_now()) for placement in placements if "data" in placement["spec"]]
     report["dns"] = _dns(records)
     return report
 

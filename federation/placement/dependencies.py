@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from cluster.machinery.objects import Object
-from federation.placement.workloads import group_kind, pod_template
+from federation.placement.workloads import BACKUP_SCHEDULE, group_kind, pod_template
 
 _ORDER = {
     "Namespace": 0,
@@ -56,7 +56,7 @@ def dependencies_of(template: Object) -> tuple[Reference, ...]:
     """
     Return the ConfigMaps, Secrets, PersistentVolumeClaims and ServiceAccounts that an object references, sorted.
 
-    This covers Pod templates, the TLS Secrets of Ingresses and Gateways, and a ServiceAccount's pull Secrets. Optional
+    This covers Pod templates, and the Secrets of Ingresses, Gateways, BackupSchedules and ServiceAccounts. Optional
     references are included. Objects that every cluster creates itself are excluded.
     """
     namespace = (template.get("metadata") or {}).get("namespace") or ""
@@ -88,13 +88,16 @@ def _referenced_names(template: Object) -> Iterator[tuple[str, object]]:
             yield "Secret", entry.get("secretName")
     if group_kind(template) == ("gateway.networking.k8s.io", "Gateway"):
         yield from _listener_secrets(template)
+    if group_kind(template) == BACKUP_SCHEDULE:
+        yield "Secret", (spec.get("repository") or {}).get("secretName")
     if template.get("kind") == "ServiceAccount":
         for entry in template.get("imagePullSecrets") or ():
             yield "Secret", entry.get("name")
-    pod = pod_template(template)
-    if pod is None:
-        return
-    pod_spec = pod.get("spec") or {}
+    if (pod := pod_template(template)) is not None:
+        yield from _pod_references(pod.get("spec") or {})
+
+
+def _pod_references(pod_spec: Object) -> Iterator[tuple[str, object]]:
     yield "ServiceAccount", pod_spec.get("serviceAccountName") or pod_spec.get("serviceAccount")
     for entry in pod_spec.get("imagePullSecrets") or ():
         yield "Secret", entry.get("name")

@@ -89,6 +89,9 @@ class Failover:
     """Pods that are unready for this long in a healthy cluster move to another. None disables this."""
     purge: str = GRACEFULLY
     """How a copy is removed from a cluster that is lost, tainted or has unready Pods."""
+    backup_schedule: str = ""
+    """The BackupSchedule whose data the objects follow. Empty if they fail over without data."""
+    max_backup_age_seconds: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,6 +218,8 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
             failover.get("failback", True),
             failover.get("unreadySeconds"),
             failover.get("purge") or GRACEFULLY,
+            (failover.get("data") or {}).get("backupSchedule") or "",
+            (failover.get("data") or {}).get("maxAgeSeconds"),
         ),
         rights=rights_of(policy),
         fault=fault,

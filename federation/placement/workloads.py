@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import Any
 
+from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
 from federation.api.node_fit import constraints_of
@@ -12,6 +13,7 @@ from federation.placement.members import NO_DEMAND, Demand
 JOB, STATEFUL_SET = ("batch", "Job"), ("apps", "StatefulSet")
 CRON_JOB = ("batch", "CronJob")
 AUTOSCALER, QUOTA = ("autoscaling", "HorizontalPodAutoscaler"), ("", "ResourceQuota")
+BACKUP_SCHEDULE = (SCHEDULES.group, SCHEDULES.kind)
 DIVIDED_KINDS = frozenset(
     [("apps", "Deployment"), ("apps", "ReplicaSet"), ("", "ReplicationController"), STATEFUL_SET, JOB]
 )

@@ -259,6 +259,47 @@ spec:
                         cluster: {type: string, maxLength: 253}
                         replicas: {type: integer, minimum: 0}
                         ordinalStart: {type: integer, minimum: 0}
+              data:
+                type: object
+                description: For the BackupSchedule of a policy's failover.data, where the application's data is.
+                properties:
+                  cluster: {type: string, maxLength: 253, description: The cluster that has the current data.}
+                  origin: {type: string, maxLength: 253, description: Marks the backups of the current data.}
+                  serial: {type: integer, description: Counts the origins.}
+                  restore:
+                    type: object
+                    description: An unfinished failover.
+                    required: [cluster, origin, since]
+                    properties:
+                      cluster: {type: string, maxLength: 253}
+                      origin: {type: string, maxLength: 253, description: The origin after the failover.}
+                      since: {type: string, format: date-time}
+                      backup: {type: string, maxLength: 512, description: 'If unset, the newest backup of the current data.'}
+                      requested: {type: boolean, description: Whether an operator asked for it.}
+                  restored:
+                    type: object
+                    description: The failover with which the current data began.
+                    required: [backup, backupTime, ageSeconds, previousCluster, time]
+                    properties:
+                      backup: {type: string, maxLength: 512}
+                      backupTime: {type: string, format: date-time}
+                      ageSeconds: {type: integer, description: The backup's age when the failover began.}
+                      previousCluster: {type: string, maxLength: 253}
+                      time: {type: string, format: date-time}
+                      previousData: {type: string, maxLength: 512, description: The backup that has the files that were replaced.}
+                  dataIn: {type: string, maxLength: 1024, description: The last handled value of the annotation data-in.}
+                  restoreIn: {type: string, maxLength: 1024, description: The last handled value of the annotation restore-in.}
+                  rejected: {type: string, description: Why the last of these had no effect.}
+                  message: {type: string, maxLength: 4096}
+              follows:
+                type: object
+                description: The BackupSchedule whose data the object stays with.
+                required: [schedule, origin]
+                properties:
+                  schedule: {type: string, maxLength: 253}
+                  origin: {type: string, maxLength: 253}
+                  cluster: {type: string, maxLength: 253}
+                  hasMoved: {type: boolean, description: Whether another cluster may have older data.}
               tombstones:
                 type: array
                 maxItems: 5000
@@ -342,6 +383,22 @@ spec:
                     observed: {type: integer}
                     step: {type: integer, description: The step of the rollout that the copy was written from.}
                     message: {type: string, maxLength: 4096}
+                    restore:
+                      type: object
+                      description: For a BackupSchedule, the status of the VolumeRestore during a failover.
+                      required: [origin]
+                      properties:
+                        origin: {type: string, maxLength: 253}
+                        phase: {type: string, maxLength: 253}
+                        reason: {type: string, maxLength: 253}
+                        previousData: {type: string, maxLength: 512}
+                        backup:
+                          type: object
+                          required: [name, time]
+                          properties:
+                            name: {type: string, maxLength: 512}
+                            time: {type: string, format: date-time}
+                            claims: {type: array, items: {type: string, maxLength: 253}}
                     dropped:
                       type: object
                       description: Fields of a workload that the cluster does not support. It gets no replicas of it.

@@ -27,6 +27,16 @@ spec:
           spec:
             type: object
             required: [resourceSelectors]
+            x-kubernetes-validations:
+            - rule: "!has(self.failover) || !has(self.failover.data) || self.resourceSelectors.exists(s, s.kind == 'BackupSchedule')"
+              fieldPath: .resourceSelectors
+              message: a policy with failover.data must select its BackupSchedule
+            - rule: "!has(self.failover) || !has(self.failover.data) || !has(self.placement) || !(has(self.placement.spreadConstraints)
+                || has(self.placement.replicaScheduling) || has(self.placement.workloadAffinity)
+                || (has(self.placement.overflow) && self.placement.overflow))"
+              fieldPath: .placement
+              message: failover.data keeps all objects in one cluster, so it cannot be combined with spreadConstraints,
+                replicaScheduling, workloadAffinity or overflow
             properties:
               resourceSelectors:
                 type: array
@@ -478,3 +488,19 @@ spec:
                     description: 'When an evicted copy is deleted: after its replacement is ready, immediately, or
                       never.'
                   failback: {type: boolean, description: Returns replicas to a member after it recovers., default: true}
+                  data:
+                    type: object
+                    description: Keeps the selected objects of a namespace in one cluster. If it is lost, their claims are restored
+                      in another before they start there. They never fail back.
+                    required: [backupSchedule]
+                    properties:
+                      backupSchedule:
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                        description: The BackupSchedule in the namespace that saves their claims. The policy must select it too.
+                      maxAgeSeconds: {type: integer, minimum: 1, description: The objects do not start with an older backup.}
+                x-kubernetes-validations:
+                - rule: "!has(self.data) || !(has(self.unreadySeconds) || has(self.gracePeriodSeconds) || self.purge == 'Never')"
+                  message: 'data cannot be combined with unreadySeconds, gracePeriodSeconds or purge: Never, because only the loss of a
+                    cluster moves the data, and copies with older data stop at once'

@@ -12,6 +12,7 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, Attributes, refuse
+from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api import resources as own
@@ -139,6 +140,7 @@ class PolicyAuthors(Plugin):
 
     def _served(self) -> Iterator[Resource]:
         yield from filter(is_propagated_kind, resources.served())
+        yield SCHEDULES
         for definition in self.reader.list(_DEFINITIONS):
             spec = definition["spec"]
             yield Resource(

@@ -29,11 +29,12 @@ from federation.controllers.member_sync.decide import (
 from federation.controllers.member_sync.guards.field_support import FieldSupport
 from federation.controllers.member_sync.guards.write_guard import WriteGuard
 from federation.controllers.member_sync.rendering import render_for_member
+from federation.controllers.member_sync.restores import POLL_SECONDS
 from federation.controllers.member_sync.waiting import ForDeletionsAllowed, ForKind, ForObject
 from federation.controllers.member_sync.writes import AdoptionConflict
 from federation.placement.dependencies import dependencies_of
 from federation.placement.dropped_fields import allows_dropped_fields, describe_drop, dropped_fields
-from federation.placement.workloads import pod_template
+from federation.placement.workloads import BACKUP_SCHEDULE, pod_template
 
 CONFLICT_RECHECK_SECONDS = (
     60.0  # seconds between rechecks of conflicting objects, which are unmanaged and so not watched
@@ -68,8 +69,36 @@ class Applier:
             return
         overrides = context.sources.overrides_for(template)
         rendered = render_for_member(template, part, member, overrides, partial(context.sources.snapshot, ref))
-        memory = context.memory.get(ref)
+        if (ref.group, ref.kind) != BACKUP_SCHEDULE or not await self._restores(ref, part, template, rendered):
+            await self._sync_copy(ref, part, template, resource, rendered)
+
+    async def _restores(self, ref: Ref, part: ClusterAssignment, template: Object, rendered: Rendered | None) -> bool:
+        """Start or end a schedule's VolumeRestore. Return True if the schedule itself must not be written."""
+        context = self._context
+        if self._guard.blocks_writes():
+            context.waiting.add(ref, ForDeletionsAllowed())
+            return part.restore is not None
+        if part.restore is None:
+            await context.writer.restores.end(ref, is_abandoned=False)
+            return False
+        context.memory.pop(ref, None)
+        if rendered is None or rendered.fault or part.suspended or part.tombstones:
+            return bool(part.tombstones)  # otherwise the reason is reported as for any copy
+        if (needed := self._missing_dependency(ref, template)) is not None:
+            context.report(ref, part, PENDING, f"waiting for {needed}")
+        else:
+            context.report_restore(part, *await context.writer.restores.run(ref, rendered.obj, part.restore))
+        context.queue.add_after(ref, POLL_SECONDS)
+        return True
+
+    async def _sync_copy(
+        self, ref: Ref, part: ClusterAssignment, template: Object, resource: Resource, rendered: Rendered | None
+    ) -> None:
+        context = self._context
         known = context.known(ref)
+        if isinstance(known, Copy) and known.stopped:
+            context.memory.pop(ref, None)  # the end of the backup is no drift
+        memory = context.memory.get(ref)
         action: Action = Fetch()
         for _ in range(2):
             action = decide(part, rendered, known, memory.settled if memory else None)

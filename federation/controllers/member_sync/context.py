@@ -6,7 +6,7 @@ from typing import Protocol
 from cluster.api.resources import Resource
 from cluster.machinery.objects import Key, Object
 from federation.api.refs import Ref
-from federation.controllers.assignments import APPLIED, ClusterAssignment
+from federation.controllers.assignments import APPLIED, PENDING, ClusterAssignment
 from federation.controllers.member_sync.copies import Copy
 from federation.controllers.member_sync.decide import Missing, ObservedState, SyncedState
 from federation.controllers.member_sync.reports import MemberStatus, Reporter
@@ -14,6 +14,7 @@ from federation.controllers.member_sync.served_kinds import ServedKinds
 from federation.controllers.member_sync.waiting import ForKind, ForObject, WaitingObjects
 from federation.controllers.member_sync.writes import Writer
 from federation.controllers.priority_queue import PriorityQueue
+from federation.placement.data.state import RestoreReport
 from federation.placement.members import Member, member_of
 from federation.placement.policies import OverridePolicy
 
@@ -141,6 +142,10 @@ class SyncContext:
         observed = copy.template_generation or None
         status = copy.status_object()
         member_status = MemberStatus(state, part.uid, copy.hash, copy.generation, observed, message, status, dropped)
+        self._reporter.report(part.home, self.name, member_status)
+
+    def report_restore(self, part: ClusterAssignment, report: RestoreReport, message: str) -> None:
+        member_status = MemberStatus(PENDING, part.uid, message=message, restore=report.as_json())
         self._reporter.report(part.home, self.name, member_status)
 
     def report_tombstone(self, part: ClusterAssignment, state: str, uid: str, message: str = "") -> None:

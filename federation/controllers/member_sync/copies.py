@@ -13,6 +13,7 @@ from typing import Any
 
 import orjson
 
+from cluster.backups.kinds import STOPPED
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.membership.retention.marks import is_retained
@@ -47,6 +48,8 @@ class Copy:
     adopted: bool = False
     retained: bool = False
     """The federation kept the object for its data when it was removed from the member."""
+    stopped: bool = False
+    """A backup in the member has stopped the workload, and will start it again."""
     owned: bool = False
     """The federation wrote this object itself; it is not a third party's duplicate of a managed object."""
     fingerprint: bytes = b""
@@ -81,6 +84,7 @@ def copy_of(obj: Object) -> Copy:
         hash=annotations.get(APPLIED) or "",
         adopted=annotations.get(ADOPTED) == "true",
         retained=is_retained(obj),
+        stopped=STOPPED in annotations,
         owned=own_fields(obj) is not None or LAST_APPLIED in annotations,
         fingerprint=fingerprint_of(obj),
         status=_serialize_compactly(status) if isinstance(status, dict) and status else b"",

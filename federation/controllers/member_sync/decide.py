@@ -8,6 +8,7 @@ matches the member's and the managed fields are unchanged.
 from dataclasses import dataclass
 from enum import Enum
 
+from cluster.backups.kinds import STOPPED
 from cluster.machinery.objects import Object
 from federation.controllers.assignments import ClusterAssignment, PendingDeletion
 from federation.controllers.member_sync.copies import Copy, first_difference
@@ -164,12 +165,18 @@ def decide(
         return Fetch()
     if isinstance(known, Missing):
         return Create()
+    return _decide_existing(part, rendered, known, settled)
+
+
+def _decide_existing(part: ClusterAssignment, rendered: Rendered, known: Copy, settled: SyncedState | None) -> Action:
     if known.deleting:
         return Wait("an object of this name is being deleted in the cluster")
     if known.retained:
         return Apply()
     if not known.managed:
         return Adopt(part.overwrite)
+    if known.stopped:
+        return Wait(f"stopped for a backup in the cluster, which set the annotation {STOPPED}")
     return _compare(rendered, known, settled)
 
 

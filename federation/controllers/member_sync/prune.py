@@ -20,6 +20,7 @@ from federation.controllers.member_sync.deletion_order import DeletionOrder
 from federation.controllers.member_sync.waiting import ForDeletions, ForDeletionsAllowed, ForKind
 from federation.membership.retention.protect import REQUESTED
 from federation.placement.record import DELETED, EVICTED, MISSING
+from federation.placement.workloads import BACKUP_SCHEDULE
 
 UNREQUESTED_REASONS = frozenset({"Missing", "NotSelected"})
 """Tombstone reasons that do not result from an observed user deletion."""
@@ -85,6 +86,11 @@ class Pruner:
             return "cannot determine whether the cluster serves this kind"
         if not context.is_cached(ref, resource):
             return "the cluster's objects are being listed"
+        if kind == BACKUP_SCHEDULE:
+            if waits := self._quarantine():
+                context.waiting.add(ref, ForDeletionsAllowed())
+                return waits
+            await context.writer.restores.end(ref, is_abandoned=True)
         known = context.known(ref)
         action: DeletionAction = Fetch()
         for _ in range(2):

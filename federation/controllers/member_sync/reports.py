@@ -34,11 +34,13 @@ class MemberStatus:
     """The fields of a workload that the member does not support; see federation.placement.dropped_fields."""
     step: int = 0
     """The step of the rollout that the member's object was written from."""
+    restore: Object | None = None
+    """For a BackupSchedule: a RestoreReport."""
 
     def entry(self, cluster: str, before: Object | None = None) -> Object:
         """Build the entry that replaces `before`."""
         entry: Object = {"name": cluster, "state": self.state}
-        for field in ("uid", "hash", "generation", "observed", "status", "dropped", "step"):
+        for field in ("uid", "hash", "generation", "observed", "status", "dropped", "step", "restore"):
             if value := getattr(self, field):
                 entry[field] = value
         kept = _KEPT_FIELDS.get(self.state, "")

@@ -27,6 +27,7 @@ from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref, placement_key, ref_of, ref_of_template
 from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.placement import metrics
+from federation.controllers.placement.application_data import ApplicationData
 from federation.controllers.placement.colocation import Colocation
 from federation.controllers.placement.decide import merge_tombstones
 from federation.controllers.placement.dependencies import Dependencies
@@ -110,7 +111,16 @@ class PlacementController:
         self.related = RelatedObjects(sources.templates, sources.rules)
         self.colocation = Colocation(sources.templates, self.store)
         self.roles = RoleFinder(sources.templates, self.store, self.dependencies, clock)
+        self.data = ApplicationData(
+            templates=sources.templates,
+            store=self.store,
+            fleet=self.fleet,
+            policies=self.policies,
+            rules=sources.rules,
+            now=now,
+        )
         self._planning = Planning(
+            data=self.data,
             roles=self.roles,
             fleet=self.fleet,
             index=self.index,
@@ -170,6 +180,7 @@ class PlacementController:
         await self._sources.rules.wait_synced()
         self._restore_state()
         self.triggers.start(self.fleet, self.index)
+        self.data.start(self.queue.add)
         self.roles.start(self.queue.add)
         self._sources.rules.listen(self.triggers.kind_changed)
         self.fleet.on_limits(self.queue.add_slow)

@@ -264,6 +264,8 @@ def tombstone_all(record: Record, why: str, now: dt.datetime, propagation: str =
         suspended=False,
         rollout=None,
         move=None,
+        data=None,
+        follows=None,
     )
 
 

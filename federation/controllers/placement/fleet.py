@@ -111,14 +111,12 @@ class Fleet:
         left = {name: (end - now).total_seconds() for name, end in ends.items() if end > now}
         return away | left.keys(), max(left.values(), default=None)
 
-    def idle(self, names: Iterable[str]) -> tuple[frozenset[str], float | None]:
+    def idle(self, names: Iterable[str], at_least_seconds: int = 0) -> tuple[frozenset[str], float | None]:
         """
         Return the clusters that have had no ready nodes for too long, and the seconds until the next one qualifies.
         """
-        now = self._clock()
-        ends = {
-            name: self._no_nodes_since[name] + NO_NODES_TOLERATION for name in names if name in self._no_nodes_since
-        }
+        now, tolerated = self._clock(), max(NO_NODES_TOLERATION, dt.timedelta(seconds=at_least_seconds))
+        ends = {name: self._no_nodes_since[name] + tolerated for name in names if name in self._no_nodes_since}
         left = [(end - now).total_seconds() for end in ends.values() if end > now]
         return frozenset(name for name, end in ends.items() if end <= now), min(left, default=None)
 

@@ -12,6 +12,7 @@ from msgspec import structs
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
+from federation.controllers.placement.application_data import ApplicationData, is_data_schedule
 from federation.controllers.placement.colocation import Colocation
 from federation.controllers.placement.decide import Decision, TransitionInput, decide, old_copies_of
 from federation.controllers.placement.dependencies import Dependencies
@@ -32,6 +33,8 @@ from federation.controllers.placement.rollouts.held_dependencies import clusters
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.placement.unready_pods import UnreadyPods
+from federation.placement.data.planning import follower_plan, follower_policy
+from federation.placement.data.state import Following
 from federation.placement.dropped_fields import has_dropped_fields, members_dropping_fields
 from federation.placement.members import Member
 from federation.placement.plan import plan, uses_capacity
@@ -53,6 +56,7 @@ UNPLACED_RETRY_SECONDS = 60.0
 class Planning:
     """Plans objects one at a time, so that concurrent reconciles see each other's decisions."""
 
+    data: ApplicationData
     fleet: Fleet
     index: PolicyIndex
     policies: EffectivePolicies
@@ -73,7 +77,7 @@ class Planning:
             return seconds
         if info.before is not None and info.before.clusters:
             return None
-        if not is_divided(info.template) and group_kind(info.template) != AUTOSCALER:
+        if not is_divided(info.template) and group_kind(info.template) != AUTOSCALER and not is_data_schedule(info):
             return None
         policy = with_annotations(info.policy, info.template)
         if self.fleet.awaits_new_member(policy):
@@ -82,7 +86,22 @@ class Planning:
 
     def decide(self, info: TemplateInfo) -> Decision:
         """Return the next Placement, and the seconds until it may change even without an event."""
-        result, again = self._plan(info)
+        if is_data_schedule(info):
+            result, data, again = self.data.plan_schedule(info)
+            result = without_disallowed(result, info.policy, self.fleet.members)
+            decision = self._transition(replace(info, policy=follower_policy(info.policy)), result, again)
+            return replace(decision, record=structs.replace(decision.record, data=data))
+        follows = self.data.following(info)
+        if follows is None:
+            return self._transition(info, *self._plan(info))
+        if isinstance(follows, str):
+            info = replace(info, policy=replace(info.policy, fault=follows))
+            follows = info.before.follows if info.before is not None else None
+        info = replace(info, policy=follower_policy(info.policy))
+        decision = self._transition(info, *self._plan(info, follows))
+        return replace(decision, record=structs.replace(decision.record, follows=follows, left_volumes=()))
+
+    def _transition(self, info: TemplateInfo, result: Plan, again: float | None) -> Decision:
         stored = info.stored
         unconfirmed, until = self.fleet.unconfirmed(assignment.cluster for assignment in result.assignments)
         inputs = TransitionInput(
@@ -110,7 +129,7 @@ class Planning:
         again = _earliest(again, decision.again, until if moves else None, unplaced_retry)
         return replace(decision, record=record, again=again)
 
-    def _plan(self, info: TemplateInfo) -> tuple[Plan, float | None]:
+    def _plan(self, info: TemplateInfo, follows: Following | None = None) -> tuple[Plan, float | None]:
         ref, template, policy, before = info.ref, info.template, info.policy, info.before
         autoscaled = is_divided(template) and self.related.is_autoscaled(ref)
         if before is not None and before.uid != template["metadata"].get("uid") and group_kind(template) == JOB:
@@ -144,7 +163,7 @@ class Planning:
             role=self.roles.of(info) if _defaults_version(info) else NO_ROLE,
             nodes_overridden=change_nodes(self.index.overrides_for(template)),
         )
-        result = without_disallowed(self._run_planner(info, plan_input), policy, self.fleet.members)
+        result = without_disallowed(self._run_planner(info, plan_input, follows), policy, self.fleet.members)
         self.colocation.decided(ref, frozenset(assignment.cluster for assignment in result.assignments))
         return result, _earliest(again, soon, later, PRUNED_SECONDS if lacking else None)
 
@@ -197,9 +216,11 @@ class Planning:
             for name, count in autoscaler_decisions(reports_of(placement)).items()
         }
 
-    def _run_planner(self, info: TemplateInfo, plan_input: PlanInput) -> Plan:
+    def _run_planner(self, info: TemplateInfo, plan_input: PlanInput, follows: Following | None) -> Plan:
         """Run the planner on the members' capacity minus existing reservations."""
         members = self._members(info)
+        if follows is not None:
+            return follower_plan(info.template, members, info.policy, plan_input, follows)
         if not uses_capacity(info.template, info.policy):
             return plan(info.template, members, info.policy, plan_input)
         groups = with_annotations(info.policy, info.template).affinities

@@ -4,8 +4,11 @@ import logging
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+import msgspec
+
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
+from federation.placement.data.state import RestoreReport
 from federation.placement.kind_rules import NO_RULE, KindRule, RuleError, is_healthy
 from federation.placement.plans import Assignment
 from federation.placement.status.conditions import is_true
@@ -33,6 +36,7 @@ class Report:
     """metadata.generation of the copy."""
     step: int | None = None
     """The step of the rollout that the copy was written from."""
+    restore: RestoreReport | None = None
 
 
 NO_REPORT = Report()
@@ -49,6 +53,7 @@ def reports_of(placement: Object) -> dict[str, Report]:
             entry.get("observed"),
             entry.get("generation") or 0,
             entry.get("step"),
+            msgspec.convert(entry["restore"], RestoreReport) if "restore" in entry else None,
         )
         for entry in entries
     }

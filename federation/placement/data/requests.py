@@ -8,10 +8,16 @@ STOPPED_IN = "federation.hanse.io/stopped-in"
 """On a workload: the clusters in which it runs no Pods, separated by commas, or `*`."""
 DATA_IN = "federation.hanse.io/data-in"
 """On a BackupSchedule: `CLUSTER` or `CLUSTER/TEXT`. Each new value declares that the cluster has the current data."""
+RESTORE_IN = "federation.hanse.io/restore-in"
+"""The same, but each new value starts a failover into the cluster from the newest backup."""
 
 
 def annotation(template: Object, key: str) -> str:
     return str((template["metadata"].get("annotations") or {}).get(key) or "")
+
+
+def requested_cluster(value: str) -> str:
+    return value.partition("/")[0]
 
 
 def stopped_clusters(template: Object, assigned: Iterable[str]) -> tuple[str, ...]:

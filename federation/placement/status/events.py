@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from cluster.machinery.objects import Object
 from cluster.wording import pluralize
 from federation.placement.rollout.phases import FAILED_PHASES
+from federation.placement.status.data import data_warning, restored_message
 from federation.placement.status.holds import deletion_message, move_message
 from federation.placement.workloads import AUTOSCALER, group_kind
 
@@ -36,7 +37,7 @@ class EventEntry:
 def event_entries(placement: Object) -> list[EventEntry]:
     """Return entries for placement, moves and problems, with problems last, where readers look first."""
     entries = [*_placement_events(placement), *_failover_events(placement), *_rollout_events(placement)]
-    return [*entries, *_problem_events(placement)]
+    return [*entries, *_data_events(placement), *_problem_events(placement)]
 
 
 def events(placement: Object) -> list[Object]:
@@ -133,6 +134,16 @@ def _rollout_events(placement: Object) -> Iterator[EventEntry]:
     if rollout.get("message"):
         kind = WARNING if rollout["phase"] in FAILED_PHASES else NORMAL
         yield EventEntry(kind, f"Rollout{rollout['phase']}", rollout["message"], _last_write_time(placement))
+
+
+def _data_events(placement: Object) -> Iterator[EventEntry]:
+    if not (data := placement["spec"].get("data")):
+        return
+    if message := restored_message(data):
+        yield EventEntry(NORMAL, "DataRestored", f"{data['cluster']}: {message}", data["restored"]["time"])
+    if message := data_warning(placement):
+        reason = "RestoringData" if "restore" in data else "DataAtRisk"
+        yield EventEntry(WARNING, reason, message, _last_write_time(placement))
 
 
 def _problem_events(placement: Object) -> Iterator[EventEntry]:

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time
 from federation.controllers.placement.recovery.request import Request, Revisions, Running
+from federation.placement.data.transitions import recovered
 from federation.placement.record import NOT_SELECTED, Record, Tombstone, assignment_of
 from federation.placement.rollout.phases import FAILED_PHASES, State
 from federation.placement.rollout.state import NO_BUDGET, ClusterRollout, Rollout
@@ -29,8 +30,13 @@ def starting_point(record: Record, request: Request, now: dt.datetime) -> Record
     if rollout is not None and request.revisions is not None:
         rollout = _from_running(rollout, request.revisions, request.held)
     is_unmoved = clusters == record.clusters
+    running, follows = {assignment.cluster for assignment in clusters}, record.follows
+    if follows is not None and running - {follows.cluster}:
+        follows = replace(follows, cluster="")
     return replace(
         record,
+        data=record.data and recovered(record.data, running, request.held, now),
+        follows=follows,
         clusters=clusters,
         evicting=tuple(evicting),
         tombstones=tuple(tombstones),

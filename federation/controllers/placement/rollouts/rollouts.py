@@ -40,7 +40,7 @@ from federation.placement.rollout.phases import Phase, State
 from federation.placement.rollout.revisions import ROLLING_KINDS, SNAPSHOT_KINDS, with_content
 from federation.placement.rollout.state import Rollout
 from federation.placement.rollout.strategies import strategy_of
-from federation.placement.workloads import AUTOSCALER, DIVIDED_KINDS, JOB, QUOTA, is_finished
+from federation.placement.workloads import AUTOSCALER, BACKUP_SCHEDULE, DIVIDED_KINDS, JOB, QUOTA, is_finished
 
 TIMER_SECONDS, APPROVAL_SECONDS, RECHECK_SECONDS = 1.0, 3.0, 10.0
 """Seconds between checks: while a stage runs, while it awaits approval, and while any other cluster is outdated."""
@@ -48,6 +48,7 @@ NEVER_STAGED = frozenset(
     {
         *(DIVIDED_KINDS - ROLLING_KINDS),
         AUTOSCALER,
+        BACKUP_SCHEDULE,
         QUOTA,
         DISRUPTION_BUDGET,
         ("", "Namespace"),

@@ -1,0 +1,9 @@
+"""Serves BackupSchedules as templates. A VolumeRestore acts once on one cluster's claims, so it is not served."""
+
+from cluster.api.custom_resource import established
+from cluster.backups.kinds import SCHEDULES, definitions, name_of
+from cluster.machinery.objects import Object
+
+
+def definition() -> Object:
+    return established(next(crd for crd in definitions() if name_of(crd) == SCHEDULES.qualified))

@@ -1,0 +1,109 @@
+"""Plans a BackupSchedule and the objects that follow its data. Pure."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+
+from cluster.backups.kinds import SCHEDULES
+from cluster.machinery.objects import Object
+from federation.placement.affinity import Affinity
+from federation.placement.data.claims import may_have_data
+from federation.placement.data.requests import DATA_IN
+from federation.placement.data.state import DataState, Following
+from federation.placement.members import Demand, Member
+from federation.placement.plan import plan
+from federation.placement.plans import Assignment, Eviction, Plan, PlanInput
+from federation.placement.policies import DIRECTLY, Division, PropagationPolicy
+from federation.placement.record import Record
+from federation.placement.select import LOST, NO_NODES, SelectionRequest, select
+from federation.placement.split_replicas import tie_breaker
+
+
+def candidates_for(
+    key: str, members: Sequence[Member], policy: PropagationPolicy, demands: Collection[Demand]
+) -> tuple[list[str], dict[str, str]]:
+    """Return the clusters that can take the application, the best first, and the reason for each of the others."""
+    without_nodes = {member.name: NO_NODES for member in members if member.capacity.nodes == 0}
+    suspended = dict.fromkeys(policy.suspended_in, "its policy suspends propagation there")
+    request = SelectionRequest(SCHEDULES.api_version, SCHEDULES.kind, key, barred=without_nodes | suspended)
+    eligible: dict[str, Member] = {}
+    reasons: dict[str, str] = {}
+    for group in policy.affinities:
+        selection = select(request, members, replace(policy, spread=()), group)
+        in_order = sorted(selection.members, key=lambda member: tie_breaker(member.name, key))
+        eligible |= {member.name: member for member in in_order}
+        own = {member.name for member in members if group.matches(member)}
+        reasons |= {name: why for name, why in selection.passed_over.items() if name in own or name not in reasons}
+
+    def lacks_room(name: str) -> bool:
+        return any(eligible[name].capacity.free_replicas(demand) == 0 for demand in demands)
+
+    return sorted(eligible, key=lacks_room), {name: why for name, why in reasons.items() if name not in eligible}
+
+
+def schedule_plan(state: DataState, held: tuple[Assignment, ...], reasons: Mapping[str, str]) -> Plan:
+    """The schedule is in the cluster with the data. In a cluster that restores, a VolumeRestore takes its place."""
+    if not state.cluster:
+        return Plan(held, passed_over=reasons, fault=state.message)
+    wanted = {state.cluster: "it has the current data"}
+    if state.restore is not None:
+        wanted[state.restore.cluster] = "it restores the data"
+    return Plan(
+        tuple(Assignment(name, why=why) for name, why in sorted(wanted.items())),
+        tuple(Eviction(copy.cluster, None, LOST) for copy in held if copy.cluster not in wanted),
+        passed_over={name: why for name, why in reasons.items() if name not in wanted},
+    )
+
+
+def running_clusters(record: Record | None) -> set[str]:
+    """Return the clusters with replicas, or all assigned ones if the workload is scaled to zero."""
+    assigned = record.clusters if record is not None else ()
+    return {copy.cluster for copy in assigned if copy.running != 0} or {copy.cluster for copy in assigned}
+
+
+def next_following(template: Object, before: Record | None, schedule: str, state: DataState | None) -> Following | str:
+    """Return where the object belongs, or the reason why it must stay as it is."""
+    if state is None:
+        return f"BackupSchedule {schedule} does not exist, or the policy does not select it"
+    if not state.cluster:
+        return f"BackupSchedule {schedule}: {state.message}"
+    old = before.follows if before is not None else None
+    elsewhere = ", ".join(sorted(running_clusters(before) - {state.cluster}))
+    conflict = f"it runs in {elsewhere}, but the data of BackupSchedule {schedule} is in {state.cluster}"
+    if elsewhere and (old is None or old.schedule != schedule) and may_have_data(template):
+        return f"{conflict}; move it there with its data first"
+    if elsewhere and old is not None and not old.cluster and old.origin == state.origin:
+        return f"{conflict}; confirm or correct that with the schedule's annotation {DATA_IN}"
+    has_moved = state.restored is not None or (old is not None and (old.has_moved or old.cluster != state.cluster))
+    return Following(schedule, state.origin, state.cluster, has_moved)
+
+
+def follower_policy(policy: PropagationPolicy) -> PropagationPolicy:
+    """Return the policy without the rules that would separate an object from its data, or keep a stale copy."""
+    return replace(
+        policy,
+        affinities=(Affinity(allowed=policy.affinities[0].allowed),),
+        tolerations=({"operator": "Exists"},),
+        spread=(),
+        division=Division(policy.division.mode),
+        failover=replace(policy.failover, failback=False, purge=DIRECTLY),
+    )
+
+
+def follower_plan(
+    template: Object, members: Iterable[Member], policy: PropagationPolicy, plan_input: PlanInput, follows: Following
+) -> Plan:
+    """Plan the object into the cluster with its data. Copies with older data do not wait for their replacement."""
+    known = [replace(member, unschedulable=False) for member in members]
+    others = frozenset(member.name for member in known) - {follows.cluster}
+    stale = others.intersection(copy.cluster for copy in plan_input.held if follows.has_moved)
+    why = f"the current data is in {follows.cluster}"
+    if not policy.failover.backup_schedule:
+        why += "; `federate rebalance` places it regardless"
+    barred, nowhere = dict.fromkeys(others, why), frozenset[str]()
+    plan_input = replace(plan_input, barred=barred, lost=stale, unready=nowhere, together=None, apart=nowhere)
+    result = plan(template, known, policy, plan_input)
+    return replace(
+        result,
+        evictions=tuple(replace(gone, reason=LOST) if gone.cluster in stale else gone for gone in result.evictions),
+        passed_over={name: barred.get(name, reason) for name, reason in result.passed_over.items()},
+    )
