@@ -11,7 +11,7 @@ from cluster.apiserver.registry.strategy import Undo
 from cluster.apiserver.registry.workload_strategies import Generational, JobStrategy
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
-from federation.api import cluster_profiles
+from federation.api import backup_schedules, cluster_profiles
 from federation.api.kinds import SYSTEM_NAMESPACE, definitions
 from federation.apiserver.admission.annotations import FederationAnnotations
 from federation.apiserver.admission.host_claims import claim_times_plugin
@@ -100,7 +100,12 @@ def profile(
 ) -> Profile:
     """Return the profile for the federation with this name. Its views wait `member_timeout` for a Ready member."""
     return Profile(
-        definitions=(*definitions(), *metrics.definitions(), cluster_profiles.definition()),
+        definitions=(
+            *definitions(),
+            *metrics.definitions(),
+            cluster_profiles.definition(),
+            backup_schedules.definition(),
+        ),
         replaceable=frozenset({cluster_profiles.CLUSTER_PROFILES.group}),
         namespaces=(SYSTEM_NAMESPACE,),
         only_stores=True,
