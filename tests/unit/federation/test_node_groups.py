@@ -3,42 +3,11 @@
 import pytest
 
 from federation.api.node_groups import MAX_GROUPS
-from federation.membership.facts import Nodes, Pods, facts_of
 from federation.placement.members import member_of
 from federation.placement.plan import Assignment, PlanInput, plan
 from federation.placement.policies import propagation_policy_of
 from federation.placement.workloads import demand_of
-
-GPU = "nvidia.com/gpu"
-DEDICATED = {"key": "dedicated", "value": "db", "effect": "NoSchedule"}
-
-
-def node(gpus=0, taints=(), **labels):
-    allocatable = {"cpu": "8", "memory": "8Gi", "pods": "110", GPU: str(gpus)}
-    status = {"conditions": [{"type": "Ready", "status": "True"}], "allocatable": allocatable}
-    return {"metadata": {"labels": labels}, "spec": {"taints": list(taints)}, "status": status}
-
-
-def facts(*given, used_gpus=0):
-    nodes, pods = Nodes(), Pods()
-    nodes.count({**one, "metadata": {**one["metadata"], "name": f"n{at}"}} for at, one in enumerate(given))
-    pods.count([{"spec": {"nodeName": "n0", "containers": [{"resources": {"requests": {GPU: used_gpus}}}]}}])
-    return facts_of("v1.36.2", [], nodes, pods)
-
-
-def member(name, *nodes, used_gpus=0):
-    status = facts(*nodes, used_gpus=used_gpus) | {"phase": "Ready", "apis": None}
-    return member_of({"metadata": {"name": name}, "status": status})
-
-
-def workload(replicas=4, gpus=0, **pod):
-    container = {"name": "c", "resources": {"limits": {GPU: gpus}} if gpus else {}}
-    spec = {"replicas": replicas, "template": {"spec": {"containers": [container], **pod}}}
-    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec}
-
-
-def shares(found):
-    return {one.cluster: one.replicas for one in found.assignments}
+from tests.unit.federation.node_cases import DEDICATED, GPU, facts, member, node, shares, workload
 
 
 def affinity(key, operator, *values):

@@ -11,8 +11,7 @@ from federation.membership.unschedulable import Shortages
 from federation.placement.members import member_of
 from federation.placement.plan import plan
 from federation.placement.policies import propagation_policy_of
-from tests.unit.federation.test_node_groups import DEDICATED, GPU, facts, member, node, shares, workload
-from tests.unit.federation.test_unschedulable import NOW, pod
+from tests.unit.federation.node_cases import DEDICATED, GPU, NOW, facts, member, node, pod, shares, workload
 
 POOL = {"name": "spare", "maxNodes": 2, "labels": {"pool": "spare"}, "allocatable": {"cpu": 4, "memory": "8Gi", GPU: 2}}
 

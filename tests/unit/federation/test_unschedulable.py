@@ -1,25 +1,8 @@
 """Unschedulable Pods show how many replicas their cluster can run."""
 
-import datetime as dt
-from typing import Any
-
-from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref
 from federation.membership.unschedulable import Shortages, shortages_of, workload_of
-
-NOW = dt.datetime(2026, 1, 2, 3, 4, 5, tzinfo=dt.UTC)
-
-
-def pod(owner: str, kind: str = "ReplicaSet", node: str = "", waits: float | None = None, digest: str = "") -> Any:
-    api_version = "batch/v1" if kind == "Job" else "apps/v1"
-    reference = {"apiVersion": api_version, "kind": kind, "name": owner, "controller": True}
-    metadata = {"namespace": "shop", "labels": {"pod-template-hash": digest}, "ownerReferences": [reference]}
-    conditions = []
-    if waits is not None:
-        since = format_time(NOW - dt.timedelta(seconds=waits))
-        unscheduled = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
-        conditions = [{**unscheduled, "lastTransitionTime": since}]
-    return {"metadata": metadata, "spec": {"nodeName": node}, "status": {"conditions": conditions}}
+from tests.unit.federation.node_cases import NOW, pod
 
 
 def test_pod_belongs_to_the_deployment_that_created_its_replica_set() -> None:

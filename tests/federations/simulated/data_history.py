@@ -1,0 +1,280 @@
+"""
+Random histories of a tenant's application that fails over with its data, in a whole federation (stack.py).
+
+`west` and `north` begin without nodes. The pool of `west` is declared; `north` publishes its own and is in pull mode.
+"""
+
+import asyncio
+import contextlib
+import random
+import tempfile
+from collections.abc import AsyncIterator, Sequence
+from pathlib import Path
+
+from cluster.api.resources import DEPLOYMENTS, NAMESPACES
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, SCHEDULES, definitions
+from cluster.client.informer import Informer
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object
+from federation.api.refs import Ref, placement_key
+from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
+from federation.controllers.placement.effective_policy import REBALANCE
+from federation.membership.join import join
+from federation.migration.recovery.run import adopt, overwrite
+from federation.migration.recovery.survey import survey
+from federation.placement.data.requests import DATA_IN, RESTORE_IN
+from tests.fakes import virtual_time
+from tests.fakes.fake_member import FakeMember
+from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.fakes.member.peculiarities import Peculiarities
+from tests.federations.simulated.data_sites import BACKUP_SECONDS, CLAIM, NAME, NAMESPACE, POOL, Backup, Site
+from tests.federations.simulated.platform_history import START
+from tests.federations.simulated.properties import BINDINGS
+from tests.federations.simulated.repeatable import repeatable
+from tests.federations.simulated.stack import TENANT, Stack, background, running_apiserver
+from tests.federations.simulated.staged_application import put
+from tests.federations.templates import stateful_set
+from tests.integration.federation.members import deployment
+
+NAMES = ("east", "west", "north")
+HOME = placement_key(Ref(SCHEDULES.group, SCHEDULES.kind, NAMESPACE, NAME))
+POLICY = {
+    "resourceSelectors": [
+        {"apiVersion": kind.api_version, "kind": kind.kind} for kind in (SCHEDULES, STATEFUL_SETS, DEPLOYMENTS)
+    ],
+    "placement": {"clusterAffinities": [{"affinityName": name, "clusterNames": [name]} for name in NAMES]},
+    "failover": {"tolerationSeconds": 3, "data": {"backupSchedule": NAME}},
+}
+SCHEDULE = {"schedule": "@every 10s", "repository": {"url": "s3:http://127.0.0.1/backups", "secretName": "repository"}}
+EVENTS = (
+    "cut_off", "lose_power", "lose_standby", "reconnect", "fail_over", "break_backups", "drill", "taint", "rebalance",
+    "lose_policy", "restart", "restore_store",
+)  # fmt: skip
+
+
+class DataHistory:
+    """Each of EVENTS is a method. `owner` is the site whose writes count."""
+
+    def __init__(self, stack: Stack, chance: random.Random) -> None:
+        self.stack, self._chance = stack, chance
+        self.repository: list[Backup] = []
+        self.sites = {name: Site(member, self.repository) for name, member in stack.members.items()}
+        self.owner, self.data = self.sites["east"], Object()
+        self.watching = contextlib.AsyncExitStack()
+        self._story: list[str] = []
+        self._away: set[str] = set()
+        self._is_recovering = False
+        self._least = 0
+        """The length of the owner's last backup when the current restore began."""
+
+    def tell(self, text: str) -> None:
+        self._story.append(f"{asyncio.get_running_loop().time():7.1f} {text}")
+
+    def expect(self, holds: object, violation: str) -> None:
+        if not holds:
+            self.tell(f"WRONG: {violation}")
+
+    def check(self) -> None:
+        assert not any("WRONG" in line for line in self._story), "\n".join(self._story)
+
+    async def run_sites(self) -> None:
+        running: set[str] = set()
+        while True:
+            await asyncio.sleep(1)
+            before, running = running, {name for name, site in self.sites.items() if site.has_database}
+            for name in running - before:
+                self.expect(self.sites[name] is self.owner, f"the database starts in {name} without the current data")
+            current = self.owner.volume
+            for site in self.sites.values():
+                if site.has_power:
+                    site.tick()
+            self.expect(self.owner.volume[: len(current)] == current, "the current data was overwritten")
+
+    async def watch_placement(self) -> None:
+        """Start a new watch. One that resumes at a version of a lost store would miss changes."""
+        await self.watching.aclose()
+        placements = Informer(self.stack.api, PLACEMENTS, field_selector=f"metadata.name={HOME.name}", last_backoff=0.5)
+        placements.add_handler(self._placement_changed, lambda _, new: self._placement_changed(new))
+        await self.watching.enter_async_context(background(placements.run()))
+
+    def _placement_changed(self, placement: Object) -> None:
+        before, self.data = self.data, placement["spec"].get("data") or {}
+        if before != self.data:
+            self.tell(str(self.data))
+        if self.data.get("restore") and not before.get("restore"):
+            self._least = len(self.owner.last_backup)
+        site = self.sites.get(self.data.get("cluster"), self.owner)
+        if site is not self.owner and not self._is_recovering:
+            self.expect(site.volume == self.owner.volume[: len(site.volume)], "abandoned writes have come back")
+            self.expect(len(site.volume) >= max(1, self._least), "the newest backup was not restored")
+            self.owner = site
+
+    async def annotate(self, key: str, cluster: str) -> None:
+        patch = {"metadata": {"annotations": {key: f"{cluster}/{len(self._story)}"}}}
+        await self.stack.tenant.patch(SCHEDULES, NAME, patch, namespace=NAMESPACE)
+
+    async def calm_down(self) -> None:
+        """End all trouble. The application must then run once, be backed up, and have lost no copy of any write."""
+        await self.reconnect()
+        for site in self.sites.values():
+            site.takes_backups = True
+        for _ in range(30):
+            await asyncio.sleep(BACKUP_SECONDS)
+            if not (unfinished := self._unfinished()):
+                break
+        self.expect(not unfinished, f"in the end, {unfinished}")
+        sites = self.sites.values()
+        kept = {write for site in sites if site.member.get(CLAIMS, CLAIM, NAMESPACE) for write in site.volume}
+        kept.update(write for backup in self.repository if not backup.origin for write in backup.volume)
+        self.expect(all(site.written <= kept for site in sites), "a copy of the data was not kept")
+        self.check()
+
+    def _unfinished(self) -> str:
+        for kind in (STATEFUL_SETS, DEPLOYMENTS, SCHEDULES, RESTORES):
+            names = [name for name, site in self.sites.items() if site.member.objects(kind, NAMESPACE)]
+            if names != ([] if kind == RESTORES else [self.owner.member.name]):
+                return f"{names} have a {kind.kind}"
+        return "" if self.repository[-1].origin == self.data.get("origin") else "there is no backup"
+
+    # Events.
+
+    async def cut_off(self, name: str = "") -> None:
+        """The site keeps writing and taking backups."""
+        self._away.add(name := name or self.owner.member.name)
+        await self.sites[name].member.crash()
+
+    async def lose_power(self) -> None:
+        self.owner.has_power = False
+        await self.cut_off()
+
+    async def lose_standby(self) -> None:
+        await self.cut_off(self.data.get("restore", {}).get("cluster") or self._chance.choice(NAMES))
+
+    async def reconnect(self) -> None:
+        for name in sorted(self._away):
+            self.sites[name].has_power = True
+            await self.sites[name].member.come_back()
+        self._away.clear()
+        await self.stack.wait_phase(*NAMES)
+
+    async def fail_over(self) -> None:
+        """Cut the owner off while the standbys are healthy. If there is a backup, one of them must take over."""
+        await self.reconnect()
+        await asyncio.sleep(5)
+        before = self.owner
+        await self.cut_off()
+        for _ in range(120):
+            await asyncio.sleep(1)
+            if self.owner is not before and self.owner.has_database:
+                return
+        has_backup = any(backup.origin == self.data["origin"] for backup in self.repository)
+        self.expect(not has_backup and "restored" not in self.data, "no standby has taken over")
+
+    async def break_backups(self) -> None:
+        for site in self.sites.values():
+            site.takes_backups = site is self.owner
+
+    async def drill(self) -> None:
+        await self.annotate(RESTORE_IN, self._chance.choice(NAMES))
+
+    async def taint(self) -> None:
+        name = self.owner.member.name
+        for taints in ([{"key": "maintenance", "effect": "NoExecute"}], None):
+            await self.stack.api.patch(CLUSTERS, name, {"spec": {"taints": taints}})
+            await asyncio.sleep(5)
+
+    async def rebalance(self) -> None:
+        patch = {"metadata": {"annotations": {REBALANCE: str(len(self._story))}}}
+        await self.stack.tenant.patch(STATEFUL_SETS, NAME, patch, namespace=NAMESPACE)
+
+    async def lose_policy(self) -> None:
+        """For a while, the policy has no `failover.data`, and would fail back."""
+        await self.reconnect()
+        for spec in ({**POLICY, "failover": {}}, POLICY):
+            await put(self.stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, spec=spec)
+            await asyncio.sleep(5)
+
+    async def restart(self) -> None:
+        await self.stack.stop_manager()
+        await self.stack.start_manager()
+
+    async def restore_store(self) -> None:
+        """Return the federation's store to before a failover, and recover."""
+        stack = self.stack
+        await stack.back_up()
+        await self.fail_over()
+        if self._chance.random() < 0.5:
+            await self.reconnect()
+        await asyncio.sleep(20)
+        self._is_recovering = True
+        await stack.restore()
+        await self.watch_placement()
+        await self.reconnect()
+        await asyncio.sleep(20)
+        async with contextlib.AsyncExitStack() as exits:
+            clients = {name: await exits.enter_async_context(ApiClient(stack.members[name].config)) for name in NAMES}
+            surveyed = await survey(stack.api, clients)
+            if self._chance.random() < 0.5:
+                await adopt(stack.api, surveyed, prefer=NAMES)
+            else:
+                await overwrite(stack.api, surveyed, prune=False)
+        await asyncio.sleep(10)
+        if not self.data.get("cluster"):
+            await self.annotate(DATA_IN, self.owner.member.name)
+            await asyncio.sleep(5)
+        self.expect(self.data.get("cluster") == self.owner.member.name, "the restored store has chosen stale data")
+        self._is_recovering = False
+
+
+@contextlib.asynccontextmanager
+async def running_application(home: Path, seed: int = 0) -> AsyncIterator[DataHistory]:
+    """Yield a history whose application runs in `east` and has a backup."""
+    async with running_apiserver(home) as stack, contextlib.AsyncExitStack() as exits:
+        for name in NAMES:
+            member = FakeMember(name, Peculiarities(nodes=int(name == "east")))
+            stack.members[name] = await stack.exits.enter_async_context(member)
+            for definition in definitions():
+                member.put(DEFINITIONS, definition)
+        history = DataHistory(stack, random.Random(seed))
+        history.sites["north"].publish_pool()
+        await exits.enter_async_context(stack.pulling(stack.members["north"]))
+        for name in ("east", "west"):
+            await join(stack.api, name, stack.members[name].config)
+        await stack.api.patch(CLUSTERS, "west", {"spec": {"nodePools": [POOL]}})
+        await stack.start_manager("--multicluster-services=false")
+        await exits.enter_async_context(history.watching)
+        await history.watch_placement()
+        await exits.enter_async_context(background(history.run_sites()))
+        await _deploy(stack)
+        assert history.repository, (await stack.api.list(PLACEMENTS))["items"]
+        yield history
+
+
+async def _deploy(stack: Stack) -> None:
+    await put(stack.api, NAMESPACES, "", NAMESPACE)
+    role = {"apiGroup": BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
+    await put(stack.api, BINDINGS, NAMESPACE, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}])
+    await asyncio.sleep(5)
+    await put(stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, spec=POLICY)
+    await put(stack.tenant, STATEFUL_SETS, NAMESPACE, NAME, spec=stateful_set(NAME, 1)["spec"])
+    await stack.tenant.create(DEPLOYMENTS, deployment("web", NAMESPACE, replicas=2))
+    await put(stack.tenant, SCHEDULES, NAMESPACE, NAME, spec=SCHEDULE)
+    await asyncio.sleep(5)
+
+
+def run_data_history(seed: int, script: Sequence[str] = ()) -> None:
+    """Run random events, or those that `script` names. Raises AssertionError with the log if a property breaks."""
+
+    async def live_through(home: Path) -> None:
+        chance = random.Random(seed)
+        events = ["fail_over", "fail_over", *chance.choices(EVENTS, k=7)]
+        async with running_application(home, seed) as history:
+            for event in script or chance.sample(events, len(events)):
+                history.tell(f"* {event}")
+                await getattr(history, event)()
+                await asyncio.sleep(BACKUP_SECONDS + 1 if script else chance.uniform(0, 25))
+                history.check()
+            await history.calm_down()
+
+    with tempfile.TemporaryDirectory() as home, repeatable(seed):
+        virtual_time.run(live_through(Path(home)), START)

@@ -1,0 +1,54 @@
+"""An application fails over with its data. tests/soak/test_data_histories.py draws such events at random."""
+
+import asyncio
+
+import pytest
+
+from cluster.api.resources import DEPLOYMENTS
+from cluster.backups.kinds import CLAIMS, STOPPED
+from cluster.clock import utc_now
+from cluster.machinery.status_errors import Invalid
+from federation.api.resources import PLACEMENTS, PROPAGATION_POLICIES
+from federation.membership.retention.marks import is_retained
+from federation.placement.status.data import data_summary
+from federation.placement.status.events import event_entries
+from tests.federations.simulated.data_history import HOME, POLICY, running_application
+from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
+from tests.federations.simulated.staged_application import put
+
+
+async def test_data_follows_through_empty_standbys_and_never_returns_to_an_older_copy(tmp_path):
+    async with running_application(tmp_path) as history:
+        east, api = history.sites["east"], history.stack.api
+        await history.break_backups()
+        await history.fail_over()
+        first = history.data["restored"]
+        placement = await api.get(PLACEMENTS, HOME.name, namespace=NAMESPACE)
+        summary = data_summary(placement, utc_now())
+        assert (summary["cluster"], summary["backupAgeSeconds"] >= first["ageSeconds"]) == ("west", True)
+        assert {"DataRestored", "DataAtRisk"} <= {entry.reason for entry in event_entries(placement)}
+
+        await asyncio.sleep(11)  # east is only cut off, and takes the newest backup in the repository
+        await history.lose_policy()
+        assert is_retained(east.member.get(CLAIMS, CLAIM, NAMESPACE))
+        await history.calm_down()
+        assert history.data["cluster"] == "west"
+
+        await history.break_backups()
+        await history.fail_over()
+        assert (history.data["cluster"], "previousData" in history.data["restored"]) == ("east", True)
+        await history.calm_down()
+
+        web = east.member.get(DEPLOYMENTS, "web", NAMESPACE)
+        web["metadata"]["annotations"][STOPPED], web["spec"]["replicas"] = "2", 0
+        east.member.put(DEPLOYMENTS, web)
+        await asyncio.sleep(2)
+        assert east.member.get(DEPLOYMENTS, "web", NAMESPACE)["spec"]["replicas"] == 0, "a backup has stopped it"
+
+        for change, reason in (
+            ({"resourceSelectors": POLICY["resourceSelectors"][1:]}, "must select its BackupSchedule"),
+            ({"placement": {"overflow": True}}, "keeps all objects in one cluster"),
+            ({"failover": {**POLICY["failover"], "purge": "Never"}}, "older data stop at once"),
+        ):
+            with pytest.raises(Invalid, match=reason):
+                await put(api, PROPAGATION_POLICIES, NAMESPACE, NAME, spec=POLICY | change)
