@@ -25,6 +25,7 @@ PACKAGES: dict[str, tuple[str, ...]] = {
         "libstdc++6",
         "nftables",
         "prometheus-node-exporter",
+        "restic",
         "zstd",
     ),
     # Upstream no longer supports the versions of these that Debian 13 has.

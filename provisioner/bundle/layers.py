@@ -17,7 +17,7 @@ from inventory.model import ComponentBuild
 from provisioner.bundle import agent_image, contents, runtime, services
 from provisioner.bundle.architectures import Architecture, local_architecture
 from provisioner.bundle.archive import write_segment
-from provisioner.bundle.base_images import base_images
+from provisioner.bundle.base_images import base_images, restic_image
 from provisioner.bundle.bytecode import Compiler, compile_modules, find_compiler
 from provisioner.bundle.debian.deb_file import unpack_deb
 from provisioner.bundle.debian.fetch import deb_path, fetch_locked
@@ -172,6 +172,8 @@ class Layers:
             _write_files(tree, {path: program}, lambda _: True)
         licenses = {f"licenses/{name}": content for name, content in self._root.licenses()}
         _write_files(tree, {"images/base.tar": image_archive(base_images(self._root)), **licenses})
+        # Nodes unpack an image named *agent.tar only when a Pod uses it.
+        _write_files(tree, {"images/backup-agent.tar": image_archive((restic_image(self._root),))})
 
     def _build_dependencies(self, tree: Path) -> None:
         services.install_dependencies(tree / "site-packages", self.architecture)
