@@ -6,6 +6,7 @@ from typing import Protocol
 from cluster.api.versions import Gate, enabled
 from cluster.controller_manager.addons.manager import AddonManager
 from cluster.controller_manager.autoscaling.horizontal import HorizontalPodAutoscalerController
+from cluster.controller_manager.backups.controller import BackupController
 from cluster.controller_manager.certificates.cleaner import CertificateCleaner, pod_request_cleaner
 from cluster.controller_manager.certificates.cluster_info import ClusterInfoPublisher
 from cluster.controller_manager.certificates.root_ca_publisher import RootCaPublisher
@@ -100,6 +101,7 @@ CONTROLLERS: Mapping[str, ControllerFactory] = {
     "persistentvolume-expander-controller": ExpansionController,
     "local-volume-controller": LocalVolumeController,
     "volume-snapshot-controller": SnapshotController,
+    "backup-controller": BackupController,
     "persistentvolumeclaim-protection-controller": ClaimProtectionController,
     "persistentvolume-protection-controller": VolumeProtectionController,
     "volumeattributesclass-protection-controller": AttributesClassProtectionController,

@@ -40,6 +40,7 @@ COMMANDS = {
     "images": LazyCommand("provisioner.cli.images:images", "Put container images on the nodes without a registry."),
     "machines": LazyCommand("provisioner.cli.machines:machines", "Power local machines off and on."),
     "etcd": LazyCommand("provisioner.cli.etcd:etcd", "Manage etcd: health, backup (snapshots) and restore."),
+    "backup": LazyCommand("provisioner.cli.backup.commands:backup", "Back up and restore applications and their data."),
     "certs": LazyCommand("provisioner.cli.certs:certs", "Show certificate expiry and rotate certificates."),
     "secrets": LazyCommand("provisioner.cli.secrets:secrets", "Show and rotate the keys that encrypt Secrets at rest."),
     "state": LazyCommand("provisioner.cli.state:state", "Export, import or share a cluster's state and keys."),

@@ -1,14 +1,16 @@
 """The manifests that masters keep applied: those of enabled features and those supplied by the operator."""
 
 import contextlib
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 
 from cluster.api.addon_objects import PRUNE_ANNOTATION, AddonKey, is_protected, key_of
+from cluster.backups.kinds import MANIFEST
 from cluster.machinery.manifests import MODE_LABEL, RECONCILE, ManifestError, read_manifests
 from cluster.machinery.objects import Object
 from inventory.model import ClusterSpec, Role
 from provisioner.ansible_runs import PLAYBOOKS
+from provisioner.bundle.features import ReleaseFeature
 from provisioner.phases.operator_files import ADDONS, BUILT_IN, kept_operator_files
 
 FEATURES: Mapping[str, Callable[[ClusterSpec], bool]] = {
@@ -22,13 +24,16 @@ disabled, except objects labelled `addonmanager.kubernetes.io/mode: EnsureExists
 """
 
 
-def addon_files(spec: ClusterSpec, kept: Path) -> dict[str, Path]:
+def addon_files(spec: ClusterSpec, kept: Path, missing: Collection[ReleaseFeature] = ()) -> dict[str, Path]:
     """Return path in the masters' addon directory -> local file. `kept` is the directory of the operator's files."""
-    return _built_in(spec) | kept_operator_files(kept, ADDONS)
+    return _built_in(spec, missing) | kept_operator_files(kept, ADDONS)
 
 
-def _built_in(spec: ClusterSpec) -> dict[str, Path]:
-    return {f"{BUILT_IN}/{name}": PLAYBOOKS / "addons" / name for name, wanted in FEATURES.items() if wanted(spec)}
+def _built_in(spec: ClusterSpec, missing: Collection[ReleaseFeature] = ()) -> dict[str, Path]:
+    files = {f"{BUILT_IN}/{name}": PLAYBOOKS / "addons" / name for name, wanted in FEATURES.items() if wanted(spec)}
+    if not spec.federation and ReleaseFeature.BACKUPS not in missing:
+        files[f"{BUILT_IN}/backups.yaml"] = MANIFEST
+    return files
 
 
 def pending_prunes(

@@ -78,7 +78,7 @@ def export_inventory(
         renewed=[entry.path for entry in CERTIFICATES if entry.path],
         provider_ids={**installed_ids, **run.provider.provider_ids},
         log_files={path: name(file) for path, file in kept_operator_files(run.home.files, LOGS).items()},
-        addons={path: name(file) for path, file in addon_files(run.spec, run.home.files).items()},
+        addons={path: name(file) for path, file in addon_files(run.spec, run.home.files, missing).items()},
         keys={host.ssh.key: name(Path(host.ssh.key).expanduser()) for host in hosts if host.ssh.key},
     )
     inventory = ansible_inventory(run.spec, context, hosts)

@@ -105,6 +105,8 @@ class ClusterStatus:
     """None without `etcd.offsite`."""
     autoscaler_problem: str = ""
     """Why the node autoscaler that Hanse has installed is not scaling."""
+    backup_problems: list[str] = field(default_factory=list)
+    """The BackupSchedules that have failed or are overdue. They do not make the cluster unhealthy."""
     expiring_authorities: list[str] = field(default_factory=list)
     """The CAs that expire before a new certificate would."""
     unsupported_components: list[UnsupportedComponent] = field(default_factory=list)

@@ -19,6 +19,7 @@ from cluster.snapshots.offsite.layout import location_of
 from inventory.model import HostSpec, Role
 from provisioner.actions.autoscaler import status as autoscaler_status
 from provisioner.actions.certs.status import invalid_authorities, read_certificates
+from provisioner.actions.status.backups import read_backup_problems
 from provisioner.actions.status.controllers import read_stuck_controllers
 from provisioner.actions.status.end_of_life import unsupported_components
 from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus
@@ -70,7 +71,7 @@ async def read_status(run: Run) -> ClusterStatus:
     )
     members = await _etcd_members(run, taken)
     monitored = await _monitoring(run, hosts)
-    nodes, sandbox_failures = await _nodes(run, hosts)
+    nodes, sandbox_failures, backup_problems = await _nodes(run, hosts)
     why = {host.name: NO_API for host in run.spec.hosts} if nodes is None else not_ready(run.spec, nodes, strict=True)
     for status, host in zip(hosts, run.spec.hosts, strict=True):
         if host.has(Role.NODE):
@@ -131,6 +132,7 @@ async def read_status(run: Run) -> ClusterStatus:
         lacks_snapshot_copy=bool(kept and kept.taken) and not has_copy and not run.spec.etcd.offsite,
         lacks_backup=not has_copy and not (kept and run.spec.etcd.snapshot_interval),
         offsite=_offsite(run, copies, now),
+        backup_problems=backup_problems,
         autoscaler_problem="" if nodes is None else await _autoscaler_problem(run),
         unsupported_components=unsupported_components(hosts, now.date(), monitoring=bool(run.spec.monitoring)),
     )
@@ -276,19 +278,20 @@ async def _etcd_members(run: Run, responding: Collection[str]) -> list[str]:
     return []
 
 
-async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | None, dict[str, str]]:
-    """Return the Nodes, or None if the API does not respond, and their sandbox failures."""
+async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | None, dict[str, str], list[str]]:
+    """Return the Nodes, or None if the API does not respond, their sandbox failures, and the backups' problems."""
     path = run.home.path / "admin.conf"
     if not run.spec.with_role(Role.NODE) or not path.exists():
-        return None, {}
+        return None, {}, []
     try:
         async with (
             asyncio.timeout(CHECKS_TIMEOUT if any(host.apiserver == "ready" for host in hosts) else HOST_TIMEOUT),
             ApiClient.from_kubeconfig(str(path), user_agent="provision") as client,
         ):
-            return list((await client.list(resources.NODES))["items"]), await read_sandbox_failures(client)
+            nodes = list((await client.list(resources.NODES))["items"])
+            return nodes, await read_sandbox_failures(client), await read_backup_problems(client)
     except (ApiError, TimeoutError, OSError):
-        return None, {}
+        return None, {}, []
 
 
 def add_node_status(status: HostStatus, node: Object | None) -> None:

@@ -53,6 +53,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *monitored,
         *snapshots,
         *([status.offsite.said] if status.offsite else []),
+        *status.backup_problems,
         *(work.said for work in status.unfinished),
         *(["What to do:", *advice] if advice else []),
     ]

@@ -1,0 +1,63 @@
+"""Create or update a BackupSchedule and its Secret."""
+
+import base64
+import contextlib
+
+from cluster.api.resources import SECRETS
+from cluster.backups.backup import BackupRequest
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import SCHEDULES
+from cluster.backups.repository import CA, Directory, declared_password
+from cluster.backups.schedules import next_time
+from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
+from cluster.machinery.labels import Selector
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import NotFound
+
+_OPERATORS = {"in": "In", "notin": "NotIn", "exists": "Exists", "!": "DoesNotExist"}
+_MANAGER = "provision"
+
+
+async def apply_schedule(client: ApiClient, request: BackupRequest, cron: str, time_zone: str) -> None:
+    repository, namespace, secret_name = request.repository, request.namespace, f"{request.schedule}-repository"
+    if isinstance(repository.location, Directory):
+        why = "a schedule runs in the cluster, which cannot reach a directory on this machine"
+        raise BackupError(why, "Use S3 or claim:NAME, or run `provision backup create` from a timer.")
+    spec = {
+        "schedule": cron,
+        "timeZone": time_zone,
+        "selector": _label_selector(request.selector),
+        "consistency": request.consistency,
+        "repository": {"url": str(repository.location), "secretName": secret_name},
+        "retention": dict(request.retention),
+        "image": request.image,
+    }
+    next_time(spec, utc_now())
+    try:
+        await client.list(SCHEDULES, namespace=namespace, limit=1)
+    except NotFound:
+        raise BackupError("the cluster does not serve BackupSchedules", "If it runs Hanse, upgrade it.") from None
+    with contextlib.suppress(NotFound):
+        if declared_password(await client.get(SECRETS, secret_name, namespace=namespace)) != repository.password:
+            why = f"Secret {secret_name} has another password, which existing backups may need"
+            raise BackupError(why, "Use that password, or save it and delete the Secret.")
+    values = {**repository.variables, CA: repository.ca}
+    data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items() if value}
+    for resource, name, content in (
+        (SECRETS, secret_name, {"data": data}),
+        (SCHEDULES, request.schedule, {"spec": {key: value for key, value in spec.items() if value}}),
+    ):
+        metadata = {"name": name, "namespace": namespace}
+        obj = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, **content}
+        await client.apply(resource, obj, field_manager=_MANAGER)
+
+
+def _label_selector(selector: Selector) -> Object:
+    if any(entry.operator not in _OPERATORS for entry in selector.requirements):
+        raise BackupError("the selector of a schedule cannot use < or >")
+    expressions = [
+        {"key": entry.key, "operator": _OPERATORS[entry.operator], "values": sorted(entry.values)}
+        for entry in selector.requirements
+    ]
+    return {"matchExpressions": expressions} if expressions else {}

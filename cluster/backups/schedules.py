@@ -1,0 +1,53 @@
+"""When a BackupSchedule is due, and whether it needs attention. Pure."""
+
+import datetime as dt
+from zoneinfo import ZoneInfoNotFoundError
+
+from cluster.backups.errors import BackupError
+from cluster.machinery.cron_schedule import Schedule, zone_of
+from cluster.machinery.objects import Object
+from cluster.machinery.timestamps import parse_time
+
+GRACE = dt.timedelta(hours=1)
+"""How long after its time a backup may complete before it is overdue."""
+
+
+def next_time(spec: Object, after: dt.datetime) -> dt.datetime:
+    """Raises BackupError if the schedule is invalid."""
+    try:
+        moment = Schedule.parse(spec["schedule"]).next_after(after, zone_of(spec.get("timeZone")))
+    except (ValueError, ZoneInfoNotFoundError, OSError, OverflowError) as error:
+        raise BackupError(f"the schedule or its time zone is invalid: {error}") from error
+    if moment is None:
+        raise BackupError(f"the schedule {spec['schedule']} never runs")
+    return moment
+
+
+def failure_of(schedule: Object) -> str:
+    """Return why the last attempt failed, or an empty string."""
+    conditions = () if schedule["spec"].get("suspend") else (schedule.get("status") or {}).get("conditions") or ()
+    return next((str(entry["message"]) for entry in conditions if entry["status"] == "False"), "")
+
+
+def last_backup_time(schedule: Object) -> dt.datetime | None:
+    last = (schedule.get("status") or {}).get("lastBackup")
+    return parse_time(last["time"]) if last else None
+
+
+def is_overdue(schedule: Object, now: dt.datetime) -> bool:
+    if schedule["spec"].get("suspend"):
+        return False
+    last = last_backup_time(schedule)
+    try:
+        due = next_time(schedule["spec"], last) if last else parse_time(schedule["metadata"]["creationTimestamp"])
+    except BackupError:
+        return True
+    return now > due + GRACE
+
+
+def problem_of(schedule: Object, now: dt.datetime) -> str:
+    if failure := failure_of(schedule):
+        return f"failed: {failure}"
+    last = last_backup_time(schedule)
+    newest = f"the newest backup is from {last:%Y-%m-%d %H:%M} UTC" if last else "it has no backup"
+    return f"is overdue: {newest}" if is_overdue(schedule, now) else ""

@@ -1,0 +1,206 @@
+"""The `provision backup` commands."""
+
+from typing import Any
+
+import click
+import msgspec
+from rich.filesize import decimal
+
+from cluster.backups.backup import BackupRequest, back_up
+from cluster.backups.catalog import Backup, Consistency, delete_backup, list_backups
+from cluster.backups.restore import RestoreRequest, restore_application
+from cluster.backups.retention import PERIODS
+from cluster.backups.schedule_objects import apply_schedule
+from cluster.cli_support import options
+from cluster.machinery.labels import Selector
+from cluster.machinery.status_errors import ApiError
+from cluster.wording import pluralize
+from provisioner.cli.backup.target import TARGET, targeting, valid_name
+from provisioner.cli.frame import YES, confirm
+
+
+def _selector(_context: click.Context, _parameter: click.Parameter, text: str) -> Selector:
+    try:
+        return Selector.parse(text)
+    except ApiError as error:
+        raise click.BadParameter(str(error)) from error
+
+
+def _classes(_context: click.Context, _parameter: click.Parameter, pairs: tuple[str, ...]) -> dict[str, str]:
+    classes = dict(pair.partition("=")[::2] for pair in pairs)
+    if not all(classes.values()):
+        raise click.BadParameter("expected OLD=NEW")
+    return classes
+
+
+_SELECTION = options.combined(
+    (
+        click.option(
+            "--selector",
+            "-l",
+            default="",
+            callback=_selector,
+            help="Only the objects with these labels, and what their Pods refer to.",
+        ),
+        click.option(
+            "--consistency",
+            type=click.Choice([level.lower() for level in Consistency], case_sensitive=False),
+            default="live",
+            show_default=True,
+            callback=lambda _context, _parameter, level: Consistency(level.title()),
+            help="Copy while the Pods run, between their hooks, or while they are stopped.",
+        ),
+    )
+)
+_RETENTION = options.combined(
+    tuple(
+        click.option(
+            f"--keep-{rule}",
+            rule,
+            type=click.IntRange(min=1),
+            metavar="N",
+            help=f"Keep N {'recent' if rule == 'last' else rule} backups.",
+        )
+        for rule in PERIODS
+    )
+)
+
+
+@click.group()
+def backup() -> None:
+    """
+    Back up and restore applications and their data.
+
+    The repository's password is read from $RESTIC_PASSWORD_FILE or $RESTIC_PASSWORD, and the keys for S3 from
+    $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY. To back up the cluster itself, use `provision etcd`.
+    """
+
+
+@backup.command()
+@TARGET
+@_SELECTION
+def create(selector: Selector, consistency: Consistency, **given: Any) -> None:
+    """Back up the objects of a namespace and the files of its claims."""
+    with targeting("the backup failed", given, creates=True) as target:
+        request = BackupRequest(
+            namespace=target.namespace,
+            repository=target.repository,
+            selector=selector,
+            consistency=consistency,
+            image=target.image,
+        )
+        created = target.run(lambda client: back_up(client, request, target.report))
+        contents = f"{pluralize(created.objects, 'object')}, and {decimal(created.bytes)}"
+        target.print_result(
+            f"Created backup {created.name} with {contents} in {pluralize(len(created.claims), 'claim')}.",
+            backup=msgspec.to_builtins(created),
+            repository=str(target.repository.of(target.namespace).location),
+        )
+
+
+@backup.command("list")
+@TARGET
+def list_(**given: Any) -> None:
+    """List the backups of a namespace, oldest first."""
+    with targeting("cannot list the backups", given) as target:
+        backups = target.run(lambda client: list_backups(client, target.namespace, target.repository, target.image))
+        rows = [("NAME", "TIME", "CONSISTENCY", "OBJECTS", "CLAIMS", "SIZE", "ORIGIN"), *map(_row, backups)]
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+        target.print_result(*(lines if backups else ["There are no backups."]), backups=msgspec.to_builtins(backups))
+
+
+def _row(entry: Backup) -> tuple[str, ...]:
+    contents = str(entry.objects), str(len(entry.claims)), decimal(entry.bytes)
+    return entry.name, f"{entry.time:%Y-%m-%d %H:%M:%S %Z}", entry.consistency.lower(), *contents, entry.origin
+
+
+@backup.command()
+@TARGET
+@click.option("--backup", "chosen", default="", metavar="BACKUP", help="The backup to restore, instead of the newest.")
+@click.option("--into", metavar="NAMESPACE", callback=valid_name, help="Restore into another namespace.")
+@click.option(
+    "--storage-class", "classes", multiple=True, metavar="OLD=NEW", callback=_classes, help="Use another StorageClass."
+)
+@click.option("--overwrite", is_flag=True, help="Stop the workloads, back up their files, and replace the files.")
+@click.option("--privileged", is_flag=True, help="Allow cluster-scoped objects, and roles that exceed `admin`.")
+def restore(
+    chosen: str, into: str | None, classes: dict[str, str], overwrite: bool, privileged: bool, **given: Any
+) -> None:
+    """
+    Restore the files of a backup, and then its objects.
+
+    Objects that already exist are not changed.
+    """
+    with targeting("the restore failed", given) as target:
+        request = RestoreRequest(
+            namespace=into or target.namespace,
+            source_namespace=target.namespace,
+            repository=target.repository,
+            backup=chosen,
+            storage_classes=classes,
+            overwrite=overwrite,
+            image=target.image,
+        )
+        restored = target.run(lambda client: restore_application(client, request, target.report, privileged=privileged))
+        existing = restored.objects.existing
+        target.print_result(
+            f"Restored backup {restored.backup.name} into namespace {request.namespace}.",
+            *([f"These objects already existed: {', '.join(existing)}."] if existing else []),
+            namespace=request.namespace,
+            backup=msgspec.to_builtins(restored.backup),
+            created=restored.objects.created,
+            existing=existing,
+            previous_data=restored.previous_data,
+        )
+
+
+@backup.command()
+@TARGET
+@click.option("--backup", "chosen", required=True, metavar="BACKUP", help="The backup to delete.")
+@YES
+def delete(chosen: str, sure: bool, **given: Any) -> None:
+    """Delete a backup, and the data that no other backup needs."""
+    with targeting("cannot delete the backup", given) as target:
+        confirm(target.progress, f"This permanently deletes backup {chosen}.", sure=sure, as_json=target.as_json)
+        target.run(lambda client: delete_backup(client, target.namespace, target.repository, chosen, target.image))
+        target.print_result(f"Deleted backup {chosen}.", deleted=chosen)
+
+
+@backup.command()
+@TARGET
+@_SELECTION
+@click.option("--cron", required=True, metavar="SCHEDULE", help="When to back up, in the format of a CronJob.")
+@click.option("--time-zone", default="UTC", show_default=True, help="The time zone of the schedule.")
+@click.option(
+    "--name",
+    "schedule_name",
+    default="backup",
+    show_default=True,
+    callback=valid_name,
+    help="The name of the schedule.",
+)
+@_RETENTION
+def schedule(
+    selector: Selector, consistency: Consistency, cron: str, time_zone: str, schedule_name: str, **given: Any
+) -> None:
+    """
+    Create or update a BackupSchedule, which the cluster runs by itself.
+
+    The password and the keys are stored in a Secret in the namespace. Without a retention rule, all backups are kept.
+    """
+    with targeting("cannot schedule the backup", given, creates=True) as target:
+        request = BackupRequest(
+            namespace=target.namespace,
+            repository=target.repository,
+            selector=selector,
+            consistency=consistency,
+            image=target.image,
+            schedule=schedule_name,
+            retention={rule: given[rule] for rule in PERIODS if given[rule]},
+        )
+        target.run(lambda client: apply_schedule(client, request, cron, time_zone))
+        target.print_result(
+            f"Applied BackupSchedule {schedule_name}. See `kubectl get backupschedules -n {target.namespace}`.",
+            schedule=schedule_name,
+        )

@@ -1,0 +1,131 @@
+"""The options that all `provision backup` commands have: the cluster, the namespace and the repository."""
+
+import contextlib
+import dataclasses
+import os
+import sys
+from collections.abc import Awaitable, Callable, Iterator
+from pathlib import Path
+from typing import Any, TypeVar
+
+import click
+
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.repository import CA, PASSWORD, Repository, parse_location
+from cluster.cli_support import options
+from cluster.client.kubeconfig import ClientConfig, KubeconfigError, load_kubeconfig
+from cluster.client.rest import ApiClient
+from cluster.machinery.names import dns_label
+from cluster.machinery.status_errors import ApiError
+from cluster.wording import printable
+from provisioner.cli.frame import JSON, ConnectionOptions, print_json, reported, run_to_end, working_on
+from provisioner.cli.secret_input import secret_in_file
+from provisioner.errors import InventoryError, ProvisionError
+from provisioner.progress import PROMPTING, Progress
+
+T = TypeVar("T")
+_PASSWORD_FILE = f"{PASSWORD}_FILE"
+_FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
+
+
+def valid_name(_context: click.Context, _parameter: click.Parameter, value: str | None) -> str | None:
+    if value is not None and (problems := dns_label(value)):
+        raise click.BadParameter(problems[0])
+    return value
+
+
+TARGET = options.combined(
+    (
+        click.argument("name", required=False),
+        click.option("--namespace", "-n", required=True, callback=valid_name, help="The namespace of the application."),
+        click.option(
+            "--repository",
+            required=True,
+            metavar="URL",
+            help="A directory, s3:https://HOST/BUCKET/PREFIX or claim:NAME.",
+        ),
+        click.option("--cacert", type=_FILE, help="The CA certificate of the S3 server."),
+        click.option("--kubeconfig", type=_FILE, help="Use this cluster and user instead of NAME."),
+        click.option("--as", "user", metavar="USER", help="Act with the rights of this user."),
+        click.option("--image", default="", help="An image with restic and a shell, instead of the default."),
+        JSON,
+    )
+)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Target:
+    config: ClientConfig
+    namespace: str
+    repository: Repository
+    image: str
+    progress: Progress
+    as_json: bool
+
+    def run(self, action: Callable[[ApiClient], Awaitable[T]]) -> T:
+        async def connected() -> T:
+            async with ApiClient(self.config, user_agent="provision") as client:
+                return await action(client)
+
+        return run_to_end(connected())
+
+    def report(self, line: str) -> None:
+        self.progress.line(printable(line))
+
+    def print_result(self, *lines: str, **facts: Any) -> None:
+        self.progress.end()
+        if self.as_json:
+            print_json({"event": "done", "namespace": self.namespace, **facts})
+        else:
+            click.echo("\n".join(map(printable, lines)))
+
+
+@contextlib.contextmanager
+def targeting(failure: str, given: dict[str, Any], *, creates: bool = False) -> Iterator[Target]:
+    """Set up a command with the values of TARGET. `failure` is the first line of its errors."""
+    name, kubeconfig, as_json = given["name"], given["kubeconfig"], given["as_json"]
+    if bool(name) == bool(kubeconfig):
+        raise click.UsageError("Specify either the NAME of a cluster or --kubeconfig.")
+    with contextlib.ExitStack() as stack:
+        if name:
+            work = stack.enter_context(working_on(name, as_json, ConnectionOptions(), changes=False))
+            progress, kubeconfig = work.progress, work.home.path / "admin.conf"
+        else:
+            progress = stack.enter_context(reported(as_json))
+        try:
+            ca = given["cacert"].read_text(errors="replace") if given["cacert"] else ""
+            location, config = parse_location(given["repository"], {**os.environ, CA: ca}), load_kubeconfig(kubeconfig)
+        except (BackupError, KubeconfigError) as error:
+            raise InventoryError(
+                failure, why=str(error), next_step="Correct the command or its environment."
+            ) from error
+        if given["user"]:
+            config = dataclasses.replace(config, impersonate=(("Impersonate-User", given["user"]),))
+        repository = Repository(location, _password(confirm=creates))
+        try:
+            yield Target(config, given["namespace"], repository, given["image"], progress, as_json)
+        except (BackupError, ApiError) as error:
+            why = error.why if isinstance(error, BackupError) else str(error)
+            raise ProvisionError(failure, why=printable(why), next_step=_next_step(error)) from error
+
+
+def _next_step(error: BackupError | ApiError) -> str:
+    if isinstance(error, BackupError) and error.reason is Reason.EXISTING_DATA:
+        return "Use --into for another namespace, or --overwrite to back up the existing files and replace them."
+    return (
+        error.next_step if isinstance(error, BackupError) else ""
+    ) or "Correct that, and run the same command again."
+
+
+def _password(*, confirm: bool) -> str:
+    password = secret_in_file(_PASSWORD_FILE, "repository password", f"set ${PASSWORD}") or os.environ.get(PASSWORD, "")
+    if not password and sys.stdin.isatty():
+        with PROMPTING:
+            password = click.prompt("Repository password", hide_input=True, confirmation_prompt=confirm, err=True)
+    if not password.strip():
+        raise InventoryError(
+            "the repository needs a password",
+            why="backups contain Secrets, so they are always encrypted",
+            next_step=f"Set ${_PASSWORD_FILE} to a file that contains it, and keep a copy outside the cluster.",
+        )
+    return password.strip()

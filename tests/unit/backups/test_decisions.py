@@ -1,0 +1,141 @@
+"""Retention, the choice of a backup, the placement of copy Pods, and the checks of input."""
+
+import datetime as dt
+
+import pytest
+import yaml
+
+from cluster.backups.catalog import Catalog, Snapshot
+from cluster.backups.claim_groups import WORKLOAD, claim_groups
+from cluster.backups.copy_pods import CopyPod
+from cluster.backups.errors import BackupError
+from cluster.backups.privileges import is_privileged
+from cluster.backups.repository import ClaimDirectory, Repository, declared_repository, parse_location
+from cluster.backups.restore import RestoreRequest
+from cluster.backups.retention import expired
+from cluster.backups.schedules import problem_of
+
+REPOSITORY = Repository(ClaimDirectory("store"), "password")
+KEYS = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "key"}
+
+
+def snapshots(name, time, *more, origin="east"):
+    """Return the snapshot of a claim, and that of the record."""
+    tags = [f"name={name}", f"origin={origin}", "schedule=nightly"]
+    record = ["record", f"time=2026-{time}:00:00Z", "consistency=Live", f"claim=data-db-0:{name}", *more]
+    return [Snapshot(name, tags), Snapshot(f"{name}-record", tags + record)]
+
+
+CATALOG = Catalog(
+    [
+        *snapshots("january", "01-31T01"),
+        *snapshots("morning", "02-01T01"),
+        *snapshots("evening", "02-01T20"),
+        *snapshots("newest", "02-09T01"),
+        *snapshots("elsewhere", "01-01T01", origin="west"),
+        *snapshots("replaced", "03-01T01", "replaced=true", origin="west"),
+        *snapshots("interrupted", "03-02T01")[:1],
+        *snapshots("damaged", "03-03T01")[1:],
+    ]
+)
+
+
+@pytest.mark.parametrize(
+    ("retention", "deleted"),
+    [
+        ({"last": 1}, {"january", "morning", "evening"}),
+        ({"daily": 2}, {"january", "morning"}),
+        ({"last": 2, "monthly": 2}, {"morning"}),
+    ],
+)
+def test_retention_counts_only_complete_backups_of_its_origin(retention, deleted):
+    [current] = (backup for backup in CATALOG.backups if backup.name == "newest")
+    names = {snapshot.values("name")[0] for snapshot in expired(CATALOG, current, retention)}
+    assert names == deleted | {"interrupted", "damaged"}
+    assert not expired(CATALOG, current, {})
+
+
+@pytest.mark.parametrize(
+    ("fields", "chosen"),
+    [
+        ({}, ["newest"]),
+        ({"origin": "west", "claim_templates": ["data-db"]}, ["elsewhere"]),
+        ({"backup": "replaced"}, ["replaced"]),
+        ({"before": dt.datetime(2026, 2, 2, tzinfo=dt.UTC)}, ["evening"]),
+        ({"claims": ["other"]}, []),
+        ({"claim_templates": ["data"]}, []),
+    ],
+)
+def test_newest_matching_backup_is_chosen(fields, chosen):
+    request = RestoreRequest(namespace="a", source_namespace="a", repository=REPOSITORY, **fields)
+    assert [backup.name for backup in CATALOG.backups if request.matches(backup)][-1:] == chosen
+
+
+def test_new_volumes_are_placed_like_the_replicas():
+    workload = yaml.safe_load("""
+        apiVersion: apps/v1
+        kind: StatefulSet
+        metadata: {name: db}
+        spec:
+          volumeClaimTemplates: [{metadata: {name: data}}, {metadata: {name: log}}]
+          template:
+            metadata: {labels: {app: db}}
+            spec:
+              containers: [{name: main, resources: {requests: {memory: 4Gi}}}]
+              nodeSelector: {disk: ssd}
+              affinity:
+                podAntiAffinity:
+                  requiredDuringSchedulingIgnoredDuringExecution:
+                  - {topologyKey: zone, labelSelector: {matchLabels: {app: db}}}
+    """)
+    expected = [("data-db-0", "log-db-0"), ("data-db-1", "log-db-1"), ("unused",)]
+    groups = claim_groups([{"metadata": {"name": name}} for names in expected for name in names], [], [workload])
+    first, second, _ = (
+        CopyPod(group=group, image="restic", hostname="a", writable=True, is_bound=False).manifest({"labels": {}})
+        for group in groups
+    )
+
+    assert [group.claims for group in groups] == expected
+    assert first["spec"]["nodeSelector"] == {"disk": "ssd"}
+    assert first["spec"]["containers"][0]["resources"]["requests"] == {"memory": "4Gi"}
+    [[term]] = first["spec"]["affinity"]["podAntiAffinity"].values()
+    assert term["labelSelector"]["matchLabels"] == second["metadata"]["labels"] == {WORKLOAD: groups[0].workload}
+
+
+@pytest.mark.parametrize(
+    "url", ["", "s3://bucket/a", "s3:http://host", "s3:http://a:b@host/c", "sftp:a:/b", "claim:../a"]
+)
+def test_invalid_repository_is_rejected(url):
+    with pytest.raises(BackupError):
+        parse_location(url, KEYS)
+
+
+def test_tenant_gets_neither_the_masters_files_nor_the_nodes_keys():
+    secret = {"metadata": {"name": "a"}, "data": {"RESTIC_PASSWORD": "eA=="}}
+    with pytest.raises(BackupError, match="must begin with"):
+        declared_repository("/var/backups", secret)
+    with pytest.raises(BackupError, match="needs AWS_ACCESS_KEY_ID"):
+        declared_repository("s3:http://127.0.0.1/bucket", secret)
+    with pytest.raises(BackupError, match="not a valid namespace"):
+        REPOSITORY.of("../other")
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "expected"),
+    [
+        ("RoleBinding", {"roleRef": {"kind": "ClusterRole", "name": "edit"}}, False),
+        ("RoleBinding", {"roleRef": {"kind": "ClusterRole", "name": "cluster-admin"}}, True),
+        ("Role", {"rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]}, False),
+        ("Role", {"rules": [{"apiGroups": [""], "resources": ["*"], "verbs": ["get"]}]}, True),
+        ("ClusterRole", {"metadata": {"name": "a"}}, True),
+    ],
+)
+def test_rights_beyond_admin_are_privileged(kind, fields, expected):
+    obj = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": kind, "metadata": {"name": "a", "namespace": "b"}}
+    assert is_privileged(obj | fields, [{"apiGroups": [""], "resources": ["pods"], "verbs": ["*"]}]) is expected
+
+
+def test_backup_is_overdue_an_hour_after_its_time():
+    schedule = {"spec": {"schedule": "0 2 * * *"}, "status": {"lastBackup": {"time": "2026-02-01T02:00:05Z"}}}
+    assert not problem_of(schedule, dt.datetime(2026, 2, 2, 2, 59, tzinfo=dt.UTC))
+    assert "is from 2026-02-01 02:00" in problem_of(schedule, dt.datetime(2026, 2, 2, 3, 1, tzinfo=dt.UTC))
