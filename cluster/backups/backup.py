@@ -5,19 +5,20 @@ from dataclasses import dataclass, field, replace
 
 import msgspec
 
+from cluster.api.resources import PODS
 from cluster.backups.catalog import Backup, Consistency, Record, delete_snapshots, new_name, read_catalog, write_record
 from cluster.backups.claim_groups import only
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.hooks import annotation, hook_of
-from cluster.backups.kinds import CLAIMS, RESTORING, SESSION, annotations_of, kind_of, labels_of, name_of, title_of
+from cluster.backups.hooks import pods_with_hooks, require_same_processes
+from cluster.backups.kinds import CLAIMS, RESTORING, annotations_of, kind_of, name_of, title_of
 from cluster.backups.pod_start import is_exclusive
 from cluster.backups.repository import Repository
 from cluster.backups.retention import expired
-from cluster.backups.selection import Application, read_application
+from cluster.backups.selection import Application, list_all, read_application
 from cluster.backups.session import Session, open_session
 from cluster.backups.stopping import wait_until_unused, workloads_using
 from cluster.backups.volumes import Volumes
-from cluster.backups.workloads import is_using, pod_of, replica_claims
+from cluster.backups.workloads import pod_of, replica_claims
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.labels import Selector
@@ -59,7 +60,7 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
             schedule=request.schedule,
         )
         stops = request.consistency is Consistency.STOPPED
-        hooked = _pods_with_hooks(application, request.selector) if request.consistency is Consistency.HOOKS else []
+        hooked = await _pods_with_hooks(client, request, claims)
         workloads = await workloads_using(client, request.namespace, claims) if stops else []
         shared = [name for name, claim in claims.items() if not (stops and is_exclusive(claim))]
         report(f"Copying {pluralize(len(claims), 'claim')} to {repository.location}")
@@ -68,6 +69,7 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
             # Most data is copied before the application is interrupted.
             await volumes.back_up([*backup.tags(), "preliminary"])
         backup = msgspec.structs.replace(backup, time=utc_now())
+        hooked = await _pods_with_hooks(client, request, claims)
         for pod in hooked:
             await session.run_pre_hook(pod)
         if workloads:
@@ -80,6 +82,7 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
         snapshots = await volumes.back_up(backup.tags(), live=not stops)
         if stops and await _stopped_generations(session, claims, 0) != generations:
             raise BackupError("a stopped workload was changed during the copy", reason=Reason.CLAIM_IN_USE)
+        require_same_processes(hooked, await _pods_with_hooks(client, request, claims))
         await session.resume()
         record = Record(
             namespace=application.namespace,
@@ -129,18 +132,10 @@ def _omissions(application: Application) -> Iterator[str]:
                 yield f"volume {volume['name']} of {title_of(obj)} is not a claim, so its files are not included"
 
 
-def _pods_with_hooks(application: Application, selector: Selector) -> list[Object]:
-    claims = {name_of(claim) for claim in application.claims}
-    running = [
-        pod
-        for pod in application.pods
-        if (pod.get("status") or {}).get("phase") == "Running" and SESSION not in labels_of(pod)
-        if selector.matches(labels_of(pod)) or is_using(pod, claims)
-    ]
-    hooked = [pod for pod in running if (hook_of(pod, "pre"), hook_of(pod, "post")) != (None, None)]
-    if running and not hooked:
-        raise BackupError("no running Pod has a hook", f"Add the annotation {annotation('pre', 'command')}.")
-    return hooked
+async def _pods_with_hooks(client: ApiClient, request: BackupRequest, claims: Collection[str]) -> list[Object]:
+    if request.consistency is not Consistency.HOOKS:
+        return []
+    return pods_with_hooks(await list_all(client, PODS, request.namespace), request.selector, claims)
 
 
 async def _stopped_generations(session: Session, claims: Collection[str], seconds: float) -> dict[str, int]:

@@ -2,16 +2,19 @@
 
 import argparse
 import asyncio
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Literal
 
 import msgspec
 
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import annotations_of, name_of
+from cluster.backups.kinds import SESSION, annotations_of, labels_of, name_of
+from cluster.backups.workloads import is_using
 from cluster.client.component import go_duration
 from cluster.client.pod_exec import exit_code_of, pod_command
 from cluster.client.rest import ApiClient
+from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Object, key_of
 
 Phase = Literal["pre", "post"]
@@ -42,6 +45,38 @@ def hook_of(pod: Object, phase: Phase) -> Hook | None:
         return Hook(container, command, go_duration(annotations.get(annotation(phase, "timeout"), "30s")))
     except (ValueError, argparse.ArgumentTypeError, msgspec.DecodeError) as error:
         raise BackupError(f"the {phase} hook of Pod {name_of(pod)} is invalid: {error}") from error
+
+
+def pods_with_hooks(pods: Iterable[Object], selector: Selector, claims: Collection[str]) -> list[Object]:
+    """Return the Pods whose hooks to run. Raises BackupError if a copy would only seem to be consistent."""
+    active = [
+        pod
+        for pod in pods
+        if is_using(pod, claims) or (_is_running(pod) and selector.matches(labels_of(pod)))
+        if SESSION not in labels_of(pod)
+    ]
+    hooked = [pod for pod in active if (hook_of(pod, "pre"), hook_of(pod, "post")) != (None, None)]
+    if active and not hooked:
+        raise BackupError("no Pod has a hook", f"Add the annotation {annotation('pre', 'command')}.")
+    if pending := [pod for pod in hooked if not _is_running(pod)]:
+        raise BackupError(f"Pod {name_of(pending[0])} has not started, so its hooks cannot run")
+    return hooked
+
+
+def _is_running(pod: Object) -> bool:
+    return (pod.get("status") or {}).get("phase") == "Running"
+
+
+def require_same_processes(before: Iterable[Object], after: Iterable[Object]) -> None:
+    """A hook has no effect on a container that starts after it."""
+
+    def processes(pod: Object) -> tuple[str, int]:
+        return pod["metadata"]["uid"], sum(
+            entry["restartCount"] for entry in pod["status"].get("containerStatuses", ())
+        )
+
+    if set(map(processes, before)) != set(map(processes, after)):
+        raise BackupError("a Pod with hooks has started, restarted or ended during the copy")
 
 
 async def run_hook(client: ApiClient, pod: Object, phase: Phase) -> None:

@@ -9,11 +9,13 @@ from cluster.backups.catalog import Catalog, Snapshot
 from cluster.backups.claim_groups import WORKLOAD, claim_groups
 from cluster.backups.copy_pods import CopyPod
 from cluster.backups.errors import BackupError
+from cluster.backups.hooks import annotation, pods_with_hooks, require_same_processes
 from cluster.backups.privileges import is_privileged
 from cluster.backups.repository import ClaimDirectory, Repository, declared_repository, parse_location
 from cluster.backups.restore import RestoreRequest
 from cluster.backups.retention import expired
 from cluster.backups.schedules import problem_of
+from cluster.machinery.labels import Selector
 
 REPOSITORY = Repository(ClaimDirectory("store"), "password")
 KEYS = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "key"}
@@ -139,3 +141,28 @@ def test_backup_is_overdue_an_hour_after_its_time():
     schedule = {"spec": {"schedule": "0 2 * * *"}, "status": {"lastBackup": {"time": "2026-02-01T02:00:05Z"}}}
     assert not problem_of(schedule, dt.datetime(2026, 2, 2, 2, 59, tzinfo=dt.UTC))
     assert "is from 2026-02-01 02:00" in problem_of(schedule, dt.datetime(2026, 2, 2, 3, 1, tzinfo=dt.UTC))
+
+
+def test_copy_fails_if_a_container_has_missed_its_hook():
+    def hooked(phase="Running", restarts=0, command="sync"):
+        pod = {
+            "metadata": {"name": "db", "uid": "a", "annotations": {annotation("pre", "command"): command}},
+            "spec": {
+                "containers": [{"name": "db"}],
+                "volumes": [{"name": "a", "persistentVolumeClaim": {"claimName": "a"}}],
+            },
+            "status": {"phase": phase, "containerStatuses": [{"restartCount": restarts}]},
+        }
+        return pods_with_hooks([pod], Selector(), ["a"])
+
+    require_same_processes(hooked(), hooked())
+    for before in ([], hooked()):
+        with pytest.raises(BackupError, match="during the copy"):
+            require_same_processes(before, hooked(restarts=1))
+    for fields, why in (
+        ({"phase": "Pending"}, "not started"),
+        ({"command": ""}, "no Pod"),
+        ({"command": "[1"}, "invalid"),
+    ):
+        with pytest.raises(BackupError, match=why):
+            hooked(**fields)
