@@ -20,9 +20,11 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+import msgspec
 import yaml
 
 from cluster import stored_formats
+from cluster.backups import catalog
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.verification import PulledImage
 from cluster.kubelet.runtime.interface import Image
@@ -71,7 +73,7 @@ def example(annotation: Any) -> Any:
         return origin(example(argument) for argument in arguments if argument is not ...)
     if issubclass(annotation, enum.Enum):
         return "|".join(member.value for member in annotation)
-    if dataclasses.is_dataclass(annotation) or issubclass(annotation, tuple):
+    if dataclasses.is_dataclass(annotation) or issubclass(annotation, tuple | msgspec.Struct):
         hints = typing.get_type_hints(annotation).items()
         fields = {name: hint for name, hint in hints if typing.get_origin(hint) is not typing.ClassVar}
         return annotation(**{name: example(hint) for name, hint in fields.items()})
@@ -104,6 +106,7 @@ def current_fields() -> Fields:
         _write_shared_state(home)
         _write_host_state(Path(directory))
         Home("example").write(example(FederationConfig))
+        example(catalog.Record).encode()
         records += _records_without_header(home)
     fields: dict[str, set[str]] = {}
     names = {format_: name for name, format_ in FORMATS.items()}
