@@ -37,7 +37,7 @@ cat {SCRATCH}/output >&2
 exit $code
 """
 _RELAY = "sftp.command=sh -c 'exec 2>/dev/null; dd bs=65536 <&3 & dd bs=65536 >&4; kill $!; exit 0'"
-_LONG_RETRY = re.compile(rb"retrying after (?:\d+m)?(?:[2-9]\d|1[5-9])[.\d]*s: (.*)\n")
+_LONG_RETRY = re.compile(rb"retrying after (?:\d+m\d|[2-9]\d)[.\d]*s: (.*)\n")
 """restic would retry for 15 minutes, possibly while the application is stopped. This matches after about 30 s."""
 _SHOWN_LINES = 4
 

@@ -27,6 +27,7 @@ SnapshotId = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
 
 _COPY = "hanse-copy"
 _LOST_AND_FOUND = "lost+found"
+_ENTRIES = f'find "$1" -mindepth 1 -maxdepth 1 ! -name {_LOST_AND_FOUND}'
 _VANISHED = ("no such file or directory", "at least one source file could not be read")
 _AS_OWNER = f"Pods cannot run as root in this namespace. Name the files' owner in the claim's annotation {USER}."
 
@@ -101,8 +102,7 @@ class Volumes:
 
     async def claims_with_data(self) -> list[str]:
         async def has_data(restic: Restic, claim: str) -> bool:
-            script = 'find "$1" -mindepth 1 -maxdepth 1 ! -name "$2" -print -quit'
-            return bool(await restic.shell(script, mount_path(claim), _LOST_AND_FOUND))
+            return bool(await restic.shell(f"{_ENTRIES} -print -quit", mount_path(claim)))
 
         return sorted(claim for claim, is_used in (await self._for_each_claim(has_data)).items() if is_used)
 
@@ -117,7 +117,15 @@ class Volumes:
             target = posixpath.dirname(path) if restic.is_root else path
             options = ["--overwrite=always", f"--exclude={path.removeprefix(target)}/{_LOST_AND_FOUND}"]
             options += ["--no-lock", "--sparse", "--delete", "--exclude-xattr=security.selinux", f"--target={target}"]
-            await restic.run("restore", "--json", *options, f"{snapshots[claim].id}:{target}")
+            arguments = ["restore", "--json", *options, f"{snapshots[claim].id}:{target}"]
+            try:
+                await restic.run(*arguments)
+            except BackupError as error:
+                if "directory not empty" not in error.why:
+                    raise
+                # restic cannot replace a directory with a link.
+                await restic.shell(_ENTRIES + " -exec rm -rf {} +", path)
+                await restic.run(*arguments)
             await restic.shell('sync -f "$1"', path)
 
         client, namespace = self._session.client, self._session.namespace
