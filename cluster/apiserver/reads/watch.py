@@ -39,7 +39,7 @@ MIN_SECONDS, MAX_SECONDS = 1800, 3600
 """A watch times out at a random point in this range, which rebalances watchers across servers."""
 STALLED_SECONDS = 60.0
 """The time after which a client that does not read its initial events is disconnected."""
-ENDING_BATCH, ENDING_PAUSE = 100, 0.02
+ENDING_BATCH, ENDING_PAUSE = 100, 0.1
 """At shutdown, the number of watches that end together, and the seconds between such batches."""
 _BATCH, _BATCH_BYTES = 200, 256 << 10
 _UNREPORTED_BYTES = 16 << 10
