@@ -36,7 +36,7 @@ async def run_controllers(
     """
     factories = chosen_controllers(wanted, settings)
     context = Context(client, SharedInformers(client, pods), settings)
-    async with asyncio.TaskGroup() as tasks, AsyncExitStack() as stack:
+    async with AsyncExitStack() as stack, asyncio.TaskGroup() as tasks:  # the clients must outlive the tasks
         contexts = dict.fromkeys(factories, context)
         if own_accounts:
             own = [name for name in factories if name not in AS_MANAGER]
