@@ -4,7 +4,9 @@ The names and labels of the objects that the ingress controller writes.
 The controller identifies its objects by them, and the API server stops it from changing any others.
 """
 
-from cluster.machinery.objects import Key
+from collections.abc import Iterable
+
+from cluster.machinery.objects import Key, Object
 
 USER = "system:cluster-ingress"
 SERVICE = Key("kube-system", "ingress")
@@ -20,3 +22,15 @@ GATEWAY_PORTS = range(17000, 30000)
 """The node ports on which HAProxy listens for Gateways: below the NodePort range and the kernel's ephemeral ports."""
 HOST_RESERVATIONS = Key("kube-system", "ingress-hosts")
 """The ConfigMap that records the namespace of each Ingress host."""
+
+
+def ready_http_ports(slices: Iterable[Object]) -> set[tuple[str, int]]:
+    """Return the address and HTTP port of each ready HAProxy in the EndpointSlices of the Ingress Service."""
+    return {
+        (endpoint["addresses"][0], port["port"])
+        for endpoint_slice in slices
+        for port in endpoint_slice.get("ports") or ()
+        if port.get("name") == "http"
+        for endpoint in endpoint_slice.get("endpoints") or ()
+        if (endpoint.get("conditions") or {}).get("ready") is not False
+    }

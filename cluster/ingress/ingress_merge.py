@@ -10,9 +10,10 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, replace
 from itertools import chain
 
+from cluster.api.acme.http_challenges import ACME_PATH
 from cluster.ingress.canaries import with_canaries
 from cluster.ingress.certificates import names_in
-from cluster.ingress.ingresses import ACME_PATH, TABLE, ParsedIngress, as_regex, read_host
+from cluster.ingress.ingresses import TABLE, ParsedIngress, as_regex, read_host
 from cluster.ingress.limits import MAX_PROBLEMS, Budgets, Cost, shortened
 from cluster.ingress.merging import Note
 from cluster.ingress.nginx.passwords import milliseconds_to_check

@@ -4,10 +4,11 @@ import base64
 import contextlib
 import logging
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from cluster.api import resources
+from cluster.api.acme.http_challenges import CONFIG_MAP, INGRESS_PORT, read_challenges
 from cluster.api.ingress_classes import is_managed_ingress
 from cluster.api.ingress_names import HOST_RESERVATIONS
 from cluster.client.events import EventRecorder
@@ -18,8 +19,8 @@ from cluster.ingress.ingress_merge import Reservations, merge_ingresses
 from cluster.ingress.ingresses import ParsedIngress, owner_of, read_ingress
 from cluster.ingress.merging import Note
 from cluster.ingress.publication import revision_of
-from cluster.ingress.reservations import record_of
-from cluster.ingress.routes import Certificate, Revision, Traffic
+from cluster.ingress.reservations import holder_of, record_of
+from cluster.ingress.routes import Certificate, Host, Revision, Traffic
 from cluster.ingress.writes import write_all
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import Conflict, NotFound
@@ -79,14 +80,10 @@ class IngressSource:
 
         for informer in (self.ingresses, self.classes):
             informer.add_handler(on_change, on_update, on_change)
+        self.challenges = _config_map_informer(client, CONFIG_MAP, on_change)
+        """Not among `informers`, because routes do not wait for it."""
         if reserve_hosts:
-            self._reservations = Informer(
-                client,
-                resources.CONFIG_MAPS,
-                namespace=HOST_RESERVATIONS.namespace,
-                field_selector=f"metadata.name={HOST_RESERVATIONS.name}",
-            )
-            self._reservations.add_handler(on_change, lambda _, new: on_change(new), on_change)
+            self._reservations = _config_map_informer(client, HOST_RESERVATIONS, on_change)
             self.informers.append(self._reservations)
 
     def _classes(self) -> dict[str, Object]:
@@ -112,15 +109,21 @@ class IngressSource:
         self._pem = {key: known for key, known in self._pem.items() if key in named}
         stored = self._reservations.get(HOST_RESERVATIONS) if self._reservations is not None else None
         reservations = None if self._reservations is None else Reservations((stored or {}).get("data") or {})
-        merged = merge_ingresses(
+        traffic, notes = merge_ingresses(
             (result.parsed for result in read.values()),
             self._certificate,
             self._own_certificate(),
             self._ports,
             reservations,
         )
-        self._record = (stored, record_of(reservations.held or {})) if stored and reservations else None
-        return merged
+        held = reservations.held or {} if reservations else {}
+        self._record = (stored, record_of(held)) if stored and reservations else None
+        challenges = (
+            challenge
+            for challenge in read_challenges(self.challenges.get(CONFIG_MAP))
+            if challenge.port != INGRESS_PORT or holder_of(held, Host(challenge.host)) in (None, challenge.namespace)
+        )
+        return replace(traffic, challenges=tuple(challenges)), notes
 
     def _read_one(self, ingress: Object) -> _Cached:
         key, version = key_of(ingress), _version(ingress)
@@ -195,6 +198,13 @@ class IngressSource:
             elif current and current == addresses:  # any other status belongs to another controller
                 writes.append(partial(write, ingress, None))
         await write_all(writes)
+
+
+def _config_map_informer(client: ApiClient, key: Key, on_change: Callable[[Object], None]) -> Informer:
+    selector = f"metadata.name={key.name}"
+    informer = Informer(client, resources.CONFIG_MAPS, namespace=key.namespace, field_selector=selector)
+    informer.add_handler(on_change, lambda _, new: on_change(new), on_change)
+    return informer
 
 
 def _addresses(ingress: Object) -> list[Object]:

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
+from cluster.api.acme.http_challenges import ACME_PATH, INGRESS_PORT
 from cluster.ingress.annotations import NGINX, OWN, AnnotationSettings, Canary, read_annotations
 from cluster.ingress.limits import BYTES_PER_ROUTE, Cost, excess
 from cluster.ingress.merging import Note
@@ -23,9 +24,7 @@ from cluster.ingress.routes import (
 )
 from cluster.machinery.objects import Key, Object
 
-TABLE = "ingress"
-ACME_PATH = "/.well-known/acme-challenge"
-"""As in ingress-nginx, routes below this path have no HTTPS redirect and no authentication."""
+TABLE = INGRESS_PORT
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +149,7 @@ class _RouteBuilder:
 
     def _options(self, host: Host, match: Match) -> Options:
         options, secure = self.settings.options, self.settings.redirects_to_https
-        if match.path.startswith(ACME_PATH):
+        if match.path.startswith(ACME_PATH):  # as in ingress-nginx: no HTTPS redirect and no authentication
             return replace(options, login=None, external_auth=None, client_auth=None)
         if secure is None:
             secure = any(candidate in self.secure for candidate in (ANY_HOST, host, host.parent))

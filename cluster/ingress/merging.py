@@ -62,4 +62,5 @@ def joined(
         endpoints=endpoints,
         addresses=addresses,
         revision=next((part.revision for part in parts if part.revision), None),
+        challenges=tuple(challenge for part in parts for challenge in part.challenges),
     )

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 import aiohttp
 from yarl import URL
 
+from cluster.api.ingress_names import ready_http_ports
 from cluster.ingress.routes import REVISION_HOST, Endpoint, Revision
 from cluster.machinery.objects import Object
 
@@ -36,15 +37,7 @@ def _newest(objects: Iterable[Object]) -> int:
 
 
 def ready_proxies(slices: Iterable[Object]) -> set[Endpoint]:
-    """Return the HTTP port of each ready HAProxy in the EndpointSlices of the Ingress Service."""
-    return {
-        Endpoint(endpoint["addresses"][0], port["port"])
-        for endpoint_slice in slices
-        for port in endpoint_slice.get("ports") or ()
-        if port.get("name") == "http"
-        for endpoint in endpoint_slice.get("endpoints") or ()
-        if (endpoint.get("conditions") or {}).get("ready") is not False
-    }
+    return {Endpoint(*proxy) for proxy in ready_http_ports(slices)}
 
 
 async def served_revisions(proxies: Sequence[Endpoint]) -> list[Revision | None]:

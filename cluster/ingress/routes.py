@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, StrEnum
 from urllib.parse import unquote
 
+from cluster.api.acme.http_challenges import HttpChallenge
 from cluster.ingress.options import DEFAULT_OPTIONS, Options
 
 _SLASHES = re.compile(r"//+")
@@ -356,6 +357,8 @@ class Traffic:
     addresses: Mapping[ServicePort, Endpoint] = field(default_factory=dict)
     """Cluster IPs of the Services whose cluster IP reaches all their Pods."""
     revision: Revision | None = None
+    challenges: tuple[HttpChallenge, ...] = ()
+    """ACME challenges. They are answered before any route is considered."""
 
 
 def priority(route: Route) -> tuple[object, ...]:

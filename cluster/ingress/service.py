@@ -231,7 +231,7 @@ class IngressService:
             serving(health, host=self._settings.healthz[0], port=self._settings.healthz[1], context=None),
             asyncio.TaskGroup() as tasks,
         ):
-            for informer in (self._services, self._slices, self._nodes):
+            for informer in (self._services, self._slices, self._nodes, self._ingresses.challenges):
                 tasks.create_task(informer.run(), name=f"watch {informer.resource.plural}")
             for informer in self._ingresses.informers:
                 tasks.create_task(self._follow(informer), name=f"watch {informer.resource.plural}")

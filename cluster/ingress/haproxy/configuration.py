@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, replace
 from itertools import chain
 from pathlib import Path
 
+from cluster.api.acme.http_challenges import ACME_PATH
 from cluster.ingress.haproxy.access import userlist_of
 from cluster.ingress.haproxy.filters import lines_of, mirror_pool
 from cluster.ingress.haproxy.global_sections import (
@@ -65,8 +66,8 @@ from cluster.ingress.routes import (
 
 SITES, WILDCARDS, EXACT, PREFIXES = "sites.map", "wildcards.map", "exact.map", "prefixes.map"
 CASELESS, PARENTS, AUTHORITIES = "caseless.map", "parents.map", "authorities.map"
-REVISION = "revision.map"
-MAPS = (EXACT, PREFIXES, CASELESS, PARENTS, AUTHORITIES, SITES, WILDCARDS)
+REVISION, CHALLENGES = "revision.map", "challenges.map"
+MAPS = (EXACT, PREFIXES, CASELESS, PARENTS, AUTHORITIES, SITES, WILDCARDS, CHALLENGES)
 """In update order: the paths of a new site are in place before the site receives requests."""
 _HOSTS_PER_LINE = 100
 """A line of a crt-list has at most 65,535 bytes."""
@@ -144,6 +145,10 @@ def configure(traffic: Traffic, haproxy_settings: HaproxySettings) -> Configurat
     """Build the configuration. Routes that cannot be expressed are reported in `refusals` and return 503."""
     config = Configuration([], {}, {name: {} for name in MAPS}, {}, {})
     config.maps[REVISION] = {REVISION_HOST: str(traffic.revision or Revision())}
+    config.maps[CHALLENGES] = {
+        f"{_table_name(challenge.port)}|{challenge.host}{challenge.path}": challenge.response
+        for challenge in traffic.challenges
+    }
     streams = {listener.table for listener in traffic.listeners if listener.protocol in PROTOCOLS}
     falling = {listener.table for listener in traffic.listeners if listener.falls_through}
     tables: dict[str, dict[Host, list[Route]]] = {}
@@ -386,6 +391,7 @@ def _frontend(
         "set-var(txn.host) req.fhdr(host),host_only,lower,rtrim(.)",
         f"return status 204 hdr X-Revision %[var(txn.host),map_str({HERE}/{REVISION})] if {is_probe}",
         *NORMALIZATION,
+        *(() if secure else _challenges(listeners[0].table)),
         *_tables(listeners),
         "set-var(txn.key) var(txn.host),concat(|,txn.table)",
         f"set-var(txn.site) var(txn.key),map_str({HERE}/{SITES})",
@@ -406,6 +412,13 @@ def _frontend(
     yield from (Line(f"  {line.text}", line.owner) for line in (*_choices(config, tables), *splits))
     yield Line(f"  use_backend %[var(txn.to)] if {_if_set('to')}")
     yield Line(f"  default_backend {NOWHERE}")
+
+
+def _challenges(table: str) -> Iterator[str]:
+    """Yield the rules that answer ACME challenges. The tables of a Gateway are named NAMESPACE/NAME/LISTENER."""
+    key = f"str({_table_name(table.rpartition('/')[0] or table)}),concat(|,txn.host),concat(,txn.path)"
+    yield f"set-var(txn.acme) {key},map_str({HERE}/{CHALLENGES}) if {{ path_beg {ACME_PATH}/ }}"
+    yield f"return status 200 content-type text/plain lf-string %[var(txn.acme)] if {_if_set('acme')}"
 
 
 def _choices(config: Configuration, tables: list[str]) -> Iterator[Line]:
