@@ -44,6 +44,11 @@ def offsite_copy(cluster: str, taken: str, host: str = "a") -> dict[str, str]:
     return {f"hanse_etcd_offsite_{name}_seconds{labels}": values for name, values in figures.items()}
 
 
+def managed_certificate(**figures: float) -> dict[str, str]:
+    labels = '{job="kube-controller-manager",namespace="a",secret="b"}'
+    return {f"hanse_acme_certificate_{name}{labels}": always(value) for name, value in figures.items()}
+
+
 def autoscaler(current: int) -> dict[str, str]:
     labels = f'{STATE},namespace="a",horizontalpodautoscaler="b"'
     figures = {"status_current_replicas": current, "spec_max_replicas": 5, "spec_min_replicas": 1}
@@ -77,6 +82,7 @@ DATABASE = "etcd_mvcc_db_total_size_in_bytes", "etcd_server_quota_backend_bytes"
 CLAIM = 'job="kubelet",metrics_path="/metrics",namespace="a",persistentvolumeclaim="b"'
 VOLUME = "kubelet_volume_stats_available_bytes", "kubelet_volume_stats_capacity_bytes", CLAIM
 CERTIFICATE = 'hanse_certificate_expiration_timestamp_seconds{certificate="kubelet-server",instance="n1"}'
+BACKUP = '{job="kube-controller-manager",namespace="a",schedule="b"}'
 STUCK = 'hanse_controller_stuck{job="kube-controller-manager",instance="m1",name="garbage-collector"}'
 ADDONS = 'hanse_addons_failing{job="kube-controller-manager"}'
 LEADER = 'etcd_server_has_leader{job="etcd",instance="m1"}'
@@ -99,6 +105,18 @@ STORIES = {
         {STUCK: always(0)},
         "controller garbage-collector on m1 makes no progress",
         {"job": "kube-controller-manager", "instance": "m1", "name": "garbage-collector"},
+    ),
+    "ApplicationBackupFailed": AlertCase(
+        {"hanse_backup_failed" + BACKUP: always(1)},
+        {"hanse_backup_failed" + BACKUP: always(0)},
+        "the last backup of a/b failed",
+        {"job": "kube-controller-manager", "namespace": "a", "schedule": "b"},
+    ),
+    "ApplicationBackupOverdue": AlertCase(
+        {"hanse_backup_overdue" + BACKUP: always(1)},
+        {"hanse_backup_overdue" + BACKUP: always(0)},
+        "a backup of a/b is overdue",
+        {"job": "kube-controller-manager", "namespace": "a", "schedule": "b"},
     ),
     "AddonNotApplied": AlertCase(
         {ADDONS: always(2)},
@@ -169,6 +187,18 @@ STORIES = {
         autoscaler(4),
         "a/b has reached its maximum replicas",
         {**OF_STATE, "namespace": "a", "horizontalpodautoscaler": "b"},
+    ),
+    "ManagedCertificateNotRenewed": AlertCase(
+        managed_certificate(renewal_timestamp_seconds=0, expiration_timestamp_seconds=12_000),
+        managed_certificate(renewal_timestamp_seconds=0, expiration_timestamp_seconds=24_000),
+        "the renewal of the certificate in a/b is overdue",
+        {"job": "kube-controller-manager", "namespace": "a", "secret": "b"},
+    ),
+    "ManagedCertificateNotReady": AlertCase(
+        managed_certificate(ready=0),
+        managed_certificate(ready=1),
+        "no valid certificate has been issued for a/b",
+        {"job": "kube-controller-manager", "namespace": "a", "secret": "b"},
     ),
     "KubeJobFailed": AlertCase(
         {JOB: always(1)},
