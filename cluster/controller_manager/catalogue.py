@@ -9,6 +9,7 @@ from cluster.controller_manager.autoscaling.horizontal import HorizontalPodAutos
 from cluster.controller_manager.backups.controller import BackupController
 from cluster.controller_manager.certificates.cleaner import CertificateCleaner, pod_request_cleaner
 from cluster.controller_manager.certificates.cluster_info import ClusterInfoPublisher
+from cluster.controller_manager.certificates.managed_certificates import ManagedCertificateController
 from cluster.controller_manager.certificates.root_ca_publisher import RootCaPublisher
 from cluster.controller_manager.certificates.signing import CertificateSigningController
 from cluster.controller_manager.certificates.trust_bundle_publisher import TrustBundlePublisher
@@ -111,6 +112,7 @@ CONTROLLERS: Mapping[str, ControllerFactory] = {
     "service-cidr-controller": ServiceCidrController,
     "service-lb-controller": LoadBalancerController,
     "ingress-cleanup-controller": IngressCleanupController,
+    "managed-certificate-controller": ManagedCertificateController,
     "cloud-node-lifecycle-controller": CloudNodeLifecycleController,
     "cloud-load-balancer-controller": CloudLoadBalancerController,
     "certificatesigningrequest-signing-controller": CertificateSigningController,
