@@ -8,9 +8,12 @@ from typing import Any
 import pytest
 import yaml
 
+from cluster.api.acme.kinds import CLUSTER_GROUP
+from tests.fakes.certificate_objects import secure_ingress
 from tests.long_runs import LONG
 from tests.machines.conftest import NAME, Operator, machine_address, on_host, run
 from tests.machines.tls import certificate_for
+from tests.pebble import address_toward, every_name_at, pebble
 from tests.waiting import eventually
 
 SPACE = "traffic"
@@ -65,6 +68,21 @@ def authority(cluster: Operator, tmp_path: pathlib.Path) -> Iterator[pathlib.Pat
     yield tmp_path / "ca.crt"
     cluster.kubectl("delete", "configmap", "traffic", "-n", "kube-system")
     cluster.kubectl("delete", "namespace", SPACE, "--wait=false")
+
+
+def test_ingress_gets_a_certificate_by_an_http_challenge(
+    cluster: Operator, equipped: None, tmp_path: pathlib.Path
+) -> None:
+    nodes = ("get", "endpointslices", "-n", "kube-system", "-l", "kubernetes.io/service-name=ingress")
+    node = eventually(lambda: cluster.kubectl(*nodes, "-o=jsonpath={..addresses[0]}").split(), "an ingress node")[-1]
+    with every_name_at(tmp_path, node) as names, pebble(tmp_path, dns_server=names, address=address_toward(node)) as ca:
+        objects = json.dumps(ca.issuer("pebble", CLUSTER_GROUP)) + json.dumps(secure_ingress("default/acme", "a.test"))
+        eventually(lambda: cluster.try_kubectl("apply", "-f", "-", stdin=objects).code == 0, "issuers are known")
+        try:
+            eventually(lambda: ca.served_serial(node, 443, "a.test"), "a trusted certificate", timeout=120)
+        finally:
+            print(cluster.kubectl("get", "certificateissuers,managedcertificates", "-o=wide"))
+            cluster.kubectl("delete", "--ignore-not-found", "certificateissuer/pebble", "ingress/acme", "secret/acme")
 
 
 def test_tls_host_is_served_by_an_ingress_and_a_gateway(
