@@ -22,6 +22,12 @@ SERVICE_LABEL = "multicluster.kubernetes.io/service-name"
 CLUSTER_LABEL = "multicluster.kubernetes.io/source-cluster"
 
 
+def served_version(definition: Object) -> Object:
+    """Return the entry of a CRD's `versions` to use. All versions of this API have the same fields."""
+    versions: list[Object] = definition["spec"]["versions"]
+    return max(versions, key=lambda version: (version["served"], version["storage"]))
+
+
 def import_records(service_import: Object, slices: Iterable[Object], domain: str = CLUSTERSET_DOMAIN) -> Records:
     """Return all records of one ServiceImport. The name exists even if it has no addresses."""
     metadata, spec = service_import["metadata"], service_import.get("spec") or {}

@@ -5,13 +5,14 @@ If the ServiceImport CRD is not installed, only the CRD is watched and the zone 
 """
 
 import asyncio
+import dataclasses
 import logging
 
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.dns.clusterset import CLUSTERSET_DOMAIN, SERVICE_LABEL, import_records
+from cluster.dns.clusterset import CLUSTERSET_DOMAIN, SERVICE_LABEL, import_records, served_version
 from cluster.dns.zone import Zone
 from cluster.machinery.objects import Key, Object, key_of
 
@@ -28,6 +29,7 @@ class Imports:
         self._zone = zone
         self._slices = slices
         self._imports: Informer | None = None
+        self._resource = SERVICE_IMPORTS
         self._is_defined = asyncio.Event()
         self._is_deleted = asyncio.Event()
         self._definitions = Informer(
@@ -56,11 +58,14 @@ class Imports:
         if any(
             condition.get("type") == "Established" and condition.get("status") == "True" for condition in conditions
         ):
+            self._resource = dataclasses.replace(SERVICE_IMPORTS, version=served_version(definition)["name"])
+            if self._imports is not None:
+                self._imports.resource = self._resource
             self._is_defined.set()
 
     async def _follow(self) -> None:
         """Watch ServiceImports until their CRD is deleted."""
-        imports = self._imports = Informer(self._client, SERVICE_IMPORTS)
+        imports = self._imports = Informer(self._client, self._resource)
         imports.add_handler(self._on_change, lambda _, new: self._on_change(new), self._on_change)
         try:
             async with asyncio.TaskGroup() as tasks:
