@@ -27,6 +27,7 @@ from federation.apiserver.member_restriction import MemberRestriction
 from federation.apiserver.returning_members import ReturningMembers
 from federation.apiserver.views.member_request import RESPONSE_TIMEOUT
 from federation.apiserver.views.serving import CONNECTIONS, VIEWS, MemberViews
+from federation.multicluster.kinds import export_definition
 from federation.placement.rendering.member_owned import NO_ADDRESS, drop_chosen_node_ports
 from federation.placement.rendering.node_ports import PER_MEMBER, SHARED, mode_of
 
@@ -105,6 +106,7 @@ def profile(
             *metrics.definitions(),
             cluster_profiles.definition(),
             backup_schedules.definition(),
+            export_definition(),
         ),
         replaceable=frozenset({cluster_profiles.CLUSTER_PROFILES.group}),
         namespaces=(SYSTEM_NAMESPACE,),

@@ -41,6 +41,9 @@ COMMANDS = {
         "federation.cli.retained:retained", "List or delete the data that the federation retained in member clusters."
     ),
     "dns": LazyCommand("federation.cli.dns:dns", "Inspect the federation's DNS records."),
+    "service-gateway": LazyCommand(
+        "federation.cli.service_gateway:service_gateway", "Carry exported Services between members over mutual TLS."
+    ),
     "token": LazyCommand("federation.cli.token:token", "Manage bootstrap tokens for pull-mode agents."),
 }
 

@@ -15,6 +15,7 @@ from cluster.machinery.objects import Key, Object, key_of
 from federation.api import resources as own
 from federation.api.kinds import GROUP
 from federation.controllers.templates import MAX_BACKOFF
+from federation.multicluster.kinds import EXPORTS
 
 CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")
 _POLICIES = (own.DNS_POLICIES, own.OVERRIDE_POLICIES, own.PROPAGATION_POLICIES, own.SCALING_SCHEDULES)
@@ -25,7 +26,10 @@ _RULES = {
 DEFAULT_ROLES: dict[str, Object] = {
     f"system:federation:aggregate-to-{role}": {
         "labels": {f"rbac.authorization.k8s.io/aggregate-to-{role}": "true"},
-        "rules": [{"apiGroups": [GROUP], "resources": [kind.plural for kind in kinds], "verbs": verbs}],
+        "rules": [
+            {"apiGroups": [GROUP], "resources": [kind.plural for kind in kinds], "verbs": verbs},
+            {"apiGroups": [EXPORTS.group], "resources": [EXPORTS.plural], "verbs": verbs},
+        ],
     }
     for role, (verbs, kinds) in _RULES.items()
 }

@@ -13,17 +13,20 @@ from dataclasses import dataclass
 from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
+from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError
-from cluster.machinery.timestamps import format_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.health import READY, SUSPECT
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
 from federation.membership.ownership.mark import RESTORED, hold_of, sequence_of
-from federation.multicluster.imported import imported, overlap_conditions
-from federation.multicluster.kinds import EXPORTS, NETWORK
-from federation.multicluster.member import MulticlusterMember
+from federation.multicluster.gateway.conditions import gateway_conditions
+from federation.multicluster.gateway.controller import GatewayController
+from federation.multicluster.gateway.topology import Topology
+from federation.multicluster.imported import has_only_tcp, imported, overlap_conditions
+from federation.multicluster.kinds import NETWORK
+from federation.multicluster.member import MulticlusterMember, phase_of
 from federation.multicluster.merge import Condition, Export, Merged, merge
 from federation.multicluster.pod_networks import PodNetworks
 from federation.multicluster.writing import apply_import, clear
@@ -51,7 +54,7 @@ class ServiceImportController:
 
     Args:
         clusters, secrets: federation informers, run by the caller.
-        federation: federation credentials, used to reach pull-mode members through their tunnels.
+        federation: federation credentials, which also reach pull-mode members through their tunnels.
         isolated: returns whether the federation considers itself cut off from its members.
     """
 
@@ -65,7 +68,7 @@ class ServiceImportController:
     ) -> None:
         self._clusters = clusters
         self._secrets = secrets
-        self._federation = federation
+        self._federation = ApiClient(federation)
         self._isolated = isolated
         self._watched: dict[str, _Watched] = {}
         self._phases: dict[str, str] = {}
@@ -74,6 +77,9 @@ class ServiceImportController:
         self._pod_networks = PodNetworks({})
         self._wake = asyncio.Event()
         self._controller = Controller("imports", self.reconcile, workers=4)
+        self._gateways = GatewayController(
+            self._federation, clusters, secrets, self._current_pod_networks, self._enqueue_all
+        )
         for informer in (clusters, secrets):
             informer.add_handler(self._wake_up, lambda _, new: self._wake_up(new), self._wake_up)
 
@@ -82,16 +88,17 @@ class ServiceImportController:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        clients = MemberClients(USER_AGENT, self._federation)
+        clients = MemberClients(USER_AGENT, self._federation.config)
         try:
             await self._clusters.wait_synced()
             await self._secrets.wait_synced()
-            async with asyncio.TaskGroup() as tasks:
+            async with self._federation, asyncio.TaskGroup() as tasks:
                 await self._sync_watches(clients, tasks)
                 waits = [asyncio.create_task(watched.view.synced.wait()) for watched in self._watched.values()]
                 if waits:
                     await asyncio.wait(waits, timeout=INITIAL_SYNC_TIMEOUT)
                 tasks.create_task(self._controller.run(), name="imports")
+                tasks.create_task(self._gateways.run(), name="service gateways")
                 while True:
                     await self._wake.wait()
                     self._wake.clear()
@@ -101,7 +108,7 @@ class ServiceImportController:
 
     async def _sync_watches(self, clients: MemberClients, tasks: asyncio.TaskGroup) -> None:
         present = {cluster["metadata"]["name"]: cluster for cluster in self._clusters.list()}
-        phases = {name: _phase(cluster) for name, cluster in present.items()}
+        phases = {name: phase_of(cluster) for name, cluster in present.items()}
         for name in [name for name in self._watched if name not in present]:
             await self._stop(name)
         for name, cluster in present.items():
@@ -112,9 +119,17 @@ class ServiceImportController:
         if (phases, held) != (self._phases, self._held):
             self._phases, self._held = phases, held
             self._enqueue_all()
+        views = {name: watched.view for name, watched in self._watched.items()}
+        self._gateways.follow(views, {view.name for view in self._writable()}, tasks)
+
+    def _writable(self) -> list[MulticlusterMember]:
+        return [
+            watched.view for name, watched in self._watched.items() if self._is_healthy(name) and name not in self._held
+        ]
 
     def _enqueue_all(self, namespace: str = "") -> None:
-        """Enqueue every exported or imported Service, optionally in one namespace."""
+        """Enqueue every exported or imported Service, optionally in one namespace, and the gateways."""
+        self._gateways.enqueue_all()
         for watched in self._watched.values():
             for key in watched.view.services():
                 if namespace in ("", key.namespace):
@@ -132,7 +147,9 @@ class ServiceImportController:
             return
         if held is not None:
             await self._stop(name)
-        view = MulticlusterMember(name, network, member.client, self._controller.queue.add, self._enqueue_all)
+        view = MulticlusterMember(
+            name, network, member.client, self._controller.queue.add, self._enqueue_all, self._gateways.enqueue_all
+        )
         task = tasks.create_task(self._watch(view), name=f"exports of {name}")
         self._watched[name] = _Watched(member, network, view, task)
 
@@ -156,26 +173,31 @@ class ServiceImportController:
             return None
         exports, unknown = self._exports(key)
         merged = merge(exports)
-        reachable = [
-            watched.view for name, watched in self._watched.items() if self._is_healthy(name) and name not in self._held
-        ]
-        pods = self._current_pod_networks(watch=merged.spec is not None)
-        importers = {view.name: view.network for view in reachable if view.has_namespace(key.namespace)}
-        overlaps = {export.cluster: overlap_conditions(export, importers, pods) for export in merged.members}
+        reachable = [view for view in self._writable() if self._gateways.is_known(view.name)]
+        for watched in self._watched.values() if merged.spec is not None else ():
+            watched.view.watch_nodes()
+        topology = self._gateways.topology()
+        importers = [view for view in reachable if view.has_namespace(key.namespace)]
+        paths = {export.cluster: self._path_conditions(export, importers, topology) for export in merged.members}
         reported = [
-            self._update_export_status(view, key, [*merged.conditions[view.name], *overlaps.get(view.name, ())])
+            self._update_export_status(view, key, [*merged.conditions[view.name], *paths.get(view.name, ())])
             for view in reachable
             if view.name in merged.conditions
         ]
-        work = [self._sync_import(view, key, merged, unknown, pods) for view in reachable if view.synced.is_set()]
+        work = [self._sync_import(view, key, merged, unknown, topology) for view in reachable if view.synced.is_set()]
         done = await asyncio.gather(*reported, *work)
         waits = [result for result in done if result is not None]
         return Requeue(min(waits)) if waits else None
 
-    def _current_pod_networks(self, *, watch: bool) -> PodNetworks:
-        """Return the Pod networks that are known. With `watch`, the members find out the others."""
-        for watched in self._watched.values() if watch else ():
-            watched.view.watch_nodes()
+    def _path_conditions(
+        self, export: Export, importers: list[MulticlusterMember], topology: Topology
+    ) -> list[Condition]:
+        carried = {view.name: self._gateways.carried(export, view, topology) for view in importers}
+        direct = {view.name: view.network for view in importers if not (carried[view.name] and has_only_tcp(export))}
+        return [*overlap_conditions(export, direct, topology.pods), *gateway_conditions(export, carried, topology)]
+
+    def _current_pod_networks(self) -> PodNetworks:
+        """Return the Pod networks that are known."""
         known = {name: network for name, watched in self._watched.items() if (network := watched.view.pod_network)}
         if known != self._pod_networks.by_cluster:
             self._pod_networks = PodNetworks(known)
@@ -200,7 +222,7 @@ class ServiceImportController:
         return self._phases.get(name) in (READY, SUSPECT)
 
     async def _sync_import(
-        self, view: MulticlusterMember, key: Key, merged: Merged, unknown: set[str], pods: PodNetworks
+        self, view: MulticlusterMember, key: Key, merged: Merged, unknown: set[str], topology: Topology
     ) -> float | None:
         """Update the import in one member. Return the seconds until a retry, or None."""
         try:
@@ -211,8 +233,12 @@ class ServiceImportController:
                         await clear(view, key)
                     return None
                 # The view triggers a sync when the namespace appears, and when it has listed the Nodes.
-                if view.has_namespace(key.namespace) and view.name in pods.by_cluster:
-                    await apply_import(view, key, imported(key, merged, view.name, view.network, pods), keep=unknown)
+                if view.has_namespace(key.namespace) and view.name in topology.pods.by_cluster:
+                    carried = {
+                        export.cluster: self._gateways.carried(export, view, topology) for export in merged.members
+                    }
+                    wanted = imported(key, merged, view.name, view.network, topology.pods, carried)
+                    await apply_import(view, key, wanted, keep=unknown)
                 return None
         except (ApiError, TimeoutError) as error:
             log.warning("cannot import Service %s into cluster %s: %s", key, view.name, str(error) or "timed out")
@@ -236,7 +262,9 @@ class ServiceImportController:
         try:
             async with asyncio.timeout(WRITE_SECONDS):
                 body = {"status": {"conditions": wanted}}
-                await view.client.patch(EXPORTS, key.name, body, namespace=key.namespace, subresource="status")
+                await view.client.patch(
+                    view.export_resource, key.name, body, namespace=key.namespace, subresource="status"
+                )
         except (ApiError, TimeoutError) as error:
             log.info("cannot update the status of ServiceExport %s in cluster %s: %s", key, view.name, error)
             return RETRY
@@ -248,14 +276,6 @@ def _exporting_clusters(service_import: Object | None) -> list[Object]:
     return clusters
 
 
-def _phase(cluster: Object) -> str:
-    if cluster["metadata"].get("deletionTimestamp"):
-        return "Leaving"
-    return (cluster.get("status") or {}).get("phase") or "Pending"
-
-
 def _condition(wanted: Condition, before: Object | None, export: Export | None) -> Object:
-    """Build the condition, keeping lastTransitionTime if the status is unchanged."""
-    since = before["lastTransitionTime"] if before and before.get("status") == wanted.status else format_time(utc_now())
     generation = export.export["metadata"].get("generation", 0) if export else 0
-    return {**wanted._asdict(), "lastTransitionTime": since, "observedGeneration": generation}
+    return {**wanted.as_status(before, utc_now()), "observedGeneration": generation}

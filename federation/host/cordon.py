@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ApiError, Conflict, NotFound
+from cluster.machinery.status_errors import ApiError, Conflict, Invalid, NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import CLUSTERS
 from federation.errors import FederateError, UnreachableError, WrongInputError
@@ -22,7 +22,7 @@ async def cordon(home: Home, name: str, *, wanted: bool) -> bool:
     def change(spec: Object) -> Object:
         return {} if bool(spec.get("unschedulable")) == wanted else {"unschedulable": wanted or None}
 
-    before, after = await _patch(home, name, change)
+    before, after = await patch_spec(home, name, change)
     return bool(before.get("unschedulable")) != bool(after.get("unschedulable"))
 
 
@@ -57,11 +57,11 @@ async def taint(home: Home, name: str, changes: Sequence[Change]) -> list[str]:
             )
         return {"taints": apply_taint_changes(before, changes, format_time(utc_now()))}
 
-    _, after = await _patch(home, name, change)
+    _, after = await patch_spec(home, name, change)
     return [as_text(entry) for entry in after.get("taints") or ()]
 
 
-async def _patch(home: Home, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:
+async def patch_spec(home: Home, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:
     """Patch the Cluster, retrying on conflict, and return its spec before and after."""
     home.require()
     async with client(home) as federation:
@@ -72,6 +72,10 @@ async def _patch(home: Home, name: str, change: Callable[[Object], Object]) -> t
                 f"cluster {name} not found",
                 why="it is not a member of this federation",
                 next_step="List the members with `federate status`.",
+            ) from error
+        except Invalid as error:
+            raise WrongInputError(
+                f"cluster {name} was not changed", why=error.message, next_step="Correct the value."
             ) from error
         except Conflict as error:
             raise FederateError(

@@ -18,6 +18,15 @@ from federation.membership.tokens import MEMBER_LABEL
 AGENT = "federation-agent"
 BOOTSTRAP = "federation-agent-bootstrap"
 """The Secret with the bootstrap token. The agent's certificate is in a separate Secret."""
+SECURITY_CONTEXT = {
+    "allowPrivilegeEscalation": False,
+    "readOnlyRootFilesystem": True,
+    "runAsNonRoot": True,
+    "runAsUser": 65532,
+    "capabilities": {"drop": ["ALL"]},
+    "seccompProfile": {"type": "RuntimeDefault"},
+}
+"""For containers of the agent's image. It meets the restricted Pod Security Standard."""
 _RBAC = "rbac.authorization.k8s.io"
 _MOUNTED = "/etc/federation-agent"
 
@@ -72,14 +81,7 @@ def _deployment(invitation: Invitation, image: str) -> Object:
         "args": arguments(invitation, f"{_MOUNTED}/token"),
         "volumeMounts": [{"name": "bootstrap", "mountPath": _MOUNTED, "readOnly": True}],
         "resources": {"requests": {"cpu": "20m", "memory": "80Mi"}, "limits": {"memory": "256Mi"}},
-        "securityContext": {
-            "allowPrivilegeEscalation": False,
-            "readOnlyRootFilesystem": True,
-            "runAsNonRoot": True,
-            "runAsUser": 65532,
-            "capabilities": {"drop": ["ALL"]},
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
+        "securityContext": SECURITY_CONTEXT,
     }
     # Readable only by owner and group. The token is not needed once the agent has a certificate.
     bootstrap = {"name": "bootstrap", "secret": {"secretName": BOOTSTRAP, "optional": True, "defaultMode": 0o440}}

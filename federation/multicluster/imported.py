@@ -2,7 +2,8 @@
 Builds the objects for an imported Service in one cluster: the ServiceImport, a Service for its IP, and EndpointSlices.
 
 Endpoints are Pod IPs for the cluster itself and for clusters on its network. For other networks they are external entry
-points: load balancer, external IPs or node ports. Pod IPs from overlapping Pod networks are omitted. Pure.
+points: load balancer, external IPs or node ports. Pod IPs from overlapping Pod networks are omitted. Between
+members with Service gateways, the endpoints of TCP ports are the gateway Pods. Pure.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -14,14 +15,16 @@ from federation.dns.addresses import facts_of, wants_nodes
 from federation.multicluster.kinds import (
     CLUSTER_LABEL,
     IMPORTED,
+    IMPORTS,
     MANAGED_BY,
     SERVICE_LABEL,
     SERVICE_NAME,
-    VERSION,
+    THROUGH_GATEWAY,
     derived_name,
+    gateway_source,
     slice_name,
 )
-from federation.multicluster.merge import Condition, Export, Merged
+from federation.multicluster.merge import PORT_FIELDS, Condition, Export, Merged, is_tcp, lost_ports, tcp_ports
 from federation.multicluster.pod_networks import PodNetworks
 
 MANAGER = "federation.hanse.io"
@@ -40,6 +43,20 @@ class _Reach:
 
 
 @dataclass(frozen=True, slots=True)
+class Carried:
+    """How the importing cluster's gateway carries an export."""
+
+    ports: Mapping[int, int]
+    """The port of the gateway Pods for each port of the Service."""
+    family: str
+    is_connected: bool
+    is_switching: bool
+    """The import predates the gateway, and keeps its earlier endpoints until the gateway works."""
+    is_full: bool = False
+    """The gateway accepts no further ports."""
+
+
+@dataclass(frozen=True, slots=True)
 class Imported:
     """The desired objects in one cluster. The import's IPs are filled in after its Service has them."""
 
@@ -51,21 +68,30 @@ class Imported:
     slices: tuple[Object, ...]
 
 
-def imported(key: Key, merged: Merged, cluster: str, network: str, pods: PodNetworks) -> Imported:
-    """Build the objects for `cluster`. `merged.spec` must be set."""
+def imported(
+    key: Key, merged: Merged, cluster: str, network: str, pods: PodNetworks, carried: Mapping[str, Carried | None]
+) -> Imported:
+    """Build the objects for `cluster`. `merged.spec` must be set. `carried` is by exporting cluster."""
     spec = merged.spec or {}
     service = _service(key, spec) if spec["type"] == "ClusterSetIP" else None
     parent = service["metadata"]["name"] if service else ""
-    slices = [
-        endpoint_slice
-        for export in merged.members
-        for endpoint_slice in _slices(key, export, _reach(export, cluster, network, pods), parent)
-    ]
+    slices: list[Object] = []
+    for export in merged.members:
+        own = list(_slices(key, export, _reach(export, cluster, network, pods), parent))
+        if gateway := carried.get(export.cluster):
+            own = own if gateway.is_switching else _without_ports(own, _names(tcp_ports(export.service)))
+            own += _gateway_slices(key, export, gateway, parent)
+        slices += own if export.is_headless else _without_ports(own, lost_ports(export, spec))
     metadata = _metadata(key, key.name)
-    metadata["labels"] |= merged.labels
+    metadata["labels"] = merged.labels | metadata["labels"]
     if merged.annotations:
         metadata["annotations"] = merged.annotations
-    service_import = {"apiVersion": VERSION, "kind": "ServiceImport", "metadata": metadata, "spec": dict(spec)}
+    service_import = {
+        "apiVersion": IMPORTS.api_version,
+        "kind": "ServiceImport",
+        "metadata": metadata,
+        "spec": dict(spec),
+    }
     clusters = tuple(sorted(export.cluster for export in merged.members))
     return Imported(service_import, clusters, service, tuple(slices))
 
@@ -75,12 +101,44 @@ def overlap_conditions(export: Export, importers: Mapping[str, str], pods: PodNe
     names = sorted(name for name, network in importers.items() if _reach(export, name, network, pods).omitted)
     if not names:
         return []
-    more = f" and {len(names) - MAX_NAMED_CLUSTERS} more" if len(names) > MAX_NAMED_CLUSTERS else ""
     message = (
-        f"Pod addresses are not imported into {', '.join(names[:MAX_NAMED_CLUSTERS])}{more}, because another cluster "
-        "uses the same Pod network; use distinct Pod networks, or a Service of type LoadBalancer or NodePort"
+        f"Pod addresses are not imported into {cluster_list(names)}, because another cluster uses the same Pod "
+        "network; use distinct Pod networks, a Service of type LoadBalancer or NodePort, or, for the TCP ports of a "
+        "cluster IP, `federate service-gateway enable`"
     )
     return [Condition("EndpointsReachable", "False", "OverlappingPodNetworks", message)]
+
+
+def cluster_list(names: Sequence[str]) -> str:
+    more = f" and {len(names) - MAX_NAMED_CLUSTERS} more" if len(names) > MAX_NAMED_CLUSTERS else ""
+    return ", ".join(names[:MAX_NAMED_CLUSTERS]) + more
+
+
+def has_only_tcp(export: Export) -> bool:
+    return all(map(is_tcp, (export.service or {})["spec"].get("ports") or ()))
+
+
+def _names(ports: Iterable[Object]) -> set[str]:
+    return {port.get("name") or "" for port in ports}
+
+
+def _without_ports(slices: Iterable[Object], names: set[str]) -> list[Object]:
+    """Remove the ports with these names, and the slices that have no others."""
+    return [
+        {**endpoint_slice, "ports": ports}
+        for endpoint_slice in slices
+        if (ports := [port for port in endpoint_slice["ports"] if port.get("name", "") not in names])
+    ]
+
+
+def _gateway_slices(key: Key, export: Export, gateway: Carried, service: str) -> Iterable[Object]:
+    for port in tcp_ports(export.service):
+        if listen := gateway.ports.get(port["port"]):
+            ports = [{field: port[field] for field in PORT_FIELDS if port.get(field)} | {"port": listen}]
+            endpoint_slice = _slice(key, export, gateway_source(port["port"]), service, gateway.family, ports, [])
+            endpoint_slice["metadata"]["labels"][THROUGH_GATEWAY] = "true"
+            del endpoint_slice["endpoints"]
+            yield endpoint_slice
 
 
 def _reach(export: Export, cluster: str, network: str, pods: PodNetworks) -> _Reach:
@@ -134,7 +192,7 @@ def _slices(key: Key, export: Export, reach: _Reach, service: str) -> Iterable[O
         if reach.omitted and not endpoints:
             continue
         ports = [
-            {field: port[field] for field in ("name", "protocol", "port", "appProtocol") if port.get(field)}
+            {field: port[field] for field in PORT_FIELDS if port.get(field)}
             for port in endpoint_slice.get("ports") or ()
         ]
         name, family = endpoint_slice["metadata"]["name"], endpoint_slice["addressType"]

@@ -6,16 +6,18 @@ from pathlib import Path
 
 import yaml
 
+from cluster.api.custom_resource import established
 from cluster.api.resources import Resource
 from cluster.dns.clusterset import CLUSTER_LABEL, SERVICE_LABEL
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, copy_object
 
 GROUP = "multicluster.x-k8s.io"
-VERSION = f"{GROUP}/v1alpha1"
-EXPORTS = Resource(GROUP, "v1alpha1", "serviceexports", "ServiceExport", True)
-IMPORTS = Resource(GROUP, "v1alpha1", "serviceimports", "ServiceImport", True)
+EXPORTS = Resource(GROUP, "v1beta1", "serviceexports", "ServiceExport", True)
+IMPORTS = Resource(GROUP, "v1beta1", "serviceimports", "ServiceImport", True)
 IMPORTED = "federation.hanse.io/imported"
 """Label on every object created by an import. Its value is the name of the imported Service."""
+THROUGH_GATEWAY = "federation.hanse.io/service-gateway"
+"""Label on an imported EndpointSlice whose endpoints are the member's gateway Pods, which write them."""
 MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
 SERVICE_NAME = "kubernetes.io/service-name"
 NETWORK = "federation.hanse.io/network"
@@ -26,8 +28,24 @@ __all__ = ["CLUSTER_LABEL", "SERVICE_LABEL"]
 
 @functools.cache
 def definitions() -> tuple[Object, ...]:
-    """Return the CRDs. The result is shared and must not be modified."""
+    """Return the CRDs of ServiceExport and ServiceImport. The result is shared and must not be modified."""
     return tuple(yaml.safe_load(path.read_text()) for path in sorted(Path(__file__).parent.glob("*.yaml")))
+
+
+def export_definition() -> Object:
+    """Return the established CRD of ServiceExport, which the federation serves and propagates like any template."""
+    return established(copy_object(definitions()[0]))
+
+
+def is_outdated(present: Object, wanted: Object) -> bool:
+    """Return whether an earlier release installed this CRD without v1beta1. Its description identifies it."""
+    first, *others = present["spec"]["versions"]
+    description = schema_of(wanted["spec"]["versions"][0])["description"]
+    return not others and first["name"] == "v1alpha1" and schema_of(first).get("description") == description
+
+
+def schema_of(version: Object) -> Object:
+    return (version.get("schema") or {}).get("openAPIV3Schema") or {}
 
 
 def derived_name(key: Key) -> str:
@@ -39,5 +57,10 @@ def slice_name(key: Key, cluster: str, source: str) -> str:
     return f"{key.name[:200]}-{digest(cluster, source)}"
 
 
-def digest(*parts: str) -> str:
-    return hashlib.blake2b("\0".join(parts).encode(), digest_size=6).hexdigest()
+def gateway_source(port: int) -> str:
+    """Return the `source` in the name of the EndpointSlice for a Service port that the gateway carries."""
+    return f"gateway:{port}"
+
+
+def digest(*parts: str, size: int = 6) -> str:
+    return hashlib.blake2b("\0".join(parts).encode(), digest_size=size).hexdigest()

@@ -5,18 +5,21 @@ All its Services and endpoints are watched only after it exports something, and 
 """
 
 import asyncio
-import contextlib
+import dataclasses
 import logging
 from collections.abc import Callable, Iterable
 
 from cluster.api import resources
+from cluster.api.resources import Resource
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.dns.clusterset import served_version
 from cluster.machinery.objects import Key, Object, key_of
-from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
+from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.dns.addresses import node_addresses
-from federation.multicluster.kinds import EXPORTS, IMPORTED, IMPORTS, SERVICE_NAME, definitions
+from federation.membership.health import LEAVING, PENDING
+from federation.multicluster.kinds import EXPORTS, IMPORTED, IMPORTS, SERVICE_NAME, definitions, is_outdated, schema_of
 from federation.multicluster.merge import Export
 from federation.multicluster.pod_networks import PodNetwork, pod_cidrs, ranges_of
 
@@ -34,6 +37,7 @@ class MulticlusterMember:
         network: the cluster's network label; empty if unknown.
         changed: called for each Service whose import may have changed.
         resync: called with a namespace that can now receive imports, or with "" for all namespaces.
+        routes_changed: called when the settings of Service gateways may have to change.
     """
 
     def __init__(
@@ -43,6 +47,7 @@ class MulticlusterMember:
         client: ApiClient,
         changed: Callable[[Key], None],
         resync: Callable[[str], None],
+        routes_changed: Callable[[], None] = lambda: None,
     ) -> None:
         self.name = name
         self.network = network
@@ -54,6 +59,8 @@ class MulticlusterMember:
         """
         self._changed = changed
         self._resync = resync
+        self._routes_changed = routes_changed
+        self._import_schema: Object = {}
         self._namespaces = Informer(client, resources.NAMESPACES, metadata_only=True)
         self._exports = Informer(client, EXPORTS)
         self.imports = Informer(client, IMPORTS, label_selector=IMPORTED)
@@ -66,7 +73,7 @@ class MulticlusterMember:
         self._wants_nodes = asyncio.Event()
         self._pod_network: PodNetwork | None = None
         self.slices.add_index("import", lambda obj: [str(_imported_as(obj))])
-        self._endpoints.add_index("service", lambda obj: [str(_key_from_label(obj, SERVICE_NAME))])
+        self._endpoints.add_index("service", lambda obj: [str(key_from_label(obj, SERVICE_NAME))])
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -111,26 +118,38 @@ class MulticlusterMember:
         self._resync("")
 
     async def _install_crds(self) -> None:
-        """Install the CRDs and wait until they are served. Existing CRDs are left unchanged."""
+        """Install the CRDs and wait until they are served. CRDs that others installed are left unchanged."""
         while True:
             try:
-                for definition in definitions():
-                    await self._create_if_missing(definition)
+                exports, imports = [served_version(await self._install(wanted)) for wanted in definitions()]
+                self._import_schema = schema_of(imports)
                 self.owner = await self._owner()
-                await self.client.list(EXPORTS, limit=1)
-                await self.client.list(IMPORTS, limit=1)
+                for informer, version in ((self._exports, exports), (self.imports, imports)):
+                    informer.resource = dataclasses.replace(informer.resource, version=version["name"])
+                    await self.client.list(informer.resource, limit=1)
             except ApiError as error:
                 log.info("cluster %s cannot export and import Services yet: %s", self.name, error)
                 await asyncio.sleep(RETRY_SECONDS if error.http_code != 404 else 0.2)
             else:
                 return
 
-    async def _create_if_missing(self, definition: Object) -> None:
+    async def _install(self, definition: Object) -> Object:
         try:
-            await self.client.get(DEFINITIONS, definition["metadata"]["name"])
+            present = await self.client.get(DEFINITIONS, definition["metadata"]["name"])
         except NotFound:
-            with contextlib.suppress(AlreadyExists):
-                await self.client.create(DEFINITIONS, definition)
+            return await self.client.create(DEFINITIONS, definition)
+        if is_outdated(present, definition):
+            return await self.client.update(DEFINITIONS, {**present, "spec": definition["spec"]})
+        return present
+
+    @property
+    def export_resource(self) -> Resource:
+        return self._exports.resource
+
+    def import_fields(self, section: str, values: Object) -> Object:
+        """Return the values of a ServiceImport's `spec` or `status` that the member's CRD has fields for."""
+        fields = ((self._import_schema.get("properties") or {}).get(section) or {}).get("properties") or values
+        return {name: value for name, value in values.items() if name in fields}
 
     async def _owner(self) -> list[Object]:
         try:
@@ -150,14 +169,12 @@ class MulticlusterMember:
     def _add_handlers(self) -> None:
         def exported(obj: Object) -> None:
             self._is_exporting.set()
+            self._routes_changed()
             self._changed(key_of(obj))
 
         def served(key: Key) -> None:
             if self._exports.get(key) is not None:
                 self._changed(key)
-
-        def watch(informer: Informer, call: Callable[[Object], None]) -> None:
-            informer.add_handler(call, lambda _, new: call(new), call)
 
         def opened(namespace: Object) -> None:
             if self.synced.is_set():
@@ -173,12 +190,14 @@ class MulticlusterMember:
                 nodes_changed(new)
 
         self._namespaces.add_handler(opened)
+        for informer in (self._namespaces, self.slices):
+            informer.add_handler(on_delete=lambda _: self._routes_changed())
         self._nodes.add_handler(nodes_changed, node_updated, nodes_changed)
-        watch(self._exports, exported)
-        watch(self._services, lambda obj: served(key_of(obj)))
-        watch(self._endpoints, lambda obj: served(_key_from_label(obj, SERVICE_NAME)))
+        on_any_change(self._exports, exported)
+        on_any_change(self._services, lambda obj: exported(obj) if self._exports.get(key_of(obj)) else None)
+        on_any_change(self._endpoints, lambda obj: served(key_from_label(obj, SERVICE_NAME)))
         for owned in (self.imports, self.derived, self.slices):
-            watch(owned, lambda obj: self._changed(_imported_as(obj)))
+            on_any_change(owned, lambda obj: self._changed(_imported_as(obj)))
 
     def services(self) -> Iterable[Key]:
         """Return the Services that this cluster exports or imports."""
@@ -197,17 +216,33 @@ class MulticlusterMember:
         slices = self._endpoints.by_index("service", str(key)) if service is not None else []
         return Export(self.name, self.network, service_export, service, slices, self._nodes.list())
 
+    def exports(self) -> list[Export]:
+        return [export for key in sorted(map(key_of, self._exports.list())) if (export := self.export(key))]
+
+    def nodes(self) -> list[Object]:
+        return self._nodes.list()
+
     @property
     def is_complete(self) -> bool:
         """Whether the results of `export` are reliable."""
-        is_watching = self._services.has_synced and self._nodes.has_synced
+        is_watching = self._services.has_synced and self._endpoints.has_synced and self._nodes.has_synced
         return self.synced.is_set() and (not len(self._exports) or is_watching)
 
 
-def _key_from_label(obj: Object, label: str) -> Key:
+def phase_of(cluster: Object) -> str:
+    if cluster["metadata"].get("deletionTimestamp"):
+        return LEAVING
+    return (cluster.get("status") or {}).get("phase") or PENDING
+
+
+def on_any_change(informer: Informer, call: Callable[[Object], None]) -> None:
+    informer.add_handler(call, lambda _, new: call(new), call)
+
+
+def key_from_label(obj: Object, label: str) -> Key:
     metadata = obj["metadata"]
     return Key(metadata.get("namespace") or "", (metadata.get("labels") or {}).get(label) or "")
 
 
 def _imported_as(obj: Object) -> Key:
-    return _key_from_label(obj, IMPORTED)
+    return key_from_label(obj, IMPORTED)

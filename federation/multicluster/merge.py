@@ -5,11 +5,15 @@ If exports conflict, the oldest wins and all of them report the conflict.
 Source: KEP-1645 (Multi-Cluster Services API), constraints and conflict resolution; the API's condition reasons.
 """
 
+import datetime as dt
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from cluster.machinery.objects import Object
+from cluster.machinery.timestamps import format_time
+
+PORT_FIELDS = ("name", "protocol", "port", "appProtocol")
 
 
 class Condition(NamedTuple):
@@ -17,6 +21,11 @@ class Condition(NamedTuple):
     status: str
     reason: str
     message: str
+
+    def as_status(self, before: Object | None, now: dt.datetime) -> Object:
+        """Build the entry of `status.conditions`, keeping lastTransitionTime if the status is unchanged."""
+        since = before.get("lastTransitionTime") if before and before.get("status") == self.status else None
+        return {**self._asdict(), "lastTransitionTime": since or format_time(now)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +57,17 @@ class Merged:
     """The exports whose endpoints are imported."""
     conditions: dict[str, list[Condition]]
     """The conditions for each cluster's export."""
+
+
+def is_tcp(port: Object) -> bool:
+    return (port.get("protocol") or "TCP") == "TCP"
+
+
+def tcp_ports(service: Object | None) -> list[Object]:
+    """Return the TCP ports of a Service's cluster IP."""
+    if service is None or service["spec"].get("clusterIP") in (None, "", "None"):
+        return []
+    return [port for port in service["spec"].get("ports") or () if is_tcp(port)]
 
 
 def merge(exports: Iterable[Export]) -> Merged:
@@ -107,6 +127,21 @@ def _spec(valid: Sequence[Export]) -> tuple[Object, list[tuple[str, str]]]:
         conflicts.append(("SessionAffinityConfigConflict", "timeouts of session affinity differ"))
     if services[0].get("sessionAffinityConfig"):
         spec["sessionAffinityConfig"] = services[0]["sessionAffinityConfig"]
+    for field, reason in (
+        ("internalTrafficPolicy", "InternalTrafficPolicyConflict"),
+        ("trafficDistribution", "TrafficDistributionConflict"),
+    ):
+        if services[0].get(field):
+            spec[field] = services[0][field]
+        if any(service.get(field) != services[0].get(field) for service in services):
+            conflicts.append((reason, f"{field} differs"))
+    if services[0].get("ipFamilies"):
+        spec["ipFamilies"] = services[0]["ipFamilies"]
+    alike = [
+        service for service, export in zip(services, valid, strict=True) if export.is_headless == oldest.is_headless
+    ]
+    if len({frozenset(service.get("ipFamilies") or ()) for service in alike}) > 1:
+        conflicts.append(("IPFamilyConflict", "IP families differ"))
     for field, reason in (("exportedLabels", "LabelsConflict"), ("exportedAnnotations", "AnnotationsConflict")):
         values = [(export.export.get("spec") or {}).get(field) or {} for export in valid]
         if any(value != values[0] for value in values):
@@ -115,29 +150,30 @@ def _spec(valid: Sequence[Export]) -> tuple[Object, list[tuple[str, str]]]:
 
 
 def _ports(services: Iterable[Object]) -> tuple[list[Object], list[str]]:
-    """Return the union of all ports and the names of conflicting ones. The older export wins a conflict."""
+    """Return the union of all ports, in which the older export wins, and the names of those that not all have."""
+    offered = [[_import_port(port) for port in service.get("ports") or ()] for service in services]
     ports: list[Object] = []
     clashes: list[str] = []
-    for service in services:
-        for raw in service.get("ports") or ():
-            port = {
-                key: value
-                for key, value in (
-                    ("name", raw.get("name") or ""),
-                    ("protocol", raw.get("protocol") or "TCP"),
-                    ("port", raw["port"]),
-                    ("appProtocol", raw.get("appProtocol")),
-                )
-                if value
-            }
-            rival = next((existing for existing in ports if _ports_conflict(existing, port)), None)
-            if rival is None:
-                ports.append(port)
-            elif rival != port:
-                clashes.append(port.get("name") or f"{port['protocol']} {port['port']}")
+    for port in (port for own in offered for port in own):
+        if not any(_ports_conflict(existing, port) for existing in ports):
+            ports.append(port)
+        if any(port not in own for own in offered):
+            clashes.append(port.get("name") or f"{port['protocol']} {port['port']}")
     return ports, list(dict.fromkeys(clashes))
 
 
+def _import_port(port: Object) -> Object:
+    return {"protocol": "TCP"} | {field: port[field] for field in PORT_FIELDS if port.get(field)}
+
+
+def lost_ports(export: Export, spec: Object) -> set[str]:
+    """Return the names of an export's ports that the import has with another number or protocol, or not at all."""
+    merged = {(port.get("name"), port["protocol"], port["port"]) for port in spec["ports"]}
+    own = map(_import_port, (export.service or {})["spec"].get("ports") or ())
+    return {port.get("name", "") for port in own if (port.get("name"), port["protocol"], port["port"]) not in merged}
+
+
 def _ports_conflict(port: Object, other: Object) -> bool:
-    same_name = port.get("name") == other.get("name")
+    """A port without a name must be the only port of a Service."""
+    same_name = "name" not in port or "name" not in other or port["name"] == other["name"]
     return same_name or (port["protocol"], port["port"]) == (other["protocol"], other["port"])

@@ -48,6 +48,13 @@ class PodNetworks:
         ranges = (*self._ambiguous_with(exporter, importer), *self._ambiguous_with_peers(exporter))
         return any(ip_address(address) in network for network in ranges)
 
+    def is_routed(self, exporter: str, importer: str) -> bool:
+        """Return whether both clusters are labelled with one network, in which the exporter's Pod network is unique."""
+        own, other = self.by_cluster.get(exporter), self.by_cluster.get(importer)
+        if own is None or other is None or not own.label or own.label != other.label:
+            return False
+        return set(own.ranges).isdisjoint(self._ambiguous_with_peers(exporter))
+
     def _ambiguous_with_peers(self, exporter: str) -> tuple[Network, ...]:
         """No network can route a range to the exporter if another cluster with the same label also uses it."""
         if exporter not in self._among_peers and exporter in self.by_cluster:

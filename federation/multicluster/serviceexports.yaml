@@ -7,11 +7,12 @@ metadata:
 spec:
   group: multicluster.x-k8s.io
   scope: Namespaced
-  names: {plural: serviceexports, singular: serviceexport, kind: ServiceExport, listKind: ServiceExportList, shortNames: [svcex]}
+  names: {plural: serviceexports, singular: serviceexport, kind: ServiceExport, listKind: ServiceExportList, shortNames: [svcex, svcexport]}
   versions:
-    - name: v1alpha1
+    - &version
+      name: v1alpha1
       served: true
-      storage: true
+      storage: false
       subresources: {status: {}}
       additionalPrinterColumns:
         - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status'}
@@ -41,9 +42,13 @@ spec:
                     type: object
                     required: [type, status, lastTransitionTime, reason, message]
                     properties:
-                      type: {type: string, maxLength: 316}
+                      type:
+                        type: string
+                        maxLength: 316
+                        pattern: '^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$'
                       status: {type: string, enum: ["True", "False", Unknown]}
                       observedGeneration: {type: integer, format: int64, minimum: 0}
                       lastTransitionTime: {type: string, format: date-time}
-                      reason: {type: string, minLength: 1, maxLength: 1024}
+                      reason: {type: string, minLength: 1, maxLength: 1024, pattern: '^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$'}
                       message: {type: string, maxLength: 32768}
+    - {<<: *version, name: v1beta1, storage: true}

@@ -7,11 +7,12 @@ metadata:
 spec:
   group: multicluster.x-k8s.io
   scope: Namespaced
-  names: {plural: serviceimports, singular: serviceimport, kind: ServiceImport, listKind: ServiceImportList, shortNames: [svcim]}
+  names: {plural: serviceimports, singular: serviceimport, kind: ServiceImport, listKind: ServiceImportList, shortNames: [svcim, svcimport]}
   versions:
-    - name: v1alpha1
+    - &version
+      name: v1alpha1
       served: true
-      storage: true
+      storage: false
       subresources: {status: {}}
       additionalPrinterColumns:
         - {name: Type, type: string, jsonPath: .spec.type}
@@ -21,7 +22,6 @@ spec:
         openAPIV3Schema:
           type: object
           description: A Service exported by clusters in the cluster set. Created by the federation.
-          required: [spec]
           properties:
             apiVersion: {type: string}
             kind: {type: string}
@@ -32,7 +32,7 @@ spec:
               properties:
                 type: {type: string, enum: [ClusterSetIP, Headless]}
                 ips: {type: array, maxItems: 2, items: {type: string}}
-                ipFamilies: {type: array, maxItems: 2, items: {type: string, enum: [IPv4, IPv6]}}
+                ipFamilies: {type: array, maxItems: 2, items: {type: string}}
                 ports:
                   type: array
                   x-kubernetes-list-type: atomic
@@ -41,10 +41,10 @@ spec:
                     required: [port]
                     properties:
                       name: {type: string}
-                      protocol: {type: string, default: TCP}
+                      protocol: {type: string}
                       appProtocol: {type: string}
-                      port: {type: integer, format: int32, minimum: 1, maximum: 65535}
-                sessionAffinity: {type: string, enum: [None, ClientIP]}
+                      port: {type: integer, format: int32}
+                sessionAffinity: {type: string}
                 sessionAffinityConfig:
                   type: object
                   properties:
@@ -74,9 +74,13 @@ spec:
                     type: object
                     required: [type, status, lastTransitionTime, reason, message]
                     properties:
-                      type: {type: string, maxLength: 316}
+                      type:
+                        type: string
+                        maxLength: 316
+                        pattern: '^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$'
                       status: {type: string, enum: ["True", "False", Unknown]}
                       observedGeneration: {type: integer, format: int64, minimum: 0}
                       lastTransitionTime: {type: string, format: date-time}
-                      reason: {type: string, minLength: 1, maxLength: 1024}
+                      reason: {type: string, minLength: 1, maxLength: 1024, pattern: '^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$'}
                       message: {type: string, maxLength: 32768}
+    - {<<: *version, name: v1beta1, storage: true}

@@ -3,15 +3,19 @@
 from typing import Any
 
 from cluster.api import resources
+from cluster.api.printers.formats import condition
 from cluster.api.resources import Resource
+from cluster.clock import utc_now
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import NotFound
 from federation.multicluster.imported import Imported
-from federation.multicluster.kinds import CLUSTER_LABEL, IMPORTS, derived_name
+from federation.multicluster.kinds import CLUSTER_LABEL, derived_name
 from federation.multicluster.member import MulticlusterMember
+from federation.multicluster.merge import Condition
 
 MANAGER = "federation-imports"
+_READY = Condition("Ready", "True", "Ready", "the Service is imported")
 
 
 async def apply_import(member: MulticlusterMember, key: Key, wanted: Imported, *, keep: set[str]) -> None:
@@ -20,25 +24,28 @@ async def apply_import(member: MulticlusterMember, key: Key, wanted: Imported, *
 
     `keep` lists clusters whose state is unknown; their existing endpoints are kept. Raises ApiError.
     """
-    addresses: list[str] = []
+    spec = dict(wanted.service_import["spec"])
     if wanted.service is not None:
-        service = await _put(member, resources.SERVICES, wanted.service, member.derived.get(key_of(wanted.service)))
-        addresses = service["spec"].get("clusterIPs") or [service["spec"]["clusterIP"]]
+        service = await put(member, resources.SERVICES, wanted.service, member.derived.get(key_of(wanted.service)))
+        spec["ips"] = service["spec"].get("clusterIPs") or [service["spec"]["clusterIP"]]
+        spec["ipFamilies"] = ["IPv6" if ":" in address else "IPv4" for address in spec["ips"]]
     for endpoint_slice in wanted.slices:
-        await _put(member, resources.ENDPOINT_SLICES, endpoint_slice, member.slices.get(key_of(endpoint_slice)))
-    spec = {**wanted.service_import["spec"], **({"ips": addresses[:2]} if addresses else {})}
-    metadata = {**wanted.service_import["metadata"], **({"ownerReferences": member.owner} if member.owner else {})}
-    body = {**wanted.service_import, "metadata": metadata, "spec": spec}
-    written = await _put(member, IMPORTS, body, member.imports.get(key), exact="spec")
+        await put(member, resources.ENDPOINT_SLICES, endpoint_slice, member.slices.get(key_of(endpoint_slice)))
+    version = member.imports.resource.api_version
+    body = {**wanted.service_import, "apiVersion": version, "spec": member.import_fields("spec", spec)}
+    written = await put(member, member.imports.resource, body, member.imports.get(key), exact="spec")
     clusters = [{"cluster": name} for name in sorted({*wanted.clusters, *keep & _source_clusters(member, key)})]
-    if (written.get("status") or {}).get("clusters") != clusters:
+    before = written.get("status") or {}
+    ready = _READY.as_status(condition(before, _READY.type), utc_now())
+    status = member.import_fields("status", {"clusters": clusters, "conditions": [ready]})
+    if not contains(before, status):
         await member.client.patch(
-            IMPORTS, key.name, {"status": {"clusters": clusters}}, namespace=key.namespace, subresource="status"
+            member.imports.resource, key.name, {"status": status}, namespace=key.namespace, subresource="status"
         )
     names = {key_of(wanted_slice) for wanted_slice in wanted.slices}
     for endpoint_slice in member.slices.by_index("import", str(key)):
         if key_of(endpoint_slice) not in names and _cluster_of(endpoint_slice) not in keep:
-            await _delete(member, resources.ENDPOINT_SLICES, key_of(endpoint_slice))
+            await delete(member, resources.ENDPOINT_SLICES, key_of(endpoint_slice))
     if wanted.service is None:
         await _remove_service(member, key)
 
@@ -46,16 +53,16 @@ async def apply_import(member: MulticlusterMember, key: Key, wanted: Imported, *
 async def clear(member: MulticlusterMember, key: Key) -> None:
     """Delete an import, starting with the ServiceImport. Raises ApiError."""
     if member.imports.get(key) is not None:
-        await _delete(member, IMPORTS, key)
+        await delete(member, member.imports.resource, key)
     for endpoint_slice in member.slices.by_index("import", str(key)):
-        await _delete(member, resources.ENDPOINT_SLICES, key_of(endpoint_slice))
+        await delete(member, resources.ENDPOINT_SLICES, key_of(endpoint_slice))
     await _remove_service(member, key)
 
 
 async def _remove_service(member: MulticlusterMember, key: Key) -> None:
     service = Key(key.namespace, derived_name(key))
     if member.derived.get(service) is not None:
-        await _delete(member, resources.SERVICES, service)
+        await delete(member, resources.SERVICES, service)
 
 
 def _source_clusters(member: MulticlusterMember, key: Key) -> set[str]:
@@ -66,10 +73,12 @@ def _cluster_of(endpoint_slice: Object) -> str:
     return str((endpoint_slice["metadata"].get("labels") or {}).get(CLUSTER_LABEL) or "")
 
 
-async def _put(
+async def put(
     member: MulticlusterMember, resource: Resource, wanted: Object, present: Object | None, *, exact: str = ""
 ) -> Object:
     """Apply the object if it differs and return the result. The field `exact` must have no extra keys."""
+    if member.owner:
+        wanted = {**wanted, "metadata": {**wanted["metadata"], "ownerReferences": member.owner}}
     if present is not None and contains(present, wanted) and (not exact or _same_keys(present[exact], wanted[exact])):
         return present
     return await member.client.apply(resource, wanted, field_manager=MANAGER)
@@ -89,7 +98,7 @@ def contains(present: Any, wanted: Any) -> bool:
     return json_equal(present, wanted)
 
 
-async def _delete(member: MulticlusterMember, resource: Resource, key: Key) -> None:
+async def delete(member: MulticlusterMember, resource: Resource, key: Key) -> None:
     try:
         await member.client.delete(resource, key.name, namespace=key.namespace)
     except NotFound:

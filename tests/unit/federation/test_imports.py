@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from cluster.machinery.objects import Key
-from federation.multicluster.imported import imported, overlap_conditions
+from federation.multicluster.imported import Carried, imported, overlap_conditions
 from federation.multicluster.kinds import definitions
 from federation.multicluster.merge import Export, merge
 from federation.multicluster.pod_networks import PodNetwork, PodNetworks, ranges_of
@@ -98,6 +98,11 @@ def test_other_conflicts_are_reported_to_all_clusters_and_resolved_by_age() -> N
         ({}, {"annotations": {"x": "1"}}, "AnnotationsConflict"),
         ({}, {"labels": {"x": "1"}}, "LabelsConflict"),
         ({}, {"sessionAffinity": "ClientIP"}, "SessionAffinityConflict"),
+        ({}, {"internalTrafficPolicy": "Local"}, "InternalTrafficPolicyConflict"),
+        ({"trafficDistribution": "PreferClose"}, {}, "TrafficDistributionConflict"),
+        ({"ipFamilies": ["IPv4"]}, {"ipFamilies": ["IPv6"]}, "IPFamilyConflict"),
+        ({"ports": [HTTP, {"name": "admin", "port": 81}]}, {}, "PortConflict"),
+        ({"ports": [{"port": 81}]}, {}, "PortConflict"),
         ({}, {"clusterIP": "None"}, "TypeConflict"),
         ({"clusterIP": "None"}, {}, "TypeConflict"),
         (
@@ -144,7 +149,7 @@ def addresses(
 ) -> dict[str, list[str]]:
     """Return the imported addresses by exporting cluster."""
     found: dict[str, list[str]] = {}
-    for each in imported(KEY, merge(exports), cluster, network, pods).slices:
+    for each in imported(KEY, merge(exports), cluster, network, pods, {}).slices:
         name = each["metadata"]["labels"]["multicluster.kubernetes.io/source-cluster"]
         port = each["ports"][0]["port"]
         found.setdefault(name, []).extend(f"{one['addresses'][0]}:{port}" for one in each["endpoints"])
@@ -176,7 +181,7 @@ def test_pod_addresses_are_used_within_a_network_and_load_balancers_across_netwo
 
 
 def test_slices_have_their_labels_and_no_references_to_remote_pods() -> None:
-    wanted = imported(KEY, merge([export("a", clusterIP="None")]), "b", "", UNKNOWN)
+    wanted = imported(KEY, merge([export("a", clusterIP="None")]), "b", "", UNKNOWN, {})
     (each,) = wanted.slices
     labels = each["metadata"]["labels"]
     assert labels["multicluster.kubernetes.io/service-name"] == "web"
@@ -184,7 +189,7 @@ def test_slices_have_their_labels_and_no_references_to_remote_pods() -> None:
     assert "kubernetes.io/service-name" not in labels
     assert each["endpoints"] == [{"addresses": ["10.97.0.1"], "conditions": {"ready": True}, "hostname": "web-0"}]
     assert wanted.service is None
-    service = imported(KEY, merge([export("a")]), "b", "", UNKNOWN).service
+    service = imported(KEY, merge([export("a")]), "b", "", UNKNOWN, {}).service
     assert service is not None
     assert "selector" not in service["spec"]
 
@@ -226,3 +231,25 @@ def test_load_balancer_is_used_within_a_network_whose_pod_networks_overlap() -> 
     pods = pod_networks("n1", a=["10.97.0.0/24"], z=["10.97.0.0/24"])
     assert addresses([exported], "z", "n1", pods) == {"a": ["192.0.2.2:80"]}
     assert overlap_conditions(exported, {"z": "n1"}, pods) == []
+
+
+def test_port_that_lost_a_conflict_gets_no_traffic() -> None:
+    assert addresses([export("a", age=1), export("b", ports=[{**HTTP, "port": 90}])], "z") == {"a": ["10.97.0.1:8080"]}
+
+
+def test_gateway_carries_the_tcp_ports_and_the_others_keep_their_path() -> None:
+    exported = export("a", ingress="192.0.2.2", ports=[HTTP, {"name": "dns", "protocol": "UDP", "port": 80}])
+    carried = Carried({80: 12345}, "IPv4", is_connected=True, is_switching=False)
+    slices = imported(KEY, merge([exported]), "z", "", UNKNOWN, {"a": carried}).slices
+    assert [(entry["ports"], "endpoints" in entry) for entry in slices] == [
+        ([{"name": "dns", "protocol": "UDP", "port": 80}], True),
+        ([{"name": "http", "protocol": "TCP", "port": 12345}], False),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("label", "cidr", "is_routed"),
+    [("n", "10.2.0.0/24", True), ("", "10.2.0.0/24", False), ("n", "10.1.0.0/16", False)],
+)
+def test_only_distinct_pod_networks_with_one_label_need_no_gateway(label: str, cidr: str, is_routed: bool) -> None:
+    assert pod_networks(label, a=["10.1.0.0/24"], z=[cidr]).is_routed("a", "z") == is_routed

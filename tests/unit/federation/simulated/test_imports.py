@@ -2,93 +2,28 @@
 
 import asyncio
 import uuid
-from dataclasses import dataclass
+from dataclasses import replace
 from functools import partial
-from typing import Any
 
 import pytest
 import pytest_asyncio
 
 from cluster.api import resources
-from cluster.api.resources import Resource
-from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.objects import copy_object
 from federation.membership.leave import leave
-from federation.multicluster.kinds import EXPORTS, IMPORTS, SERVICE_LABEL
-from tests.federations.simulated.stack import Stack, real_member, running_apiserver
+from federation.multicluster.kinds import EXPORTS, IMPORTS, SERVICE_LABEL, definitions, schema_of
+from federation.multicluster.member import DEFINITIONS
+from tests.federations.simulated.exports import Lab, Member, with_namespace
+from tests.federations.simulated.stack import real_member, running_apiserver
 from tests.waiting import until, until_equal, until_passes
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
-PORT = {"name": "http", "protocol": "TCP", "port": 80, "targetPort": 8080}
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def federation(tmp_path_factory):
     async with running_apiserver(tmp_path_factory.mktemp("imports")) as stack:
         yield stack, await stack.add_real_members("a", "b", scheduler=False)
-
-
-@dataclass(frozen=True)
-class Member:
-    client: ApiClient
-    cluster: str
-    namespace: str
-
-    async def create(self, resource: Resource, name: str, **fields: Any) -> Object:
-        metadata = {"name": name, "namespace": self.namespace, **fields.pop("metadata", {})}
-        body = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata, **fields}
-        return await self.client.create(resource, body)
-
-    async def serve(self, name: str, address: str, *, export: bool = True, **spec: Any) -> None:
-        await self.create(resources.SERVICES, name, spec={"ports": [PORT], **spec})
-        labels = {"kubernetes.io/service-name": name}
-        endpoint = {"addresses": [address], "conditions": {"ready": True}, "hostname": f"{name}-0"}
-        ports = [{"name": "http", "protocol": "TCP", "port": 8080}]
-        await self.create(
-            resources.ENDPOINT_SLICES,
-            f"{name}-1",
-            metadata={"labels": labels},
-            addressType="IPv4",
-            ports=ports,
-            endpoints=[endpoint],
-        )
-        if export:
-            await self.export(name)
-
-    async def export(self, name: str) -> None:
-        await self.create(EXPORTS, name)
-
-    async def imported(self, name: str) -> Object | None:
-        try:
-            return await self.client.get(IMPORTS, name, namespace=self.namespace)
-        except NotFound:
-            return None
-
-    async def addresses(self, name: str) -> list[str]:
-        page = await self.client.list(
-            resources.ENDPOINT_SLICES, namespace=self.namespace, label_selector=f"{SERVICE_LABEL}={name}"
-        )
-        endpoints = [endpoint for each in page["items"] for endpoint in each.get("endpoints") or ()]
-        return sorted(address for endpoint in endpoints for address in endpoint["addresses"])
-
-    async def condition(self, name: str, kind: str) -> tuple[str, str]:
-        export = await self.client.get(EXPORTS, name, namespace=self.namespace)
-        conditions = (export.get("status") or {}).get("conditions") or ()
-        return next(((entry["status"], entry["reason"]) for entry in conditions if entry["type"] == kind), ("", ""))
-
-
-@dataclass(frozen=True)
-class Lab:
-    stack: Stack
-    a: Member
-    b: Member
-
-
-async def with_namespace(client: ApiClient, cluster: str, namespace: str) -> Member:
-    await client.create(resources.NAMESPACES, {"metadata": {"name": namespace}})
-    await until_passes(lambda: client.list(EXPORTS), "ServiceExports to be served")
-    return Member(client, cluster, namespace)
 
 
 @pytest_asyncio.fixture(loop_scope="module")
@@ -127,6 +62,40 @@ async def test_exported_service_is_imported_by_members_with_the_namespace(lab: L
         await until_equal(partial(member.imported, "web"), None)
         await until_equal(partial(member.addresses, "web"), [])
         assert await member.client.get(resources.SERVICES, "web", namespace=member.namespace)
+
+
+async def test_export_of_the_federation_is_propagated_and_its_import_has_the_same_fields_in_both_versions(
+    lab: Lab,
+) -> None:
+    await lab.a.serve("web", "10.1.0.1", export=False, trafficDistribution="PreferClose")
+    federation = await with_namespace(lab.stack.api, "", lab.a.namespace)
+    await federation.create(replace(EXPORTS, version="v1alpha1"), "web")
+    await until_equal(partial(named, lab.b, "web"), ["a"])
+    await until_equal(lambda: lab.b.condition("web", "Valid"), ("False", "NoService"))
+    await until_equal(lambda: federation.condition("web", "Ready"), ("True", "Exported"))
+    for version in ("v1alpha1", "v1beta1"):
+        imported = await lab.b.client.get(replace(IMPORTS, version=version), "web", namespace=lab.b.namespace)
+        fields = [imported["spec"][name] for name in ("ipFamilies", "internalTrafficPolicy", "trafficDistribution")]
+        assert fields == [["IPv4"], "Cluster", "PreferClose"]
+        assert [(entry["type"], entry["status"]) for entry in imported["status"]["conditions"]] == [("Ready", "True")]
+
+
+async def test_crd_of_an_earlier_release_is_updated_and_that_of_another_installer_is_used_as_it_is(lab: Lab) -> None:
+    own, foreign = map(copy_object, definitions())
+    for definition in (own, foreign):
+        definition["spec"]["versions"] = [{**definition["spec"]["versions"][0], "storage": True}]
+    schema = schema_of(foreign["spec"]["versions"][0])
+    del schema["description"], schema["properties"]["spec"]["properties"]["ipFamilies"]
+    await lab.a.serve("web", "10.1.0.1")
+    async with real_member(controllers="", scheduler=False) as client:
+        for definition in (own, foreign):
+            await client.create(DEFINITIONS, definition)
+        await lab.stack.join({"old": client})
+        await with_namespace(client, "old", lab.a.namespace)  # waits for ServiceExports in v1beta1
+        read = partial(client.get, replace(IMPORTS, version="v1alpha1"), "web", namespace=lab.a.namespace)
+        await until_passes(read, "the import")
+        assert (await client.get(DEFINITIONS, foreign["metadata"]["name"]))["metadata"]["generation"] == 1
+        await leave(lab.stack.api, "old")
 
 
 async def named(member: Member, service: str) -> list[str]:

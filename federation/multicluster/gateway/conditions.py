@@ -1,0 +1,45 @@
+"""Explains on a ServiceExport whether the Service gateways carry it. Pure."""
+
+from collections.abc import Mapping
+
+from federation.dns.addresses import facts_of
+from federation.multicluster.gateway.topology import MAX_LINKS, Obstacle, Topology
+from federation.multicluster.imported import Carried, cluster_list
+from federation.multicluster.merge import Condition, Export, tcp_ports
+
+_TYPE = "GatewayReady"
+
+
+def gateway_conditions(export: Export, importers: Mapping[str, Carried | None], topology: Topology) -> list[Condition]:
+    """Return a condition if the exporter and some of the importers use their gateways."""
+    names = sorted(name for name in importers if topology.connects(export.cluster, name))
+    if not names:
+        return []
+    affected: dict[Obstacle, list[str]] = {}
+    for name in names:
+        obstacle = topology.obstacle(export, name)
+        for entry in [obstacle] if obstacle else _port_obstacles(export, importers[name]):
+            affected.setdefault(entry, []).append(name)
+    if not affected:
+        return [Condition(_TYPE, "True", "Connected", f"the gateways carry the Service to {cluster_list(names)}")]
+    message = ". ".join(f"For {cluster_list(clusters)}: {entry.message}" for entry, clusters in affected.items())
+    return [Condition(_TYPE, "False", ",".join(entry.reason for entry in affected), message)]
+
+
+def _port_obstacles(export: Export, carried: Carried | None) -> list[Obstacle]:
+    service, obstacles = export.service or {}, []
+    supported = tcp_ports(service)
+    others = [f"{port['port']}/{port['protocol']}" for port in service["spec"]["ports"] if port not in supported]
+    if others:
+        obstacles.append(Obstacle("UnsupportedProtocol", f"the gateways carry only TCP, not {', '.join(others)}"))
+    if carried and carried.is_full and len(carried.ports) < len(supported):
+        return [*obstacles, Obstacle("GatewayFull", f"a gateway imports at most {MAX_LINKS} ports")]
+    if not supported or (carried and carried.is_connected):
+        return obstacles
+    if not facts_of(service, export.slices).ready:
+        return [*obstacles, Obstacle("NoEndpoints", "the Service has no ready endpoints")]
+    message = (
+        f"no gateway Pod reaches the gateway of cluster {export.cluster}; check `federate service-gateway status`, "
+        "and that firewalls admit the port that it shows"
+    )
+    return [*obstacles, Obstacle("NotConnected", message)]

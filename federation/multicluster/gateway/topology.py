@@ -1,0 +1,102 @@
+"""Decides which exports the Service gateways carry between which members, and on which ports. Pure."""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from cluster.machinery.names import dns_label
+from cluster.machinery.objects import Key, Object, key_of
+from federation.multicluster.gateway.settings import Link
+from federation.multicluster.merge import Export, tcp_ports
+from federation.multicluster.pod_networks import PodNetworks
+from federation.placement.members import member_of
+from federation.placement.rendering.node_ports import free_port
+from federation.placement.tenancy.allowed_clusters import allowed_clusters
+
+CLIENT_NAMESPACES = "federation.hanse.io/client-namespaces"
+"""ServiceExport annotation: the namespaces, separated by commas, whose Pods may connect through a gateway."""
+LINK_PORTS = range(10_000, 30_000)
+# These limits keep a gateway's Secret writable, so that no export can block a renewal or the removal of a member.
+MAX_LINKS = 1500
+MAX_PORTS = 100
+MAX_CLIENTS_LENGTH = 253
+
+
+class Obstacle(NamedTuple):
+    """Why a gateway does not carry a Service."""
+
+    reason: str
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class Topology:
+    clusters: Mapping[str, Object]
+    """The Clusters that have a gateway, by name."""
+    pods: PodNetworks
+    namespace: Callable[[Key], Object | None]
+    """Looks up a Namespace of the federation."""
+
+    def connects(self, exporter: str, importer: str) -> bool:
+        """Return whether these members use their gateways. Those that share a network do not."""
+        have_gateways = exporter != importer and exporter in self.clusters and importer in self.clusters
+        return have_gateways and not self.pods.is_routed(exporter, importer)
+
+    def allows(self, namespace: str, *clusters: str) -> bool:
+        """Return whether a namespace may use all of these clusters. An invalid restriction allows none."""
+        try:
+            allowed = allowed_clusters(self.namespace(Key("", namespace)))
+        except ValueError:
+            return False
+        return allowed is None or all(allowed.matches(member_of(self.clusters[name])) for name in clusters)
+
+    def obstacle(self, export: Export, importer: str) -> Obstacle | None:
+        """Return why the gateways of two connected members carry no port of this export."""
+        if not self.allows(export.export["metadata"]["namespace"], export.cluster, importer):
+            return Obstacle("ClusterNotAllowed", "the annotations of the namespace do not allow both clusters")
+        spec = self.clusters[export.cluster]["spec"]["serviceGateway"]
+        if spec["serviceType"] == "ClusterIP" and not spec.get("addresses"):
+            return Obstacle("ImportOnly", f"the gateway of cluster {export.cluster} has no external address")
+        if len(tcp_ports(export.service)) > MAX_PORTS:
+            return Obstacle("TooManyPorts", f"the Service has more than {MAX_PORTS} TCP ports")
+        if export.is_headless:
+            return Obstacle("HeadlessService", "a headless Service needs a shared Pod network")
+        if export.service and export.service["spec"].get("internalTrafficPolicy") == "Local":
+            return Obstacle("LocalTrafficPolicy", "the Service has internalTrafficPolicy: Local")
+        clients = _client_namespaces(export)
+        if any(map(dns_label, clients)) or len(",".join(clients)) > MAX_CLIENTS_LENGTH:
+            message = (
+                f"annotation {CLIENT_NAMESPACES} must be a comma-separated list of namespaces, "
+                f"of at most {MAX_CLIENTS_LENGTH} characters"
+            )
+            return Obstacle("InvalidClientNamespaces", message)
+        return None
+
+    def carries(self, export: Export, importer: str) -> bool:
+        return self.connects(export.cluster, importer) and self.obstacle(export, importer) is None
+
+
+def _client_namespaces(export: Export) -> tuple[str, ...]:
+    text = (export.export["metadata"].get("annotations") or {}).get(CLIENT_NAMESPACES)
+    return () if text is None else tuple(sorted({name.strip() for name in text.split(",")}))
+
+
+def links_to(exports: Iterable[Export], before: Iterable[Link], taken: set[int]) -> list[Link]:
+    """
+    Return a link for each TCP port of one peer's exports. Links in `before` keep their port.
+
+    New ports are added to `taken`. Once it has MAX_LINKS ports, further links are omitted.
+    """
+    known = {(link.service, link.port): link.listen for link in before}
+    links = []
+    for export in exports:
+        key = key_of(export.export)
+        for port in tcp_ports(export.service):
+            number = port["port"]
+            listen = known.get((key, number))
+            if listen is None and len(taken) < MAX_LINKS:
+                listen = free_port(f"{export.cluster}/{key}:{number}", taken, LINK_PORTS)
+                taken.add(listen)
+            if listen is not None:
+                links.append(Link(key.namespace, key.name, number, listen, _client_namespaces(export)))
+    return links

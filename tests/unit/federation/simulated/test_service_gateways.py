@@ -1,0 +1,250 @@
+"""The federation installs and configures Service gateways. The tests write what the gateway Pods would."""
+
+import asyncio
+import datetime as dt
+import random
+import uuid
+from functools import partial
+
+import pytest
+import pytest_asyncio
+
+from cluster.api import resources
+from cluster.api.printers.formats import condition
+from cluster.clock import utc_now
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import Invalid
+from federation.api.resources import CLUSTERS
+from federation.membership.leave import leave
+from federation.multicluster.gateway import controller, topology
+from federation.multicluster.gateway.certificates import AUTHORITY
+from federation.multicluster.gateway.installation import READY
+from federation.multicluster.gateway.manifest import KINDS, NETWORK_POLICIES
+from federation.multicluster.gateway.settings import KEY, NAME, Link, Peer, credentials_of, peers_of
+from federation.multicluster.gateway.topology import CLIENT_NAMESPACES
+from federation.multicluster.kinds import EXPORTS, IMPORTED, THROUGH_GATEWAY
+from federation.multicluster.writing import delete
+from federation.placement.tenancy.allowed_clusters import NAMES
+from tests.federations.simulated.exports import PORT, Lab, Member, with_namespace
+from tests.federations.simulated.settling import settle
+from tests.federations.simulated.stack import Stack, running_apiserver
+from tests.long_runs import LONG
+from tests.waiting import until, until_equal
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+POD, GATEWAY_POD = "10.244.0.5", "10.244.0.9"
+NODES = {"a": "192.0.2.1", "b": "192.0.2.2"}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def federation(tmp_path_factory):
+    async with running_apiserver(tmp_path_factory.mktemp("gateways")) as stack:
+        clients = await stack.add_real_members(*NODES, controllers="namespace", scheduler=False)
+        for name, client in clients.items():
+            status = {
+                "addresses": [{"type": "InternalIP", "address": NODES[name]}],
+                "conditions": [{"type": "Ready", "status": "True"}],
+            }
+            await client.create(
+                resources.NODES, {"metadata": {"name": "n"}, "spec": {"podCIDR": "10.244.0.0/24"}, "status": status}
+            )
+        yield stack, clients
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def lab(federation) -> Lab:
+    stack, clients = federation
+    for name in clients:
+        await configure(stack, name, {})
+        await until_equal(partial(state, stack, name), "NoReadyPods")
+    namespace = f"shop-{uuid.uuid4().hex[:8]}"
+    return Lab(stack, *[await with_namespace(client, name, namespace) for name, client in clients.items()])
+
+
+async def configure(stack: Stack, name: str, settings: Object | None) -> None:
+    await stack.api.patch(CLUSTERS, name, {"spec": {"serviceGateway": settings}})
+
+
+async def state(stack: Stack, name: str) -> str:
+    return (condition((await stack.api.get(CLUSTERS, name))["status"], READY) or {}).get("reason", "")
+
+
+async def secret(member: Member) -> Object:
+    return await member.client.get(resources.SECRETS, NAME, namespace=KEY.namespace)
+
+
+async def peer(member: Member) -> Peer | None:
+    return next(iter(peers_of(await secret(member)).values()), None)
+
+
+async def links(member: Member) -> list[Link]:
+    return [link for link in (await peer(member)).links if link.namespace == member.namespace]
+
+
+async def grants(member: Member) -> bool:
+    return member.namespace in (await peer(member)).namespaces
+
+
+async def slices(member: Member, label: str = THROUGH_GATEWAY) -> list[Object]:
+    return (await member.client.list(resources.ENDPOINT_SLICES, namespace=member.namespace, label_selector=label))[
+        "items"
+    ]
+
+
+async def connect(member: Member) -> Object:
+    (endpoint_slice,) = await until(partial(slices, member), "the slice for the gateway")
+    name, endpoints = endpoint_slice["metadata"]["name"], {"endpoints": [{"addresses": [GATEWAY_POD]}]}
+    return await member.client.patch(resources.ENDPOINT_SLICES, name, endpoints, namespace=member.namespace)
+
+
+async def test_export_gets_a_link_that_survives_a_restart_of_the_federation(lab: Lab) -> None:
+    await lab.a.serve("private", POD, export=False)
+    await lab.a.serve("web", POD)
+    await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("False", "NotConnected"))
+    endpoint_slice, (link,) = await connect(lab.b), await links(lab.b)
+    await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("True", "Connected"))
+    assert endpoint_slice["ports"] == [{"name": "http", "protocol": "TCP", "port": link.listen}]
+    assert (await lab.a.addresses("web"), await lab.b.addresses("web")) == ([POD], [GATEWAY_POD])
+    assert await lab.a.condition("web", "EndpointsReachable") == ("", "")
+    assert ((await peer(lab.b)).hosts, await grants(lab.a), await grants(lab.b)) == ((NODES["a"],), True, False)
+
+    before = await secret(lab.a), await secret(lab.b), await slices(lab.b, IMPORTED)
+    await lab.stack.stop_manager()
+    await lab.stack.start_manager()
+    await settle()
+    assert (await secret(lab.a), await secret(lab.b), await slices(lab.b, IMPORTED)) == before
+
+    await lab.a.client.delete(EXPORTS, "web", namespace=lab.a.namespace)
+    await until_equal(partial(links, lab.b), [])
+    await until_equal(partial(grants, lab.a), False)
+
+
+@pytest.mark.parametrize(
+    ("spec", "reason"),
+    [
+        ({"clusterIP": "None"}, "HeadlessService"),
+        ({"ports": [{**PORT, "protocol": "UDP"}]}, "UnsupportedProtocol"),
+        ({"internalTrafficPolicy": "Local"}, "LocalTrafficPolicy"),
+        ({"ports": [PORT, *({"name": f"p{port}", "port": port} for port in range(100, 200))]}, "TooManyPorts"),
+    ],
+)
+async def test_service_that_no_gateway_can_carry_says_why(lab: Lab, spec: Object, reason: str) -> None:
+    await lab.a.serve("web", POD, **spec)
+    await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("False", reason))
+    assert await lab.a.condition("web", "EndpointsReachable") == ("False", "OverlappingPodNetworks")
+    assert (await lab.b.addresses("web"), await links(lab.b)) == ([], [])
+
+
+async def test_full_gateway_is_reported_and_still_configured(lab: Lab, monkeypatch) -> None:
+    for module in (controller, topology):
+        monkeypatch.setattr(module, "MAX_LINKS", 0)
+    await lab.a.serve("web", POD)
+    await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("False", "GatewayFull"))
+    await settle()
+    assert (await links(lab.b), await state(lab.stack, "b")) == ([], "NoReadyPods")
+
+
+async def test_tenant_limits_its_clients_and_is_limited_to_its_clusters(lab: Lab) -> None:
+    await lab.a.serve("web", POD, export=False)
+    await lab.a.create(EXPORTS, "web", metadata={"annotations": {CLIENT_NAMESPACES: "front; back"}})
+    await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("False", "InvalidClientNamespaces"))
+    corrected = {"metadata": {"annotations": {CLIENT_NAMESPACES: "front, back"}}}
+    await lab.a.client.patch(EXPORTS, "web", corrected, namespace=lab.a.namespace)
+    (link,) = await until(partial(links, lab.b), "the link")
+    policy = await lab.b.client.get(NETWORK_POLICIES, NAME, namespace=KEY.namespace)
+    (rule,) = [rule for rule in policy["spec"]["ingress"] if {"protocol": "TCP", "port": link.listen} in rule["ports"]]
+    assert rule["from"][0]["namespaceSelector"]["matchExpressions"][0]["values"] == ["back", "front"]
+
+    await lab.stack.api.create(
+        resources.NAMESPACES, {"metadata": {"name": lab.a.namespace, "annotations": {NAMES: "a"}}}
+    )
+    await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("False", "ClusterNotAllowed"))
+    await until_equal(partial(grants, lab.a), False)
+    await until_equal(partial(links, lab.b), [])
+
+
+async def test_disabling_removes_everything_and_an_import_keeps_its_path_until_the_gateway_works(lab: Lab) -> None:
+    await configure(lab.stack, "b", None)
+    await until_equal(partial(state, lab.stack, "b"), "")
+    await until_equal(partial(peer, lab.a), None)
+    for kind in KINDS:
+        assert (await lab.b.client.list(kind, field_selector=f"metadata.name={NAME}"))["items"] == []
+    await lab.a.serve("web", POD, type="NodePort")
+    await until_equal(lambda: lab.b.addresses("web"), [NODES["a"]])
+    await configure(lab.stack, "b", {})
+    await until(partial(slices, lab.b), "the slice for the gateway")
+    await settle()
+    assert await lab.b.addresses("web") == [NODES["a"]]
+    await connect(lab.b)
+    await until_equal(lambda: lab.b.addresses("web"), [GATEWAY_POD])
+
+
+async def test_bad_settings_are_rejected_or_reported(lab: Lab) -> None:
+    for settings in ({"replicas": 0}, {"addresses": ["east.example:443"]}, {"addresses": ["a b"]}):
+        with pytest.raises(Invalid):
+            await configure(lab.stack, "a", settings)
+    await configure(lab.stack, "a", {"port": 443})
+    await until_equal(partial(state, lab.stack, "a"), "UpdateFailed")
+    await settle()
+    assert (await peer(lab.b)).port == 30043
+    await configure(lab.stack, "a", {"port": None})
+    await until_equal(partial(state, lab.stack, "a"), "NoReadyPods")
+
+
+async def test_certificates_are_renewed_when_due_and_when_the_ca_is_replaced(lab: Lab, monkeypatch) -> None:
+    first = credentials_of(await secret(lab.a))
+
+    async def changes() -> tuple[bool, bool]:
+        now = credentials_of(await secret(lab.a))
+        return now.key != first.key, now.authority != first.authority
+
+    monkeypatch.setattr(controller, "RENEWAL_CHECK_SECONDS", 1)
+    await configure(lab.stack, "a", {"replicas": 3})
+    for days, is_renewed in ((50, False), (60, True)):
+        monkeypatch.setattr(controller, "utc_now", lambda days=days: utc_now() + dt.timedelta(days=days))
+        await asyncio.sleep(3)
+        assert await changes() == (is_renewed, False)
+    monkeypatch.undo()
+    await lab.stack.api.delete(resources.SECRETS, AUTHORITY.name, namespace=AUTHORITY.namespace)
+    await until_equal(changes, (True, True))
+
+
+@pytest.mark.parametrize("seed", range(20 if LONG else 1))
+async def test_links_match_the_exports_after_a_random_history(lab: Lab, seed: int) -> None:
+    chance, members, names = random.Random(seed), (lab.a, lab.b), ("one", "two", "three")
+    exported: dict[str, set[str]] = {member.cluster: set() for member in members}
+    for member in members:
+        for name in names:
+            await member.serve(name, POD, export=False)
+    for _ in range(20):
+        member, name, draw = chance.choice(members), chance.choice(names), chance.random()
+        if draw < 0.05:
+            await lab.stack.stop_manager()
+            await lab.stack.start_manager()
+        elif draw < 0.25:
+            await configure(lab.stack, member.cluster, chance.choice((None, {})))
+        elif draw < 0.35:
+            await delete(member, resources.SECRETS, KEY)
+        elif name in exported[member.cluster]:
+            exported[member.cluster].remove(name)
+            await member.client.delete(EXPORTS, name, namespace=member.namespace)
+        else:
+            exported[member.cluster].add(name)
+            await member.export(name)
+        await asyncio.sleep(chance.choice((0, 0.1, 0.5)))
+    for member in members:
+        await configure(lab.stack, member.cluster, {})
+    await settle()
+    for exporter, importer in (members, members[::-1]):
+        ports = {entry["metadata"]["labels"][IMPORTED]: entry["ports"][0]["port"] for entry in await slices(importer)}
+        assert ports == {link.name: link.listen for link in await links(importer)}
+        assert (set(ports), await grants(exporter)) == (exported[exporter.cluster], bool(ports))
+
+
+async def test_member_that_leaves_is_removed_and_returns_with_another_identity(lab: Lab) -> None:
+    before = await peer(lab.a)
+    await leave(lab.stack.api, "b")
+    await until_equal(partial(peer, lab.a), None)
+    await lab.stack.join({"b": lab.b.client})
+    await configure(lab.stack, "b", {})
+    assert (await until(partial(peer, lab.a), "the new peer")).identity != before.identity
