@@ -11,9 +11,9 @@ import pytest
 from inventory.model import FederationSettings, ZoneSettings
 from provisioner.bundle.services import unused_cloudflare_apis
 from provisioner.errors import InventoryError
+from provisioner.facts.host_facts import HostFacts
 from provisioner.phases.start_name_servers import require_dns_provider
 from provisioner.state import ClusterHome
-from tests.unit.bundle.test_features import SELF_CONTAINED, host_with
 
 
 def test_no_part_of_cloudflares_sdk_that_hosts_import_is_deleted():
@@ -28,7 +28,7 @@ def test_no_part_of_cloudflares_sdk_that_hosts_import_is_deleted():
 def test_provider_that_the_release_lacks_is_rejected(tmp_path):
     def require(provider):
         spec = SimpleNamespace(federation=FederationSettings(zone="a.test", served=ZoneSettings(provider=provider)))
-        facts = {"m": host_with({}, SELF_CONTAINED)}
+        facts = {"m": HostFacts(releases={"digest": {}}, declared_features={"digest": ["runtime"]})}
         require_dns_provider(SimpleNamespace(spec=spec, facts=facts, home=ClusterHome(tmp_path, "dev")), "digest")
 
     require("route53")
