@@ -503,4 +503,4 @@ spec:
                 x-kubernetes-validations:
                 - rule: "!has(self.data) || !(has(self.unreadySeconds) || has(self.gracePeriodSeconds) || self.purge == 'Never')"
                   message: 'data cannot be combined with unreadySeconds, gracePeriodSeconds or purge: Never, because only the loss of a
-                    cluster moves the data, and copies with older data stop at once'
+                    cluster moves the data, and copies with older data stop immediately'

@@ -87,7 +87,7 @@ class EffectivePolicies:
 
 
 def _with_standbys(policy: PropagationPolicy, members: Iterable[Member]) -> PropagationPolicy:
-    """Return the policy with all its groups at once, so that standbys have the object before a failover."""
+    """Return the policy with all its groups combined, so that standbys have the object before a failover."""
     names = frozenset(member.name for member in members if any(group.matches(member) for group in policy.affinities))
     groups = (Affinity(names=names),) if names and len(policy.affinities) > 1 else policy.affinities
     return replace(policy, affinities=groups, spread=())

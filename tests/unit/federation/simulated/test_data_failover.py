@@ -48,7 +48,7 @@ async def test_data_follows_through_empty_standbys_and_never_returns_to_an_older
         for change, reason in (
             ({"resourceSelectors": POLICY["resourceSelectors"][1:]}, "must select its BackupSchedule"),
             ({"placement": {"overflow": True}}, "keeps all objects in one cluster"),
-            ({"failover": {**POLICY["failover"], "purge": "Never"}}, "older data stop at once"),
+            ({"failover": {**POLICY["failover"], "purge": "Never"}}, "older data stop immediately"),
         ):
             with pytest.raises(Invalid, match=reason):
                 await put(api, PROPAGATION_POLICIES, NAMESPACE, NAME, spec=POLICY | change)
