@@ -27,10 +27,13 @@ FIRST_RETRY, LAST_RETRY = 5.0, 120.0  # seconds
 _LAST_BACKUP_RETRY = 3600.0
 _MESSAGE_LENGTH = 2000
 
-_LABELS = ("namespace", "schedule")
-FAILED = Gauge("hanse_backup_failed", "1 if the last attempt of a BackupSchedule failed.", _LABELS)
-OVERDUE = Gauge("hanse_backup_overdue", "1 if a scheduled backup is missing an hour after its time.", _LABELS)
-NEWEST = Gauge("hanse_backup_last_success_timestamp_seconds", "The time of the newest backup, or 0.", _LABELS)
+FAILED = Gauge("hanse_backup_failed", "1 if the last attempt of a BackupSchedule failed.", ("namespace", "schedule"))
+OVERDUE = Gauge(
+    "hanse_backup_overdue", "1 if a scheduled backup is missing an hour after its time.", ("namespace", "schedule")
+)
+NEWEST = Gauge(
+    "hanse_backup_last_success_timestamp_seconds", "The time of the newest backup, or 0.", ("namespace", "schedule")
+)
 
 
 class _Run:

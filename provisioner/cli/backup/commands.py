@@ -185,7 +185,7 @@ def schedule(
     selector: Selector, consistency: Consistency, cron: str, time_zone: str, schedule_name: str, **given: Any
 ) -> None:
     """
-    Create or update a BackupSchedule, which the cluster runs by itself.
+    Let the cluster take backups on a schedule.
 
     The password and the keys are stored in a Secret in the namespace. Without a retention rule, all backups are kept.
     """
