@@ -43,6 +43,7 @@ from cluster.kubelet.runtime.interface import (
 )
 from cluster.net.grpc.channel import Channel
 from cluster.net.grpc.errors import GrpcError
+from cluster.process.cancellation import run_uninterrupted
 
 _RUNTIME = "/runtime.v1.RuntimeService/"
 _IMAGES = "/runtime.v1.ImageService/"
@@ -90,6 +91,10 @@ class CriRuntime:
                 f"cannot decode the runtime's response to {path}: {error}", "INTERNAL"
             ) from error
 
+    async def _call_to_end(self, path: str, request: Any, response: Any, seconds: float = CALL_SECONDS) -> Any:
+        """Delay a cancellation. When a start is cancelled, containerd can leave processes that it no longer lists."""
+        return await run_uninterrupted(self._call(path, request, response, seconds))
+
     async def version(self) -> RuntimeVersion:
         v = await self._call(_RUNTIME + "Version", cri.VersionRequest(version="0.1.0"), cri.VersionResponse)
         return RuntimeVersion(v.runtime_name, v.runtime_version, v.runtime_api_version)
@@ -99,7 +104,7 @@ class CriRuntime:
 
     async def run_sandbox(self, spec: SandboxSpec) -> str:
         request = cri.RunPodSandboxRequest(config=sandbox_config(spec), runtime_handler=spec.runtime_handler)
-        response = await self._call(_RUNTIME + "RunPodSandbox", request, cri.RunPodSandboxResponse, 4 * 60)
+        response = await self._call_to_end(_RUNTIME + "RunPodSandbox", request, cri.RunPodSandboxResponse, 4 * 60)
         return str(response.pod_sandbox_id)
 
     async def stop_sandbox(self, sandbox_id: str) -> None:
@@ -132,12 +137,12 @@ class CriRuntime:
         request = cri.CreateContainerRequest(
             pod_sandbox_id=sandbox_id, config=container_config(spec), sandbox_config=sandbox_config(sandbox)
         )
-        response = await self._call(_RUNTIME + "CreateContainer", request, cri.CreateContainerResponse)
+        response = await self._call_to_end(_RUNTIME + "CreateContainer", request, cri.CreateContainerResponse)
         return str(response.container_id)
 
     async def start_container(self, container_id: str) -> None:
         request = cri.StartContainerRequest(container_id=container_id)
-        await self._call(_RUNTIME + "StartContainer", request, cri.StartContainerResponse)
+        await self._call_to_end(_RUNTIME + "StartContainer", request, cri.StartContainerResponse)
 
     async def stop_container(self, container_id: str, grace: int) -> None:
         request = cri.StopContainerRequest(container_id=container_id, timeout=grace)

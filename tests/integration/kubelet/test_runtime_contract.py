@@ -1,6 +1,7 @@
 """The runtime behaviour that the kubelet relies on, checked against both containerd and the fake."""
 
-from collections.abc import AsyncIterator
+import asyncio
+from collections.abc import AsyncIterator, Awaitable
 from pathlib import Path
 
 import pytest
@@ -92,6 +93,28 @@ async def test_sandbox_and_container_lifecycle(runtime: ContainerRuntime, tmp_pa
     await runtime.remove_sandbox(sandbox_id)
     assert await runtime.sandbox_status(sandbox_id) is None
     assert not await runtime.list_containers("uid-1")
+
+
+async def test_cancelled_starts_finish_so_that_they_can_be_undone(host: ContainerdHost, tmp_path: Path) -> None:
+    async def cancel(call: Awaitable[object]) -> None:
+        task = asyncio.ensure_future(call)
+        await asyncio.sleep(0)
+        task.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+
+    (tmp_path / "c").mkdir()
+    async with CriRuntime(host.endpoint) as runtime:
+        image = await runtime.image_status(SHELL_IMAGE)
+        assert image is not None
+        await cancel(runtime.run_sandbox(sandbox_spec(tmp_path)))
+        [sandbox] = await runtime.list_sandboxes("uid-1")
+        await cancel(runtime.create_container(sandbox.id, container_spec(image), sandbox_spec(tmp_path)))
+        [container] = await runtime.list_containers("uid-1")
+        await cancel(runtime.start_container(container.id))
+        assert [summary.state for summary in await runtime.list_containers("uid-1")] == [ContainerState.RUNNING]
+        await runtime.stop_sandbox(sandbox.id)
+        await runtime.remove_sandbox(sandbox.id)
 
 
 async def test_missing_containers_and_sandboxes_are_handled(runtime: ContainerRuntime) -> None:
