@@ -7,15 +7,19 @@ Its Nodes are simulated. The programs come from the PATH, or else from conda-for
 import asyncio
 import contextlib
 import json
+import pathlib
 import shutil
+import subprocess
 
 import pytest
 
 from cluster.client.rest import ApiClient
 from cluster.single_process.hollow_nodes import HollowNodes
+from cluster.testing import control_plane
 from federation.api.kinds import SYSTEM_NAMESPACE
 from tests.federations.simulated.stack import background
-from tests.integration.control_plane_processes import process, running
+from tests.helm_programs import PINS, helm_program
+from tests.integration.control_plane_processes import process, running, wait_ready
 from tests.integration.federation.agents import agent, federation
 from tests.integration.federation.members import config_map, deployment
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
@@ -24,6 +28,8 @@ from tests.package_layers import CONDA_PREFIX, CondaForge
 from tests.waiting import eventually
 
 pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(900)]
+CHART = pathlib.Path(__file__).parents[1] / "charts" / "shop"
+ON_LOOPBACK = ("--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none")
 PROGRAMS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
 
@@ -39,8 +45,7 @@ def programs(tmp_path_factory):
 @pytest.fixture
 async def member(programs, tmp_path):
     (home := tmp_path / "member").mkdir()
-    flags = ("--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none")
-    flags += ("--kubelet-preferred-address-types=InternalDNS",)  # localhost
+    flags = (*ON_LOOPBACK, "--kubelet-preferred-address-types=InternalDNS")  # localhost
     async with contextlib.AsyncExitStack() as stack:
         started = running(home, apiserver_flags=flags, apiserver_command=[programs["kube-apiserver"]])
         plane = stack.enter_context(started)
@@ -81,6 +86,65 @@ def join_operate_and_leave(member, folder, mode):
         member.did("get", "deployment", "web")
         for log in world.folder.glob("*.log"):
             assert "Traceback" not in log.read_text(), log.read_text()
+
+
+async def test_helm_releases_move_to_hanse_and_back_and_can_be_upgraded(member, tmp_path):
+    await asyncio.to_thread(move_releases, member, tmp_path)
+
+
+def move_releases(upstream, folder):
+    """One release for each Helm version. Helm 4 uses server-side apply, so it notices a changed field manager."""
+
+    def helm(cluster, version, verb, *arguments):
+        argv = [helm_program(version), *verb.split(), f"shop-{version[0]}", *arguments, "--namespace=shop"]
+        environment = {"HOME": str(folder), "KUBECONFIG": str(cluster.kubeconfig)}
+        done = subprocess.run(argv, env=environment, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    with federation(folder / "home") as world, control_plane(hollow_nodes=1) as plane:
+        clusters = {"old": upstream, "new": Endpoint(folder, plane.url, plane.kubeconfig)}
+        for name, cluster in clusters.items():
+            world.federate("join", name, f"--kubeconfig={cluster.kubeconfig}")
+        for version in PINS:
+            helm(upstream, version, "install", CHART, "--create-namespace", "--set=replicas=1", "--wait")
+
+        for revision, (source, target) in enumerate((("old", "new"), ("new", "old")), start=2):
+            move = ("migrate", "move", "namespace/shop", f"--from={source}", f"--to={target}")
+            assert "runs Kubernetes" in world.federate(*move, "--dry-run")["warnings"][0]
+            world.federate(*move)
+
+            there = clusters[target]
+            assert "Running" not in clusters[source].did("get", "pods", "-n", "shop")
+            assert not there.did("get", "jobs", "-n", "shop", "-o", "name").count("post-upgrade")
+            for version in PINS:
+                rendered = helm(there, version, "get manifest")
+                diff = there.kubectl("diff", "-n", "shop", "-f", "-", stdin=rendered, PATH="/usr/bin:/bin")
+                assert diff.returncode == 0, diff.stdout + diff.stderr
+                helm(there, version, "upgrade", CHART, f"--set=replicas={revision},color={target}", "--wait")
+                assert len(json.loads(helm(there, version, "history", "--output=json"))) == revision
+            replicas = there.did("get", "deployments", "-n", "shop", "-o", "jsonpath={.items[*].spec.replicas}")
+            assert replicas.split() == [str(revision)] * len(PINS)
+
+
+def test_upstreams_apiserver_reads_what_hanse_stored_in_etcd(programs, tmp_path):
+    with running(tmp_path) as plane:
+        cluster = Endpoint(tmp_path, plane.url, plane.kubeconfig)
+        helm = [helm_program("4.3"), "upgrade", "--install", "shop", CHART, "--set=jobs=false"]
+        environment = {"HOME": str(tmp_path), "KUBECONFIG": str(plane.kubeconfig)}
+        subprocess.run(helm, env=environment, check=True)
+        uids = ("get", "deployments,services,secrets,baskets", "-o", "jsonpath={.items[*].metadata.uid}")
+        before = cluster.did(*uids)
+        plane.apiserver.terminate()
+        plane.apiserver.wait()
+
+        flags = [flag for flag in plane.apiserver.args if flag.startswith("--")]
+        with process(tmp_path / "apiserver.log", programs["kube-apiserver"], *flags, *ON_LOOPBACK) as apiserver:
+            wait_ready(tmp_path, plane.port, apiserver)
+            kinds = set(cluster.did("api-resources", "--verbs=list,create", "-o", "name").split())
+            cluster.did("get", ",".join(kinds), "--all-namespaces")
+            assert cluster.did(*uids) == before
+            subprocess.run([*helm, "--set=replicas=3"], env=environment, check=True)
 
 
 def manifest(image, settings):

@@ -9,6 +9,7 @@ import pytest
 import pytest_asyncio
 
 from cluster.api.resources import CONFIG_MAPS, NAMESPACES, NODES, SERVICES, named
+from cluster.backups.kinds import DEFINITIONS, definitions
 from federation.errors import FederateError
 from federation.membership.retention.marks import is_retained
 from federation.migration.cutover.member_objects import is_left_behind
@@ -32,6 +33,24 @@ metadata: {name: in-east}
 spec:
   resourceSelectors: [{apiVersion: apps/v1, kind: StatefulSet}, {apiVersion: v1, kind: Service}]
   placement: {clusterAffinity: {clusterNames: [east]}}
+---"""
+WITH_STANDBY = """
+apiVersion: federation.hanse.io/v1beta1
+kind: PropagationPolicy
+metadata: {name: with-standby}
+spec:
+  resourceSelectors:
+  - {apiVersion: apps/v1, kind: StatefulSet}
+  - {apiVersion: v1, kind: Service}
+  - {apiVersion: backup.hanse.io/v1alpha1, kind: BackupSchedule}
+  placement:
+    clusterAffinities: [{affinityName: first, clusterNames: [east]}, {affinityName: standby, clusterNames: [west]}]
+  failover: {data: {backupSchedule: db}}
+---
+apiVersion: backup.hanse.io/v1alpha1
+kind: BackupSchedule
+metadata: {name: db}
+spec: {schedule: "@daily", suspend: true, repository: {url: "s3:http://127.0.0.1/backups", secretName: repository}}
 ---"""
 OPERATOR = """
 apiVersion: apiextensions.k8s.io/v1
@@ -117,7 +136,12 @@ async def sites(two_members, tmp_path):
 
 async def install(sites, how):
     """Start the database in east, and return the arguments that move it."""
-    if how.startswith("federated"):
+    if how == "with standby":
+        for client, definition in itertools.product(sites.members.values(), definitions()):
+            await client.apply(DEFINITIONS, definition, field_manager="test")
+        await asyncio.sleep(60)  # the federation discovers the members' kinds periodically
+        await sites.install(sites.federation, WITH_STANDBY + DATABASE)
+    elif how.startswith("federated"):
         await sites.install(sites.federation, POLICY + DATABASE)
     else:
         await sites.install(sites.members["east"])
@@ -136,7 +160,9 @@ async def kill(command):
         await command
 
 
-@pytest.mark.parametrize("how", ["promoted", *long_runs("federated", "namespace", "federated namespace")])
+@pytest.mark.parametrize(
+    "how", ["promoted", *long_runs("federated", "namespace", "federated namespace", "with standby")]
+)
 async def test_a_database_moves_there_and_back_and_each_old_copy_is_retained(sites, how):
     what = await install(sites, how)
 
@@ -154,7 +180,7 @@ async def test_a_database_moves_there_and_back_and_each_old_copy_is_retained(sit
     assert sites.disk("east", renamed) == first != []
 
 
-@pytest.mark.parametrize("how", ["federated", *long_runs("namespace")])
+@pytest.mark.parametrize("how", ["federated", *long_runs("namespace", "with standby")])
 async def test_a_killed_move_is_rolled_back_with_the_targets_commits_or_resumed(sites, how):
     what = await install(sites, how)
     for line in ("Stopping", "The application is ready"):

@@ -1,0 +1,117 @@
+"""Applications move between two clusters with the files of their claims, also if the command is killed."""
+
+import json
+import os
+import pathlib
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+
+from federation.trial import Trial
+from tests.helm_programs import helm_program
+from tests.long_runs import long_run
+from tests.machines.conftest import BIN, WEB, Kubectl, run
+from tests.machines.federated import EAST, WEST, Answers, federate, member, servers
+from tests.waiting import eventually
+
+CHART = pathlib.Path(__file__).parents[1] / "charts" / "shop"
+THERE, BACK = ("--from=east", "--to=west"), ("--from=west", "--to=east")
+COUNTER = f"""
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {{name: counts}}
+spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 10Mi}}}}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {{name: counter}}
+spec: {{type: NodePort, selector: {{app: counter}}, ports: [{{port: 80}}]}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {{name: counter}}
+spec:
+  selector: {{matchLabels: {{app: counter}}}}
+  template:
+    metadata: {{labels: {{app: counter}}}}
+    spec:
+      containers:
+      - name: counter
+        image: "{WEB}"
+        command: [sh, -c, "trap 'echo stop >>/data/log; exit' TERM; echo start >>/data/log; sleep 9999 & wait"]
+        readinessProbe: {{exec: {{command: [sh, -c, "tail -n1 /data/log | grep start"]}}, timeoutSeconds: 20}}
+        volumeMounts: [{{name: counts, mountPath: /data}}]
+      volumes: [{{name: counts, persistentVolumeClaim: {{claimName: counts}}}}]
+"""
+"""Its last write happens while it stops."""
+
+
+@pytest.fixture
+def namespace(trial: Trial) -> Iterator[str]:
+    """A namespace in east with the counter."""
+    name, east = f"moved-{os.urandom(3).hex()}", member(trial, EAST)
+    east.kubectl("create", "namespace", name)
+    east.kubectl("apply", "-n", name, "-f", "-", stdin=COUNTER)
+    east.kubectl("rollout", "status", "deployment/counter", "-n", name, "--timeout=120s")
+    yield name
+    for cluster in (trial, east, member(trial, WEST)):
+        cluster.kubectl("delete", "namespace", name, "--ignore-not-found", "--wait=false")
+
+
+def check_restarts(cluster: Kubectl, namespace: str, restarts: int) -> None:
+    def log() -> list[str]:
+        return cluster.try_kubectl("exec", "deployment/counter", "-n", namespace, "--", "cat", "/data/log").out.split()
+
+    eventually(lambda: log() == ["start", "stop"] * restarts + ["start"], "the claim has every write", timeout=120)
+
+
+def kill_at(trial: Trial, line: str, *arguments: str) -> None:
+    argv, printed = [BIN / "federate", *arguments, f"--federation={trial.name}"], ""
+    environment = {**os.environ, "HANSE_HOME": str(trial.home)}
+    with subprocess.Popen(argv, env=environment, stdout=subprocess.PIPE, text=True) as command:
+        while line not in printed and (more := command.stdout.readline()):
+            printed += more
+        command.kill()
+    assert line in printed
+
+
+def test_a_killed_move_resumes_and_dns_follows_the_data(trial: Trial, namespace: str) -> None:
+    federate(trial, "migrate", "promote", "deployment/counter", "-n", namespace, "--cluster=east")
+    move = ("migrate", "move", "deployment/counter", "-n", namespace, *THERE, "--with-data")
+
+    kill_at(trial, "Stopping the application", *move)
+    print(federate(trial, *move))
+
+    check_restarts(member(trial, WEST), namespace, 1)
+    answers = Answers(trial, servers(trial)[0], f"counter.{namespace}.{trial.name}.svc.{trial.zone}")
+    eventually(lambda: answers.now() == {WEST.name}, "the name resolves to west")
+    assert "persistentvolumeclaim/counts" in federate(trial, "retained", "list")
+    assert not list((trial.home / "federations" / trial.name / "moves").glob(f"{namespace}*"))
+
+
+@long_run
+def test_a_namespace_is_rolled_back_and_then_moves_there_and_back(trial: Trial, namespace: str) -> None:
+    east, west = member(trial, EAST), member(trial, WEST)
+    move = ("migrate", "move", f"namespace/{namespace}", "--with-data")
+
+    def helm(cluster: Kubectl, verb: str, *values: str) -> None:
+        argv = [str(helm_program("4.3")), verb, "shop", str(CHART), "-n", namespace, "--set=jobs=false", *values]
+        done = run([*argv, "--wait"], env={"HOME": str(trial.home), "KUBECONFIG": str(cluster.kubeconfig)})
+        assert done.code == 0, done.err + done.out
+
+    helm(east, "install", "--set=replicas=1")
+    assert json.loads(federate(trial, *move, *THERE, "--dry-run", "--json"))["blockers"] == []
+    kill_at(trial, "Starting the application", *move, *THERE)
+    assert "back to east" in federate(trial, *move, *THERE, "--rollback")
+    check_restarts(east, namespace, 1)
+
+    print(federate(trial, *move, *THERE))
+    check_restarts(west, namespace, 2)
+    print(federate(trial, *move, *BACK))
+    check_restarts(east, namespace, 3)
+
+    helm(east, "upgrade", "--set=replicas=2")
+    assert [claim["status"]["phase"] for claim in east.get("pvc", "-n", namespace)["items"]] == ["Bound", "Bound"]
+    for cluster in (east, west):
+        cluster.kubectl("delete", "-f", str(CHART / "crds"))
