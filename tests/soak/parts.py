@@ -72,6 +72,7 @@ PARTS = {
     "kill-points": _soak("kill_points"),
     "software": Part(("soak/software",)),
     "postgresql": _soak("postgresql"),
+    "postgresql-move": _soak("postgresql_move"),
     "libvirt": _soak("libvirt_cluster"),
     "unusual-hosts": _soak("host_policies", "slow_hosts"),
     "other-systems": _soak("project_quotas", "red_hat_tools", "virtual_machine"),
