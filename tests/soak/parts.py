@@ -61,11 +61,8 @@ PARTS = {
     "placement-histories": _soak("placement", "placement_histories"),
     "federation-histories": Part(("soak/test_platform_histories.py",), ("-n2",)),
     "data-histories": _soak("data_histories"),
-<<<<<<< ours
     "fleet-upgrade-histories": _soak("upgrade_histories"),
-=======
     "site-loss": _soak("site_loss"),
->>>>>>> theirs
     "federation-chaos": _soak("federation_chaos"),
     "federation-dns": _soak("federation_dns", "federation_dns_attacks"),
     "upstream-member": _soak("upstream_member"),
