@@ -84,12 +84,19 @@ class Volumes:
         await for_each(self._pods[1:], lambda pod: pod[0].run("unlock"))
         self._is_prepared = True
 
-    async def back_up(self, tags: Sequence[str] = (), live: bool = True) -> dict[str, ClaimSnapshot]:
-        """Copy what has changed. An unreadable file is an error, unless `live` is set and it was deleted meanwhile."""
+    async def back_up(
+        self, tags: Sequence[str] = (), live: bool = True, *, verify: bool = True
+    ) -> dict[str, ClaimSnapshot]:
+        """
+        Copy what has changed. An unreadable file is an error, unless `live` is set and it was deleted meanwhile.
+
+        Without `verify`, restic does not decode each blob again before it uploads it. A restore checks the same hashes.
+        """
 
         async def copy(restic: Restic, claim: str) -> ClaimSnapshot:
             path, options = mount_path(claim), [f"--tag={tag}" for tag in tags]
             options.append(f"--exclude={path}/{_LOST_AND_FOUND}")
+            options += [] if verify else ["--no-extra-verify"]
             result = await restic.run("backup", "--json", "--no-scan", *options, path, accept=[INCOMPLETE])
             errors = [line for line in result.messages if not (live and line.endswith(_VANISHED))]
             if result.exit_code and (errors := [line for line in errors if not _is_retry(line)]):
