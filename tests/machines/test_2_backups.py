@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from tests import s3_server
-from tests.machines.conftest import BIN, NAME, WEB, on_host, run
+from tests.machines.conftest import BIN, NAME, WEB, long_run, machine_address, on_host, run
 from tests.waiting import eventually
 
 ENVIRONMENT = {"RESTIC_PASSWORD": "a 'pass' $word\\ü", **s3_server.ENVIRONMENT}
@@ -177,3 +177,123 @@ def test_schedule_reports_its_failure_and_recovers(database, cluster):
 
     status = source.wait_for("backupschedule", "backup", lambda status: status.get("lastBackup"))
     assert status["lastBackup"]["claims"] == ["data-db-0"]
+
+
+@long_run
+def test_restricted_tenant_uses_s3(database, cluster, tmp_path):
+    gateway = json.loads(run(["ip", "-j", "route", "get", machine_address(cluster, 1)]).out)[0]["prefsrc"]
+    with s3_server.seaweedfs(tmp_path, gateway) as endpoint:
+        source = database("tenant", f"s3:{endpoint}/{s3_server.BUCKET}/team").install()
+        source.kubectl("label", "namespace", source.namespace, "pod-security.kubernetes.io/enforce=restricted")
+        source.kubectl("create", "quota", "team", "--hard=limits.cpu=2,limits.memory=2Gi")
+        source.kubectl("create", "rolebinding", "team", "--clusterrole=admin", "--user=ada")
+        manual = source.backup("create", "--as=ada")["backup"]["name"]
+        source.backup(
+            "schedule", "--as=ada", "--cron=@every 1s", "--keep-last=1", "--consistency=hooks", "-l", "app=db"
+        )
+        first = source.wait_for("backupschedule", "backup", lambda status: status.get("lastBackup"))["lastBackup"]
+        source.wait_for("backupschedule", "backup", lambda status: status["lastBackup"] != first)
+        source.kubectl("delete", "backupschedule", "backup")
+        source.kubectl("wait", "--for=delete", "lease/hanse-backup", "--timeout=90s")
+        assert source.sh("echo second > /data/row; ls /data") == "row\n"
+        source.kubectl("scale", "statefulset/db", "--replicas=0")
+        source.kubectl("wait", "--for=delete", "pod/db-0")
+
+        spec = {"repository": {"url": source.repository, "secretName": "backup-repository"}, "existingData": "BackUp"}
+        restore = {"apiVersion": "backup.hanse.io/v1alpha1", "kind": "VolumeRestore", "metadata": {"name": "db"}}
+        source.kubectl("create", "--as=ada", "-f", "-", stdin=json.dumps(restore | {"spec": spec}))
+        status = source.wait_for("volumerestore", "db", lambda status: status.get("phase") == "Completed")
+
+        assert source.on_volume("cat row frozen; stat -c '%u %a' row") == "first\n1001 600\n"
+        names = {backup["name"] for backup in source.backup("list", "--as=ada")["backups"]}
+        assert names >= {manual, status["backup"]["name"], status["previousData"]}
+        assert first["name"] not in names
+        assert "no errors were found" in source.restic("check", "--read-data")
+        assert "forbidden" in source.error("restore", "--as=ada", "--into=default")
+        assert "Access Denied" in source.error("list", AWS_SECRET_ACCESS_KEY="wrong")
+        source.on_volume("umask 077; echo secret > of-root")
+        assert "of-root: permission denied" in source.error("create")
+
+
+@long_run
+def test_existing_files_are_replaced_only_on_request_and_are_kept(database):
+    source = database("overwritten").install(DATABASE.replace("ReadWriteOnce", "ReadWriteOncePod"))
+    source.sh("ln -s row /data/link")
+    assert "ReadWriteOncePod" in source.error("create")
+    source.backup("create", "--consistency=stopped")
+    source.sh("echo other > /data/row; touch /data/new; rm /data/link; mkdir -p /data/link/a")
+
+    assert "--overwrite" in source.error("restore")
+    previous = source.backup("restore", "--overwrite")["previous_data"]
+
+    assert source.sh("cat /tmp/at-start /data/link") == "link\nrow\nfirst\n"
+    path = "/claims/data-db-0/data"
+    assert source.restic("dump", f"--tag=name={previous}", f"--path={path}", "latest", f"{path}/row") == "other\n"
+    assert "password of the repository" in source.error("list", RESTIC_PASSWORD="wrong")
+
+
+@long_run
+def test_killed_commands_lose_nothing(database):
+    source, copy = database("killed").install(), database("resumed")
+    files = source.on_volume(FILL + DESCRIBE)
+    source.backup("create")
+
+    def is_restoring():
+        return "backup.hanse.io/restor" in copy.kubectl("get", "pvc", "-o", "json")
+
+    source.kill(lambda: not source.get("statefulset", "db")["spec"]["replicas"], "create", "--consistency=stopped")
+    source.kill(is_restoring, "restore", "--into", copy.namespace)
+    source.backup("restore", "--into", copy.namespace)
+
+    assert copy.on_volume(DESCRIBE) == files
+    assert source.sh("cat /data/row") == "first\n"
+    eventually(lambda: source.kubectl("get", "pods,leases", "-o", "name") == "pod/db-0\n", "no copy Pod", timeout=90)
+    assert "no errors were found" in source.restic("check", "--read-data")
+
+
+@long_run
+def test_full_repository_and_failed_hook_are_errors(database, tmp_path):
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=5m", "tmpfs", tmp_path], check=True)
+    try:
+        source = database("full").install()
+        source.sh("head -c 3000000 /dev/urandom > /data/table")
+        first = source.backup("create")["backup"]
+        source.sh("echo cannot freeze > /data/broken")
+        assert "exit code 1: cannot freeze" in source.error("create", "--consistency=hooks")
+        source.sh("test ! -e /data/frozen; head -c 3000000 /dev/urandom > /data/table")
+        assert "No space left on device" in source.error("create", "--consistency=stopped")
+        assert "no errors were found" in source.restic("check", "--read-data")
+        assert source.backup("list")["backups"] == [first]
+    finally:
+        subprocess.run(["umount", tmp_path], check=True)
+
+
+@long_run
+def test_workload_does_not_start_on_a_full_volume(database, request):
+    source, copy = database("large").install(DATABASE.replace("256Mi", "16Mi")), database("small")
+    small = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "backup-small"}}
+    small |= {"provisioner": "local.hanse.io", "parameters": {"backing": "image"}}
+    source.kubectl("create", "-f", "-", stdin=json.dumps(small | {"volumeBindingMode": "WaitForFirstConsumer"}))
+    request.addfinalizer(lambda: source.kubectl("delete", "storageclass", "backup-small"))
+    source.sh("yes | head -c 20000000 > /data/table")
+    source.backup("create")
+
+    error = source.error("restore", "--into", copy.namespace, "--storage-class=local=backup-small")
+
+    assert "no space left on device" in error
+    assert not copy.get("statefulsets")["items"]
+    assert "only partly restored" in copy.error("create")
+
+
+@long_run
+def test_upload_that_is_killed_leaves_no_backup_and_no_lock(database, tmp_path):
+    source = database("cut").install()
+    source.sh("head -c 150000000 /dev/urandom > /data/table")
+    repository = tmp_path / source.namespace
+
+    source.kill(lambda: list(repository.glob("data/*/*")), "create")
+    created = source.backup("create")["backup"]
+
+    assert source.backup("list")["backups"] == [created]
+    assert not list(repository.glob("locks/*"))
+    assert "no errors were found" in source.restic("check", "--read-data")
