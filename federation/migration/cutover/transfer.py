@@ -66,7 +66,7 @@ class Transfer:
 async def copy(source: Volumes, target: Volumes, report: Callable[[str], None], *, live: bool) -> float:
     """Make the target's files equal to the source's, and return the seconds that it took."""
     began = monotonic()
-    snapshots = await source.back_up(live=live)
+    snapshots = await source.back_up(live=live, verify=False)
     await target.restore(snapshots)
     seconds, size = monotonic() - began, sum(snapshot.bytes for snapshot in snapshots.values())
     state = "while the source runs" if live else "for the last time"

@@ -180,7 +180,7 @@ class _ListVolumes:
     async def claims_with_data(self):
         return [claim for claim, disk in self.disks.items() if disk]
 
-    async def back_up(self, tags=(), live=True):
+    async def back_up(self, tags=(), live=True, verify=True):
         snapshots = {}
         for claim, disk in self.disks.items():
             snapshots[claim] = ClaimSnapshot(f"{len(self.sites.snapshots):064x}", len(disk), 1)
