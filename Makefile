@@ -12,7 +12,7 @@ DEV_EXTRAS := operator,route53,cloudflare,hetzner,libvirt,proxmox,dev
 # Debian packages for building bundles, running local machines and testing them. `lint`, `type` and `unit` need none.
 APT_PACKAGES := python3-venv iproute2 nftables libnftables1 openssh-client openssh-server systemd-container mmdebstrap \
 	debian-archive-keyring zstd ca-certificates curl procps e2fsprogs
-# Debian packages that the integration tests run. etcd comes from the release bundle.
+# Debian packages that the integration and machine tests run. etcd comes from the release bundle.
 TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static catatonit bind9 knot chromium tshark \
 	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients qemu-system-x86 qemu-utils dnsmasq-base iptables pebble restic
 # What the long tests need to build and boot a virtual machine.
@@ -107,7 +107,7 @@ programs: setup
 integration: programs apt-tests  ## Test against real etcd, containerd, nftables, DNS servers and kubectl (as root)
 	$(WITH_ETCD) $(RUN_TESTS) tests/integration -q --timeout=180 --durations=25 $(INTEGRATION_WORKERS)
 
-machines: setup  ## Create, use, break and destroy clusters on local machines (as root)
+machines: setup apt-tests  ## Create, use, break and destroy clusters on local machines (as root)
 	@# The tests mostly wait, so three groups run at a time. `story` uses one cluster, and the rest create their own hosts.
 	@$(ON_SCRATCH_DISK) $(BIN)/python -m tests.machines.commands \
 		$(MAKE) --no-print-directory --jobs=3 --output-sync=target story others federated reconfigured
