@@ -16,7 +16,7 @@ import dns.exception
 import dns.resolver
 import pytest
 
-from federation.trial import Region, Trial
+from federation.trial import REPLICAS, Region, Trial
 from tests.machines.conftest import TRIAL_REGIONS, Kubectl
 
 EAST, WEST = TRIAL_REGIONS
@@ -83,6 +83,11 @@ def addresses(trial: Trial, region: str) -> list[str]:
     """Return the addresses of a region's nodes, from the federation's API."""
     nodes = json.loads(trial.kubectl("get", "nodes", "-l", f"federation.hanse.io/cluster={region}", "-o", "json"))
     return [a["address"] for n in nodes["items"] for a in n["status"]["addresses"] if a["type"] == "InternalIP"]
+
+
+def is_spread(trial: Trial) -> bool:
+    replicas = trial.replicas().values()
+    return all(replicas) and sum(replicas) == REPLICAS and trial.serving() == {EAST.name, WEST.name}
 
 
 def servers(trial: Trial) -> list[str]:

@@ -17,7 +17,7 @@ from federation.trial import NODE_PORT, Region, Trial
 from provisioner.machines.nspawn_process import inits
 from tests.long_runs import long_run
 from tests.machines.conftest import WEB, Done, address_of, run
-from tests.machines.federated import EAST, WEST, federate, member
+from tests.machines.federated import EAST, WEST, federate, is_spread, member
 from tests.waiting import eventually
 
 NAMESPACE, PORT = "exports", 30043
@@ -268,3 +268,6 @@ def test_member_loses_access_when_it_leaves_and_returns_in_pull_mode(trial: Tria
     finally:
         leave()
         trial.join(WEST)
+        trial.kubectl("wait", "--for=condition=Ready", f"cluster/{WEST.name}")
+        federate(trial, "rebalance", "deployment/web")
+        eventually(lambda: is_spread(trial), "both members run replicas again", timeout=120)

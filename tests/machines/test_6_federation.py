@@ -30,6 +30,7 @@ from tests.machines.federated import (
     cut_off,
     describe_after_failure as describe_after_failure,
     federate,
+    is_spread,
     member,
     servers,
 )
@@ -212,11 +213,6 @@ def test_a_taint_empties_a_cordoned_cluster_and_a_rebalance_refills_it(trial: Tr
     federate(trial, "rebalance", "deployment/web")
 
     eventually(lambda: is_spread(trial), "both clusters run replicas", timeout=120)
-
-
-def is_spread(trial: Trial) -> bool:
-    replicas = trial.replicas().values()
-    return all(replicas) and sum(replicas) == REPLICAS and trial.serving() == {EAST.name, WEST.name}
 
 
 def test_an_application_is_promoted_and_moved_and_its_data_is_retained(trial: Trial) -> None:
