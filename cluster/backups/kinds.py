@@ -2,9 +2,13 @@
 
 from pathlib import Path
 
+import msgspec
+
 from cluster.api import resources
 from cluster.api.resources import Resource
+from cluster.backups.errors import BackupError
 from cluster.machinery.manifests import read_manifests
+from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 
 GROUP = "backup.hanse.io"
@@ -13,6 +17,10 @@ RESTORES = Resource(GROUP, "v1alpha1", "volumerestores", "VolumeRestore", namesp
 CLAIMS = resources.named("persistentvolumeclaims")
 DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")
 NETWORK_POLICIES = resources.named("networkpolicies.networking.k8s.io")
+WORKLOADS = tuple(map(resources.named, (
+    "deployments.apps", "statefulsets.apps", "daemonsets.apps", "replicasets.apps", "replicationcontrollers",
+    "jobs.batch", "cronjobs.batch",
+)))  # fmt: skip
 
 MANIFEST = Path(__file__).with_name("definitions.yaml")
 """The CRDs, which are installed as an addon."""
@@ -21,6 +29,8 @@ EXCLUDE = f"{GROUP}/exclude"
 """Label that, set to "true", leaves an object or a claim out of backups."""
 SESSION = f"{GROUP}/session"
 """Label of the Lease, the Pods and the NetworkPolicy of a running operation. Its value is the name of the Lease."""
+UNDO = f"{GROUP}/undo"
+"""Annotation of an operation's Lease: an `Undo` as JSON."""
 USER = f"{GROUP}/user"
 """Annotation of a claim: the UID, or UID:GID, that copies its files where Pods cannot run as root."""
 STOPPED = f"{GROUP}/stopped"
@@ -29,6 +39,25 @@ SOURCE_UID = f"{GROUP}/source-uid"
 """Annotation of a restored object until its owners and field managers are restored too."""
 RESTORING, RESTORED = f"{GROUP}/restoring", f"{GROUP}/restored"
 """Annotations of a claim: the restore that has begun to write its files, and the last one that completed."""
+
+
+class Undo(msgspec.Struct):
+    """What ends an operation. The admission plugin BackupAuthors checks that its author may do that."""
+
+    workloads: list[tuple[str, str, str]] = []
+    """The API version, kind and name of each workload to start."""
+    pods: list[str] = []
+    """The Pods whose post hook is due."""
+
+
+def undo_of(lease: Object) -> Undo:
+    try:
+        undo = msgspec.json.decode(annotations_of(lease).get(UNDO, "{}"), type=Undo)
+        if any(dns_subdomain(name) for name in (*undo.pods, *(name for _, _, name in undo.workloads))):
+            raise ValueError("it has an invalid name")
+    except (msgspec.DecodeError, ValueError) as error:
+        raise BackupError(f"cannot read Lease {name_of(lease)}: {error}", "Delete the Lease.") from error
+    return undo
 
 
 def definitions() -> list[Object]:

@@ -3,11 +3,14 @@
 import itertools
 from collections.abc import Sequence
 
+from cluster.api.validation.pods.security_standards import violations
 from cluster.backups.kinds import kind_of, labels_of
-from cluster.backups.objects import RBAC
+from cluster.backups.objects import RBAC, cleaned
+from cluster.backups.workloads import pod_of
 from cluster.machinery.objects import Object, key_of
 
 _RULE_FIELDS = ("apiGroups", "resources", "verbs")
+_LEVEL_LABELS = tuple(f"pod-security.kubernetes.io/{mode}" for mode in ("enforce", "audit", "warn"))
 
 
 def is_privileged(obj: Object, admin_rules: Sequence[Object]) -> bool:
@@ -24,7 +27,21 @@ def is_privileged(obj: Object, admin_rules: Sequence[Object]) -> bool:
             for rule in obj.get("rules") or ()
             for permission in itertools.product(*(rule.get(name) or () for name in _RULE_FIELDS))
         )
-    return False
+    pod = obj.get("template") if kind_of(obj) == "PodTemplate" else pod_of(cleaned(obj, key_of(obj).namespace))
+    return pod is not None and violates_baseline(pod)
+
+
+def violates_baseline(pod: Object) -> bool:
+    return bool(violations("baseline", pod.get("metadata") or {}, pod.get("spec") or {}))
+
+
+def untrusted_labels(namespace: Object) -> dict[str, str]:
+    """Any label can grant access, because NetworkPolicies, Gateways and admission policies select namespaces."""
+    return {
+        key: value
+        for key, value in labels_of(cleaned(namespace, "")).items()
+        if key not in _LEVEL_LABELS or value not in ("baseline", "restricted")
+    }
 
 
 def _allows(rule: Object, permission: Sequence[str]) -> bool:

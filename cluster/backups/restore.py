@@ -22,7 +22,7 @@ from cluster.backups.claim_groups import ClaimGroup, only
 from cluster.backups.creation import Created, create_objects, missing_objects
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.kinds import CLAIMS, RESTORED, RESTORING, annotations_of, kind_of, name_of, title_of
-from cluster.backups.privileges import is_privileged
+from cluster.backups.privileges import is_privileged, untrusted_labels, violates_baseline
 from cluster.backups.repository import Repository
 from cluster.backups.selection import list_all
 from cluster.backups.session import Session, open_session
@@ -36,6 +36,8 @@ from cluster.machinery.status_errors import Forbidden
 from cluster.wording import pluralize
 
 _ACCOUNT = "ServiceAccount default"
+_INVALID_MARK = "invalid"
+"""Replaces the value of RESTORING. The files are still incomplete, but no restore may treat them as its own."""
 _CLASSES = named("storageclasses.storage.k8s.io")
 _CLUSTER_ROLES = named("clusterroles.rbac.authorization.k8s.io")
 
@@ -96,11 +98,15 @@ async def restore_application(
 ) -> Restored:
     """Existing objects stay as they are. Workloads that use the claims are stopped until their files are complete."""
     namespace = request.namespace
+    await invalidate_marks(client, namespace)
     backup, record = await find_backup(client, request)
     report(f"Restoring backup {backup.name}")
     shared = await _missing_cluster_objects(client, record, namespace, report)
+    skipped = []
     if not privileged:
-        await _reject_privileged(client, [*shared, *record.objects], namespace)
+        skipped = await _reject_privileged(client, [*shared, *record.objects], record.groups, namespace)
+        _drop_namespace_labels(shared, report)
+    wanted = [obj for obj in (*shared, *record.objects) if obj not in skipped]
     await create_objects(client, [obj for obj in shared if obj["kind"] in ("Namespace", _CLASSES.kind)], namespace)
     async with open_session(client, namespace) as session:
         claims = (
@@ -108,6 +114,7 @@ async def restore_application(
         )
         for claim in sorted(record.snapshots.keys() - set(claims)):
             report(f"{WARNING}claim {claim} keeps its files, because it was already restored from this backup")
+        await invalidate_marks(client, namespace, also=claims if request.overwrite else ())
         running = [pod for pod in await pods_using(client, namespace, claims) if pod["spec"].get("nodeName")]
         if running and not request.overwrite:
             raise BackupError(f"a claim exists and is in use by Pod {name_of(running[0])}", reason=Reason.EXISTING_DATA)
@@ -116,21 +123,49 @@ async def restore_application(
         created = await _create_claims(client, request, record)
         previous = await _restore_files(session, request, record, only(record.groups, claims), backup.name, report)
         try:
-            objects = await create_objects(client, [*shared, *record.objects], namespace, request.storage_classes)
+            objects = await create_objects(client, wanted, namespace, request.storage_classes)
         finally:
             await start_workloads(client, await stopped_workloads(client, namespace, record.snapshots))
     created += [title_of(obj) for obj in shared if obj["kind"] == _CLASSES.kind]
     existing = [title for title in objects.existing if title not in (*created, f"Namespace {namespace}", _ACCOUNT)]
-    return Restored(backup, Created(created + objects.created, existing), previous)
+    return Restored(backup, Created(created + objects.created, [*existing, *map(title_of, skipped)]), previous)
 
 
 async def restore_volumes(client: ApiClient, request: RestoreRequest, record: Record, mark: str, report: Report) -> str:
     """Restore each claim once per `mark`, ID/BACKUP. Return the name of the backup with the replaced files, if any."""
     async with open_session(client, request.namespace) as session:
         claims = await _unrestored(session, filter(request.includes, record.snapshots), mark)
-        await wait_until_unused(client, request.namespace, claims, 0)
+        await _require_unused(session, claims)
         await _create_claims(client, request, record)
         return await _restore_files(session, request, record, only(record.groups, claims), mark, report)
+
+
+async def invalidate_marks(client: ApiClient, namespace: str, also: Collection[str] = ()) -> None:
+    """Make the files of partly restored claims count as existing data, if a Pod uses them or they are in `also`."""
+    for claim in await list_all(client, CLAIMS, namespace):
+        name, mark = name_of(claim), annotations_of(claim).get(RESTORING)
+        if mark not in (None, _INVALID_MARK) and (name in also or await pods_using(client, namespace, [name])):
+            metadata = {
+                "resourceVersion": claim["metadata"]["resourceVersion"],
+                "annotations": {RESTORING: _INVALID_MARK},
+            }
+            await client.patch(CLAIMS, name, {"metadata": metadata}, namespace=namespace)
+
+
+async def _require_unused(session: Session, claims: Collection[str]) -> None:
+    try:
+        await wait_until_unused(session.client, session.namespace, claims, 0)
+    except BackupError:
+        await invalidate_marks(session.client, session.namespace, also=claims)
+        raise
+
+
+def _drop_namespace_labels(objects: Iterable[Object], report: Report) -> None:
+    for obj in objects:
+        if kind_of(obj) == "Namespace" and (labels := untrusted_labels(obj)):
+            report(f"{WARNING}the namespace is created without these labels, which could grant access: {labels}")
+            for key in labels:
+                del obj["metadata"]["labels"][key]
 
 
 async def _missing_cluster_objects(client: ApiClient, record: Record, namespace: str, report: Report) -> list[Object]:
@@ -142,15 +177,22 @@ async def _missing_cluster_objects(client: ApiClient, record: Record, namespace:
         return missing
 
 
-async def _reject_privileged(client: ApiClient, objects: Sequence[Object], namespace: str) -> None:
+async def _reject_privileged(
+    client: ApiClient, objects: Sequence[Object], groups: Sequence[ClaimGroup], namespace: str
+) -> list[Object]:
+    """Return the privileged objects that exist. They must not be created even if they are deleted meanwhile."""
     try:
         rules = (await client.get(_CLUSTER_ROLES, "admin")).get("rules") or []
     except Forbidden:  # not a cluster administrator, so the API server sets the limits
-        return
-    if missing := await missing_objects(client, [obj for obj in objects if is_privileged(obj, rules)], namespace):
-        titles = ", ".join(map(title_of, missing))
-        why = f"the backup has objects that a namespace's administrator could not create: {titles}"
+        return []
+    privileged = [obj for obj in objects if is_privileged(obj, rules)]
+    titles = list(map(title_of, await missing_objects(client, privileged, namespace)))
+    if any(violates_baseline({"spec": {"securityContext": {"seLinuxOptions": group.selinux}}}) for group in groups):
+        titles.append("the SELinux options of its claims")
+    if titles:
+        why = f"the backup exceeds the role admin or the Pod Security level baseline: {', '.join(titles)}"
         raise BackupError(why, "If you trust everyone who can write to the repository, use --privileged.")
+    return privileged
 
 
 async def _claims(session: Session) -> dict[str, Object]:
@@ -187,6 +229,7 @@ async def _restore_files(
     volumes = await Volumes.mount(session, groups, repository, request.image, writable=True)
     if record.as_root and not volumes.restic.is_root:
         report(f"{WARNING}Pods cannot run as root in this namespace, so all files will belong to the workload's user")
+    await _require_unused(session, names)
     claims, previous = await _claims(session), ""
     begun = {
         name for name in names if _restore_id(annotations_of(claims[name]).get(RESTORING, "")) == _restore_id(mark)
@@ -197,11 +240,14 @@ async def _restore_files(
         own = volumes.using(request.repository.of(request.namespace))
         previous = await _save(session, own, groups, [claims[name] for name in names])
         report(f"Saved the existing files as backup {previous}")
+    await _require_unused(session, names)
     await session.cancel_resume()  # a workload must not start with a part of its files
     await _annotate(session, names, {RESTORING: mark, RESTORED: None})
     try:
         await volumes.restore({name: record.snapshots[name] for name in names})
     except BackupError as error:
+        also = names if error.reason is Reason.CLAIM_IN_USE else []
+        await invalidate_marks(session.client, session.namespace, also)
         advice = f"{error.next_step} The files are incomplete, so do not start the workload before a restore succeeds."
         raise BackupError(error.why, advice.strip(), error.reason) from error
     await _annotate(session, names, {RESTORING: None, RESTORED: mark})

@@ -1,9 +1,11 @@
 """When a BackupSchedule is due, and whether it needs attention. Pure."""
 
 import datetime as dt
+from collections.abc import Collection
 from zoneinfo import ZoneInfoNotFoundError
 
 from cluster.backups.errors import BackupError
+from cluster.backups.workloads import is_replica_claim
 from cluster.machinery.cron_schedule import Schedule, zone_of
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
@@ -51,3 +53,19 @@ def problem_of(schedule: Object, now: dt.datetime) -> str:
     last = last_backup_time(schedule)
     newest = f"the newest backup is from {last:%Y-%m-%d %H:%M} UTC" if last else "it has no backup"
     return f"is overdue: {newest}" if is_overdue(schedule, now) else ""
+
+
+def must_wait_for(restore: Object, schedule: Object, claims: Collection[str]) -> bool:
+    """Return whether an incomplete VolumeRestore may concern a schedule that now selects these claims."""
+    spec, status = restore["spec"], restore.get("status") or {}
+    has_selector = any((schedule["spec"].get("selector") or {}).values())
+    if status.get("phase") != "Failed" or not has_selector or spec.get("schedule") == schedule["metadata"]["name"]:
+        return True
+    names, prefixes = spec.get("claims") or (), spec.get("claimTemplates") or ()
+    # Without any of these fields, a retry would choose the next backup of this schedule.
+    if not (names or prefixes) and (spec.get("backup") or spec.get("schedule")):
+        names = (status.get("backup") or {}).get("claims") or ()
+    previous = ((schedule.get("status") or {}).get("lastBackup") or {}).get("claims") or ()
+    return not (names or prefixes) or any(
+        claim in names or any(is_replica_claim(claim, prefix) for prefix in prefixes) for claim in (*claims, *previous)
+    )

@@ -15,14 +15,13 @@ import msgspec
 from cluster.api.resources import LEASES, PODS
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.hooks import run_hook
-from cluster.backups.kinds import GROUP, SESSION, annotations_of, name_of
+from cluster.backups.kinds import SESSION, UNDO, Undo, name_of, undo_of
 from cluster.backups.selection import list_all
 from cluster.backups.stopping import start_workloads, stop_workloads
 from cluster.backups.waiting import wait_until
 from cluster.backups.workloads import is_stopped
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
-from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_micro_time
@@ -33,23 +32,13 @@ EXCLUSIVE = "hanse-backup"
 """The Lease of backups and restores."""
 LEASE_SECONDS = 30
 _RENEW_SECONDS = 3
-_UNDO = f"{GROUP}/undo"
-
-
-class _Undo(msgspec.Struct):
-    """Only names are recorded, so that the right to write Leases does not become the right to run commands."""
-
-    workloads: list[tuple[str, str, str]] = []
-    """The API version, kind and name of each workload to start."""
-    pods: list[str] = []
-    """The Pods whose post hook is due."""
 
 
 class Session:
     def __init__(self, client: ApiClient, lease: Object) -> None:
         self.client, self._lease = client, lease
         self.namespace, self.name = key_of(lease)
-        self._undo = _undo_of(lease)
+        self._undo = undo_of(lease)
 
     def metadata(self) -> Object:
         """Return the metadata of an object that is deleted with the session."""
@@ -92,7 +81,7 @@ class Session:
 
     async def cancel_resume(self) -> None:
         """Leave the workloads stopped when the session ends."""
-        self._undo = _Undo()
+        self._undo = Undo()
         await self._record()
 
     async def delete_pods(self, *, wait: bool) -> None:
@@ -142,7 +131,7 @@ class Session:
         await self._set("/spec/renewTime", format_micro_time(utc_now()))
 
     async def _record(self) -> None:
-        await self._set("/metadata/annotations", {_UNDO: msgspec.json.encode(self._undo).decode()})
+        await self._set("/metadata/annotations", {UNDO: msgspec.json.encode(self._undo).decode()})
 
     async def _set(self, path: str, value: object) -> None:
         patch = [
@@ -157,16 +146,6 @@ class Session:
             raise BackupError(
                 f"the operation was ended, because its Lease {self.name} expired or was deleted"
             ) from error
-
-
-def _undo_of(lease: Object) -> _Undo:
-    try:
-        undo = msgspec.json.decode(annotations_of(lease).get(_UNDO, "{}"), type=_Undo)
-        if any(dns_subdomain(name) for name in (*undo.pods, *(name for _, _, name in undo.workloads))):
-            raise ValueError("it has an invalid name")
-    except (msgspec.DecodeError, ValueError) as error:
-        raise BackupError(f"cannot read Lease {name_of(lease)}: {error}", "Delete the Lease.") from error
-    return undo
 
 
 def _new_holder() -> Object:

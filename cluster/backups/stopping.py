@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable
 
 from cluster.api import resources
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.kinds import STOPPED as STOPPED, name_of, title_of
+from cluster.backups.kinds import STOPPED as STOPPED, WORKLOADS as WORKLOADS, name_of, title_of
 from cluster.backups.objects import is_generated
 from cluster.backups.selection import list_all
 from cluster.backups.waiting import wait_until
@@ -20,11 +20,6 @@ from cluster.backups.workloads import (
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import Conflict, NotFound
-
-WORKLOADS = tuple(map(resources.named, (
-    "deployments.apps", "statefulsets.apps", "daemonsets.apps", "replicasets.apps", "replicationcontrollers",
-    "jobs.batch", "cronjobs.batch",
-)))  # fmt: skip
 
 
 async def _workloads(client: ApiClient, namespace: str) -> list[Object]:

@@ -31,7 +31,7 @@ def pod_of(obj: Object) -> Object | None:
         return obj
     if not can_stop(obj):
         return None
-    template: Object = obj["spec"].get("jobTemplate", obj)["spec"]["template"]
+    template: Object = (obj["spec"]["jobTemplate"] if obj["kind"] == "CronJob" else obj)["spec"]["template"]
     return template
 
 

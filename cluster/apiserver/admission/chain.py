@@ -11,6 +11,7 @@ Source: kubernetes, pkg/kubeapiserver/options/plugins.go.
 from collections.abc import Collection, Iterable, Sequence
 
 from cluster.apiserver.admission import (
+    backup_authors,
     certificates,
     claim_status,
     event_rate_limit,
@@ -44,6 +45,7 @@ PLUGINS: tuple[type[Plugin], ...] = (
     service_account.ServiceAccount,
     node_restriction.NodeRestriction,
     ingress_restriction.IngressRestriction,
+    backup_authors.BackupAuthors,
     node_defaults.TaintNodesByCondition,
     services_and_images.AlwaysPullImages,
     PodSecurity,
@@ -75,7 +77,14 @@ PLUGINS: tuple[type[Plugin], ...] = (
 
 OFF_BY_DEFAULT = frozenset({"NodeRestriction", "AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit"})
 ALWAYS_ON = frozenset(
-    {"RbacEscalation", "IngressRestriction", "ResourceClaimStatus", "DeviceAdminAccess", "PodCertificateSigning"}
+    {
+        "RbacEscalation",
+        "IngressRestriction",
+        "BackupAuthors",
+        "ResourceClaimStatus",
+        "DeviceAdminAccess",
+        "PodCertificateSigning",
+    }
 )
 
 _EXTRA_PLUGIN_ORDER = (

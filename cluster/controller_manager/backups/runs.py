@@ -4,15 +4,15 @@ import asyncio
 import datetime as dt
 from collections.abc import Iterable
 
-from cluster.api.resources import NAMESPACES, SECRETS, Resource
+from cluster.api.resources import NAMESPACES, PODS, SECRETS, Resource
 from cluster.backups.backup import WARNING, BackupRequest, back_up
 from cluster.backups.catalog import Backup, Consistency
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.kinds import RESTORES, name_of
+from cluster.backups.kinds import CLAIMS, RESTORES, WORKLOADS, kind_of, name_of
 from cluster.backups.repository import Repository, declared_repository
-from cluster.backups.restore import RestoreRequest, find_backup, restore_volumes
-from cluster.backups.schedules import failure_of, is_overdue, last_backup_time, next_time
-from cluster.backups.selection import list_all
+from cluster.backups.restore import RestoreRequest, find_backup, invalidate_marks, restore_volumes
+from cluster.backups.schedules import failure_of, is_overdue, last_backup_time, must_wait_for, next_time
+from cluster.backups.selection import list_all, select
 from cluster.client.events import EventRecorder
 from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
@@ -124,15 +124,26 @@ class ScheduleRun(_Run):
     async def _wait_for_restores(self) -> None:
         """A backup of claims that are still empty would become the newest."""
         while True:
-            restores = await list_all(self._client, RESTORES, self._namespace)
+            restores = await self._overlapping_restores()
             phases = {(entry.get("status") or {}).get("phase"): name_of(entry) for entry in restores}
-            if phases.keys() <= {"Completed"}:
+            if not phases:
                 return
             if "Failed" in phases:
                 why = f"no backup is taken until VolumeRestore {phases['Failed']} completes or is deleted"
                 if failure_of(self._object) != why:
                     await self._finish(BackupError(why, reason=Reason.BUSY))
             await asyncio.sleep(FIRST_RETRY)
+
+    async def _overlapping_restores(self) -> list[Object]:
+        restores = await list_all(self._client, RESTORES, self._namespace)
+        restores = [entry for entry in restores if (entry.get("status") or {}).get("phase") != "Completed"]
+        if all(must_wait_for(entry, self._object, ()) for entry in restores):
+            return restores
+        kinds = (CLAIMS, PODS, *WORKLOADS)
+        listed = [obj for kind in kinds for obj in await list_all(self._client, kind, self._namespace)]
+        selected = select(listed, selector_of(self._spec["selector"]))
+        claims = [name_of(obj) for obj in selected if kind_of(obj) == CLAIMS.kind]
+        return [entry for entry in restores if must_wait_for(entry, self._object, claims)]
 
     async def _request(self, origin: str) -> BackupRequest:
         return BackupRequest(
@@ -161,6 +172,7 @@ class RestoreRun(_Run):
         if not self._status:
             await self._set_status(phase="Running")
         try:
+            await invalidate_marks(self._client, self._namespace)  # even while the repository is unavailable
             request = await self._request()
             backup, record = await find_backup(self._client, request)
             await self._set_status(backup=_summary(backup, filter(request.includes, backup.claims)))

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from cluster.api import resources
 from cluster.api.resources import Resource
+from cluster.apiserver.admission.backup_authors import TO_STOP_AND_BACK_UP, missing_permission
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, Attributes, refuse
 from cluster.backups.kinds import SCHEDULES
@@ -136,6 +137,12 @@ class PolicyAuthors(Plugin):
             for verb, roles in _ESCALATIONS.get(target.kind, ()):
                 if not await self._may(request, verb, RBAC, roles, target.namespace):
                     return f"{verb} all {roles}"
+        if (target.group, target.kind) == (
+            SCHEDULES.group,
+            SCHEDULES.kind,
+        ) and request.resource.qualified in _OVERRIDES:
+            authorizer = self.plugin_context.authorizer
+            return await missing_permission(authorizer, request.user, target.namespace, TO_STOP_AND_BACK_UP)
         return ""
 
     def _served(self) -> Iterator[Resource]:

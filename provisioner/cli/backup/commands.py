@@ -123,7 +123,11 @@ def _row(entry: Backup) -> tuple[str, ...]:
     "--storage-class", "classes", multiple=True, metavar="OLD=NEW", callback=_classes, help="Use another StorageClass."
 )
 @click.option("--overwrite", is_flag=True, help="Stop the workloads, back up their files, and replace the files.")
-@click.option("--privileged", is_flag=True, help="Allow cluster-scoped objects, and roles that exceed `admin`.")
+@click.option(
+    "--privileged",
+    is_flag=True,
+    help="Allow cluster-scoped objects, namespace labels, roles beyond `admin` and Pods beyond `baseline`.",
+)
 def restore(
     chosen: str, into: str | None, classes: dict[str, str], overwrite: bool, privileged: bool, **given: Any
 ) -> None:

@@ -14,7 +14,7 @@ from cluster.backups.privileges import is_privileged
 from cluster.backups.repository import ClaimDirectory, Repository, declared_repository, parse_location
 from cluster.backups.restore import RestoreRequest
 from cluster.backups.retention import expired
-from cluster.backups.schedules import problem_of
+from cluster.backups.schedules import must_wait_for, problem_of
 from cluster.machinery.labels import Selector
 
 REPOSITORY = Repository(ClaimDirectory("store"), "password")
@@ -166,3 +166,42 @@ def test_copy_fails_if_a_container_has_missed_its_hook():
     ):
         with pytest.raises(BackupError, match=why):
             hooked(**fields)
+
+
+def test_newest_backup_of_a_deleted_claim_is_kept():
+    earlier = [*snapshots("a", "01-01T01", "claim=gone:a"), *snapshots("b", "01-02T01", "claim=gone:b")]
+    catalog = Catalog([*earlier, *snapshots("c", "01-03T01"), *snapshots("d", "01-04T01")])
+    deleted = expired(catalog, list(catalog.backups)[-1], {"last": 1})
+    assert {snapshot.values("name")[0] for snapshot in deleted} == {"a", "c"}
+
+
+@pytest.mark.parametrize("host_pid", [False, True])
+def test_pods_beyond_baseline_are_privileged(host_pid):
+    pod, harmless = {"spec": {"hostPID": host_pid}}, {"spec": {"template": {"spec": {}}}}
+    for version, kind, fields in (
+        ("v1", "Pod", pod),
+        ("v1", "PodTemplate", {"template": pod}),
+        ("apps/v1", "Deployment", {"spec": {"template": pod, "jobTemplate": harmless}}),
+        ("batch/v1", "CronJob", {"spec": {"jobTemplate": {"spec": {"template": pod}}}}),
+    ):
+        obj = {"apiVersion": version, "kind": kind, "metadata": {"name": "a", "namespace": "b"}, **fields}
+        assert is_privileged(obj, []) is host_pid
+
+
+@pytest.mark.parametrize(
+    ("spec", "waits"),
+    [
+        ({}, True),
+        ({"claims": ["other"]}, False),
+        ({"claims": ["deleted"]}, True),
+        ({"claimTemplates": ["data-db"]}, True),
+        ({"schedule": "other"}, False),
+        ({"schedule": "db"}, True),
+    ],
+)
+def test_schedule_waits_only_for_restores_that_may_overlap(spec, waits):
+    restore = {"spec": spec, "status": {"phase": "Failed", "backup": {"claims": ["other"]}}}
+    schedule = {"metadata": {"name": "db"}, "spec": {}, "status": {"lastBackup": {"claims": ["deleted"]}}}
+    assert must_wait_for(restore, schedule, ["data-db-0"])
+    schedule["spec"] = {"selector": {"matchLabels": {"app": "db"}}}
+    assert must_wait_for(restore, schedule, ["data-db-0"]) is waits

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 
 from cluster.api import resources
+from cluster.api.validation.pods.security_standards import violations
 from cluster.apiserver.admission.plugin import Plugin, PluginContext, spec_of
-from cluster.apiserver.admission.pod_security.checks import violations
 from cluster.apiserver.admission.pod_security.configuration import LEVELS, MODES, Policy, settings_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, metadata_of, refuse
 from cluster.machinery.field_errors import invalid, invalid_from

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from cluster.apiserver.admission.pod_security.checks import violations
+from cluster.api.validation.pods.security_standards import violations
 
 SAFE_CONTAINER = {
     "allowPrivilegeEscalation": False,

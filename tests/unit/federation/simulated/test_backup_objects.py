@@ -4,18 +4,24 @@ import asyncio
 import base64
 import gzip
 import json
+from unittest.mock import AsyncMock
 
 import pytest
 import pytest_asyncio
 import yaml
 
 from cluster.api import resources
-from cluster.backups import kinds
+from cluster.backups import kinds, restore
+from cluster.backups.catalog import Backup, Consistency, Record
+from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.creation import create_objects
 from cluster.backups.errors import BackupError
+from cluster.backups.repository import ClaimDirectory, Repository
 from cluster.backups.selection import list_all, read_application
 from cluster.backups.session import LEASE_SECONDS, Session, open_session
 from cluster.backups.stopping import can_stop, start_workloads, stop_workloads, wait_until_unused, workloads_using
+from cluster.backups.volumes import ClaimSnapshot, Volumes
+from cluster.clock import utc_now
 from tests.federations.simulated.stack import real_member, running_apiserver
 from tests.waiting import until
 
@@ -157,3 +163,88 @@ async def test_schedule_reports_why_it_cannot_run(client):
     await until(lambda: reports("the schedule or its time zone is invalid"))
     await client.patch(kinds.SCHEDULES, "daily", {"spec": {"schedule": "@daily"}}, namespace="shop")
     await until(lambda: reports("Secret login has no key RESTIC_PASSWORD"))
+
+
+async def test_failed_restore_stops_only_the_schedule_of_its_claims(client):
+    async def create(kind, name, **spec):
+        spec["repository"] = {"url": "claim:store", "secretName": "login"}
+        obj = {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": {"name": name, "namespace": "shop"}}
+        await create_objects(client, [obj | {"spec": spec}, *kinds.definitions()], "shop")
+
+    async def reports(name, text):
+        return text in str((await client.get(kinds.SCHEDULES, name, namespace="shop")).get("status"))
+
+    await create(kinds.RESTORES, "db", claims=["data-db-0"])
+    for app in ("db", "web"):
+        await create(kinds.SCHEDULES, app, schedule="@daily", selector={"matchLabels": {"app": app}})
+
+    await until(lambda: reports("db", "until VolumeRestore db completes"))
+    await until(lambda: reports("web", "has no key RESTIC_PASSWORD"))
+    await client.delete(kinds.RESTORES, "db", namespace="shop")
+
+
+def restore_request(namespace):
+    repository = Repository(ClaimDirectory("store"), "password")
+    return restore.RestoreRequest(namespace=namespace, source_namespace=namespace, repository=repository)
+
+
+@pytest.mark.parametrize("step", ["mount", "copy", "retry"])
+async def test_retry_does_not_overwrite_what_a_pod_has_written(client, monkeypatch, step):
+    """Simulated nodes run no commands, so the volumes are replaced."""
+    metadata = {"name": step, "namespace": "shop"}
+    await client.create(kinds.CLAIMS, {**OBJECTS[0]["spec"]["volumeClaimTemplates"][0], "metadata": metadata})
+    snapshots, volumes = {step: ClaimSnapshot("a", 1, 1)}, AsyncMock()
+    record = Record(namespace={}, objects=[], groups=[ClaimGroup((step,))], snapshots=snapshots, as_root=False)
+    files = volumes.claims_with_data.return_value = []
+    steps = [step]
+
+    async def reach(current):
+        if current in steps:
+            steps.clear()
+            volume = {"name": "data", "persistentVolumeClaim": {"claimName": step}}
+            spec = {"containers": [{"name": "main", "image": "db"}], "volumes": [volume]}
+            await client.create(resources.PODS, {"metadata": metadata, "spec": spec})
+
+    async def mount(*_, **__):
+        await reach("mount")
+        return volumes
+
+    async def copy(_):
+        await reach("copy")
+        raise BackupError("interrupted")
+
+    async def fails(why):
+        with pytest.raises(BackupError, match=why):
+            await restore.restore_volumes(client, restore_request("shop"), record, "id/backup", print)
+
+    volumes.restore = copy
+    monkeypatch.setattr(Volumes, "mount", mount)
+    await fails("in use" if step == "mount" else "interrupted")
+    files.append(step)
+    if step == "retry":
+        await fails("interrupted")
+        await reach("retry")
+        await fails("in use")
+    await client.delete(resources.PODS, step, namespace="shop")
+    await wait_until_unused(client, "shop", [step])
+
+    await fails("already has files")
+
+
+async def test_restore_takes_no_privileges_from_a_backup(client, monkeypatch):
+    level = {"pod-security.kubernetes.io/enforce": "baseline"}
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a", "labels": {**level, "team": "ops"}}}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "namespace": "a"}, "spec": {"hostPID": True}}
+    record = Record(namespace=namespace, objects=[pod], groups=[ClaimGroup()], snapshots={}, as_root=True)
+    backup = Backup(name="a", time=utc_now(), consistency=Consistency.LIVE, origin="a")
+    monkeypatch.setattr(restore, "find_backup", AsyncMock(return_value=(backup, record)))
+    with pytest.raises(BackupError, match="baseline: Pod a"):
+        await restore.restore_application(client, restore_request("edited"), print)
+
+    record.objects[:], lines = (await read_application(client, "shop", "app=web")).objects, []
+    restored = await restore.restore_application(client, restore_request("edited"), lines.append)
+
+    assert "Deployment web" in restored.objects.created
+    labels = kinds.labels_of(await client.get(resources.NAMESPACES, "edited"))
+    assert labels == {**level, "kubernetes.io/metadata.name": "edited"}
+    assert "team" in lines[-1]

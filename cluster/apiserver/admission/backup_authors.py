@@ -1,0 +1,67 @@
+"""BackupAuthors: the backup controller acts with its own credentials, so its users must have the permissions too."""
+
+from collections.abc import Iterable
+
+from cluster.api.resources import LEASES, PODS, SECRETS, Resource, by_kind
+from cluster.apiserver.admission.plugin import Plugin, spec_of
+from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, Attributes, Authorizer, UserInfo, refuse
+from cluster.backups import kinds
+from cluster.backups.errors import BackupError
+from cluster.machinery.objects import Object
+
+Permission = tuple[str, Resource, str]
+"""A verb, a resource and a subresource."""
+
+_EXEC = ("create", PODS, "exec")
+_TO_COPY = (("get", SECRETS, ""), ("create", PODS, ""), _EXEC, ("create", kinds.NETWORK_POLICIES, ""))
+_TO_RESTORE = (*_TO_COPY, ("create", kinds.CLAIMS, ""), ("patch", kinds.CLAIMS, ""))
+_TO_BACK_UP = (*_TO_COPY, ("list", SECRETS, ""))
+TO_STOP_AND_BACK_UP = (*_TO_BACK_UP, *(("patch", resource, "") for resource in kinds.WORKLOADS))
+
+
+class BackupAuthors(Plugin):
+    name = "BackupAuthors"
+    operations = frozenset({CREATE, UPDATE})
+    resources = frozenset({kinds.SCHEDULES.qualified, kinds.RESTORES.qualified, LEASES.qualified})
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        if request.subresource or request.obj is None:
+            return
+        try:
+            needed = _needed(request.resource, request.obj, request.old or {})
+        except BackupError as error:
+            raise refuse(request, error.why) from error
+        if missing := await missing_permission(self.plugin_context.authorizer, request.user, request.namespace, needed):
+            why = f'user "{request.user.name}" cannot {missing} in the namespace "{request.namespace}"'
+            raise refuse(request, f"the backup controller acts for its author, and {why}")
+
+
+async def missing_permission(
+    authorizer: Authorizer | None, user: UserInfo, namespace: str, needed: Iterable[Permission]
+) -> str:
+    """Return the first permission that the user lacks, or an empty string."""
+    for verb, resource, subresource in needed:
+        attributes = Attributes(user, verb, resource.group, resource.version, resource.plural, subresource, namespace)
+        if authorizer is not None and not (await authorizer.authorize(attributes)).allowed:
+            return f"{verb} {resource.qualified}/{subresource}".rstrip("/")
+    return ""
+
+
+def _needed(resource: Resource, new: Object, old: Object) -> Iterable[Permission]:
+    if resource.qualified == LEASES.qualified:
+        return _to_end_session(new) if _recorded_undo(new) not in (None, _recorded_undo(old)) else ()
+    if spec_of(new) == spec_of(old):
+        return ()
+    if resource.qualified == kinds.RESTORES.qualified:
+        return _TO_RESTORE
+    return TO_STOP_AND_BACK_UP if spec_of(new).get("consistency") == "Stopped" else _TO_BACK_UP
+
+
+def _recorded_undo(lease: Object) -> str | None:
+    """Return None for a Lease that the controller ignores."""
+    return kinds.annotations_of(lease).get(kinds.UNDO, "") if kinds.SESSION in kinds.labels_of(lease) else None
+
+
+def _to_end_session(lease: Object) -> list[Permission]:
+    workloads = {workload[:2]: by_kind(*workload[:2]) for workload in kinds.undo_of(lease).workloads}
+    return [_EXEC, ("deletecollection", PODS, ""), *(("patch", kind, "") for kind in workloads.values() if kind)]

@@ -1,0 +1,73 @@
+"""The backup controller does nothing for users who lack the permissions."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from cluster.api import resources
+from cluster.apiserver.admission.plugin import PluginContext
+from cluster.apiserver.authorization.authorizer import build_authorizer
+from cluster.apiserver.requests import AdmissionRequest, UserInfo
+from cluster.backups.kinds import RESTORES, SCHEDULES, SESSION, UNDO
+from cluster.machinery.status_errors import ApiError
+from federation.api.resources import OVERRIDE_POLICIES
+from federation.apiserver.admission.policy_authors import PolicyAuthors
+from tests.unit.apiserver.admission.chain_requests import admit, named, refused, world
+
+RBAC = "rbac.authorization.k8s.io/v1"
+RULES = {
+    obj["metadata"]["name"]: obj["rules"]
+    for table in Path(resources.__file__).with_name("tables").glob("bootstrap*rbac.json")
+    for obj in json.loads(table.read_text())
+    if "rules" in obj and "gate" not in obj
+}
+EDIT = RULES["system:aggregate-to-edit"] + RULES["hanse:backups-edit"]
+STOPPED = {"spec": {"consistency": "Stopped"}}
+ANNOTATED = {"annotations": {UNDO: '{"workloads": [["apps/v1", "Deployment", "web"]]}'}}
+LEASE = {"metadata": {"labels": {SESSION: ""}, **ANNOTATED}}
+
+
+def granting(rules, without=""):
+    rules = [rule | {"resources": [name for name in rule["resources"] if name != without]} for rule in rules]
+    binding = {"roleRef": {"kind": "Role", "name": "a"}, "subjects": [{"kind": "User", "name": "ada"}]}
+    return world(named("Role", "a", "ns", RBAC, rules=rules), named("RoleBinding", "a", "ns", RBAC, **binding))
+
+
+def write(kind, fields, old=None):
+    obj = named(kind.kind, "a", "ns", kind.api_version, **fields)
+    return AdmissionRequest("UPDATE" if old else "CREATE", kind, "", "ns", "a", obj, old, UserInfo("ada", ()))
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "needed"),
+    [
+        (SCHEDULES, STOPPED, ["secrets", "networkpolicies", "deployments"]),
+        (RESTORES, {"spec": {"backup": "a"}}, ["secrets", "networkpolicies", "persistentvolumeclaims"]),
+        (resources.LEASES, LEASE, ["deployments"]),
+    ],
+)
+async def test_author_needs_each_permission(kind, fields, needed):
+    await admit(granting(EDIT), write(kind, fields))
+    await admit(granting([]), write(kind, fields, old=fields))
+    for name in ("pods", "pods/exec", *needed):
+        for old in (None, {"metadata": ANNOTATED}):
+            assert name in await refused(granting(EDIT, without=name), write(kind, fields, old))
+
+
+async def test_only_leases_of_sessions_are_checked():
+    await admit(granting([]), write(resources.LEASES, {}))
+    await admit(granting(RULES["system:controller:backup-controller"]), write(resources.LEASES, LEASE))
+    running = {"metadata": {"labels": {SESSION: ""}}}
+    assert "pods/exec" in await refused(granting([]), write(resources.LEASES, LEASE, running))
+
+
+async def test_override_of_a_schedule_needs_the_same_permissions():
+    async def validate(objects):
+        spec = {"resourceSelectors": [{"apiVersion": SCHEDULES.api_version, "kind": SCHEDULES.kind}]}
+        plugin = PolicyAuthors(PluginContext(objects, objects, build_authorizer(["RBAC"], objects)))
+        await plugin.validate(write(OVERRIDE_POLICIES, {"spec": spec}))
+
+    await validate(granting(EDIT))
+    with pytest.raises(ApiError, match="cannot get secrets"):
+        await validate(granting(EDIT, without="secrets"))
