@@ -40,7 +40,7 @@ COMMANDS = {
     "retained": LazyCommand(
         "federation.cli.retained:retained", "List or delete the data that the federation retained in member clusters."
     ),
-    "dns": LazyCommand("federation.cli.dns:dns", "Inspect the federation's DNS records."),
+    "dns": LazyCommand("federation.cli.dns:dns", "Inspect the federation's DNS records and delegate its zone."),
     "service-gateway": LazyCommand(
         "federation.cli.service_gateway:service_gateway", "Carry exported Services between members over mutual TLS."
     ),

@@ -10,12 +10,13 @@ from provisioner.phases.settings.variables import missing_features
 from provisioner.plan import units_to_restart, units_to_start, units_to_stop
 from provisioner.run import Run
 
+_IN_EVERY_RELEASE = ("embedded", "rfc2136", "route53")
+
 
 def require_dns_provider(run: Run, release: str) -> None:
     """Raise InventoryError if the release's controller manager would not start with the zone's provider."""
-    provider = run.spec.federation.served.provider if run.spec.federation else ""
-    is_recent = provider in ("cloudflare", "hetzner", "webhook")
-    if is_recent and ReleaseFeature.DNS_PROVIDERS in missing_features(run, release):
+    provider = run.spec.federation.served.provider if run.spec.federation else "embedded"
+    if provider not in _IN_EVERY_RELEASE and ReleaseFeature.DNS_PROVIDERS in missing_features(run, release):
         raise InventoryError(
             f"release {release} does not support the DNS provider {provider}",
             why="its controller manager would not start",

@@ -22,12 +22,14 @@ BOUNDED_OTHERWISE = {
         ProbeCounts.results PodProbes._started PodProbes.counts PodView._sandboxes Replacements._old _Builder._anchors
         Search._left Cacher._applied_keys MergedWatch._named Pods.by_node Shortages._counts Shipper._lost
         PolicyRules._new PullRecords._recently_used Generation._written _Page.samples Versions.contents
-        ScaleUp._groups ScaleUp._held_back ScaleUp._upcoming Simulation._slices
+        ScaleUp._groups ScaleUp._held_back ScaleUp._upcoming Simulation._slices PoolSizes._sizes
+        PoolSizes._with_new_node TemplatePlanner._kinds TemplatePlanner._placed
     """,
     "it describes objects that exist, and is rebuilt with them": """
         Discovery._documents OpenApi._documents IngressController._targets HaproxyManager._endpoints NodeApi._images
         NodeApi._pods EquivalenceClass._refused Route53Provider._sets DynamicAnswer._compiled DynamicAnswer._groups
         Sharer._last_by_owner CustomResource._keywords PodNetworks._between PodNetworks._among_peers
+        PlainZoneProvider._groups Installation.links Haproxy._backends
     """,
     "the keys come from the Nodes' labels or the address pools": """
         ClusterState._domains NodeLifecycleController._may_execute_at Balancer._disputed

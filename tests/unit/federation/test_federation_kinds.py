@@ -55,5 +55,6 @@ def test_policy_requires_a_selector_and_a_known_mode() -> None:
     assert validation_errors("PropagationPolicy", {"resourceSelectors": []}) == ["spec.resourceSelectors"]
     selector = {"apiVersion": "apps/v1", "kind": "Deployment"}
     wrong = {"resourceSelectors": [selector], "placement": {"replicaScheduling": {"mode": "Some"}}}
-    assert validation_errors("PropagationPolicy", wrong) == ["spec.placement.replicaScheduling.mode"]
+    # As upstream, the second error says that the CEL rules were not checked.
+    assert validation_errors("PropagationPolicy", wrong) == ["spec.placement.replicaScheduling.mode", "<nil>"]
     assert validation_errors("ClusterPropagationPolicy", {"resourceSelectors": [selector]}) == []

@@ -28,8 +28,8 @@ PLACEMENT = {
 FIELDS = "involvedObject.name=web,involvedObject.namespace=shop,involvedObject.kind=Deployment"
 
 
-def placements(kind: str, key: Key) -> list[dict[str, Any]]:
-    return [PLACEMENT] if (kind, key) == ("Deployment", Key("shop", "web")) else []
+def events_of(kind: str, key: Key) -> list[dict[str, Any]]:
+    return events(PLACEMENT) if (kind, key) == ("Deployment", Key("shop", "web")) else []
 
 
 def test_events_cover_everything_with_the_worst_last() -> None:
@@ -79,20 +79,20 @@ def test_events_have_stable_names_and_refer_to_the_template() -> None:
 
 def test_events_are_returned_only_for_queries_about_one_object() -> None:
     view = View()
-    assert placement_events_for(resources.EVENTS, "shop", "", view, placements) is None
-    assert placement_events_for(resources.EVENTS, "shop", "type=Warning", view, placements) is None
-    assert placement_events_for(resources.EVENTS, "else", FIELDS, view, placements) is None
+    assert placement_events_for(resources.EVENTS, "shop", "", view, events_of) is None
+    assert placement_events_for(resources.EVENTS, "shop", "type=Warning", view, events_of) is None
+    assert placement_events_for(resources.EVENTS, "else", FIELDS, view, events_of) is None
     assert (
-        placement_events_for(resources.EVENTS, "shop", FIELDS.replace("name=web", "name=other"), view, placements)
+        placement_events_for(resources.EVENTS, "shop", FIELDS.replace("name=web", "name=other"), view, events_of)
         is None
     )
-    everything = placement_events_for(resources.EVENTS, "shop", FIELDS, view, placements)
+    everything = placement_events_for(resources.EVENTS, "shop", FIELDS, view, events_of)
     assert everything is not None
     assert len(everything["items"]) == 7
-    bad = placement_events_for(resources.EVENTS, "shop", f"{FIELDS},type!=Normal", view, placements)
+    bad = placement_events_for(resources.EVENTS, "shop", f"{FIELDS},type!=Normal", view, events_of)
     assert bad is not None
     assert {one["reason"] for one in bad["items"]} == {"Evicting", "Conflict", "Unplaced"}
-    table = placement_events_for(resources.EVENTS, "shop", FIELDS, View(shape=TABLE, version="v1"), placements)
+    table = placement_events_for(resources.EVENTS, "shop", FIELDS, View(shape=TABLE, version="v1"), events_of)
     assert table is not None
     assert table["rows"][0]["cells"][1:4] == ["Normal", "Placed", "deployment/web"]
 
