@@ -8,6 +8,7 @@ from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref, placement_key, placement_resource
+from federation.controllers.assignments import DELETING
 from federation.controllers.placement.reports import Report, is_ready, reports_of
 from federation.placement.record import Record, record_of
 
@@ -25,6 +26,7 @@ class Placed:
     def __init__(self, ref: Ref, placement: Object | None) -> None:
         self.ref = ref
         self.record: Record | None = record_of(placement) if placement is not None else None
+        self.data = self.record.data if self.record is not None else None
         self.reports: dict[str, Report] = reports_of(placement) if placement is not None else {}
         self.schedule: str = ((placement or {}).get("spec", {}).get("follows") or {}).get("schedule") or ""
         """The BackupSchedule whose data the object follows."""
@@ -57,11 +59,17 @@ class Placed:
             return f"{self.ref} is still moving: {self.record.move.message}"
         assignment = next((entry for entry in self.record.clusters if entry.cluster == cluster), None)
         if assignment is None:
-            why = self.record.reasons.get(cluster) or self.record.fault or "it was not chosen"
+            why = (
+                self.record.reasons.get(cluster) or self.record.fault or self._pending_deletion() or "it was not chosen"
+            )
             return f"{self.ref} is not assigned to {cluster}: {why}"
         if not is_ready(self.ref, assignment, report):
             return f"{self.ref} is not ready in {cluster}"
         return ""
+
+    def _pending_deletion(self) -> str:
+        """A StatefulSet's ordinals are not assigned again until their old copy is gone."""
+        return next((report.message for report in self.reports.values() if report.state == DELETING), "")
 
 
 async def read_placement(federation: ApiClient, ref: Ref) -> Placed:

@@ -19,7 +19,7 @@ from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.templates import Templates
 from federation.placement.data.claims import may_have_data, missing_claims, required_claims
 from federation.placement.data.planning import candidates_for, next_following, running_clusters, schedule_plan
-from federation.placement.data.requests import DATA_IN, RESTORE_IN, annotation
+from federation.placement.data.requests import DATA_IN, MOVING, RESTORE_IN, annotation
 from federation.placement.data.state import DataState, Following
 from federation.placement.data.transitions import DataInput, next_state
 from federation.placement.kind_rules import read_as
@@ -109,6 +109,7 @@ class ApplicationData:
             max_age_seconds=policy.failover.max_backup_age_seconds,
             data_in=annotation(info.template, DATA_IN)[:MAX_REASON],
             restore_in=annotation(info.template, RESTORE_IN)[:MAX_REASON],
+            moving=annotation(info.template, MOVING)[:MAX_REASON],
         )
         return inputs, reasons
 

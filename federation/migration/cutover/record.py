@@ -107,6 +107,8 @@ class MoveRecord(Stored, frozen=True):
     stage: Stage = Stage.CLEARING
     runs: int = 0
     has_handed_over: bool = False
+    has_ended: bool = False
+    """A failover may have happened since, so no stage may be repeated."""
     returned: dict[str, ClaimSnapshot] = msgspec.field(default_factory=dict)
     """The target's data, with which a rollback has begun to overwrite the source's."""
 

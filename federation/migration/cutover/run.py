@@ -27,6 +27,7 @@ from federation.migration.cutover.record import Journal, MoveRecord, Stage
 from federation.migration.cutover.site import Site
 from federation.migration.cutover.target_checks import check_target
 from federation.migration.cutover.transfer import Transfer, copy, copy_while_running
+from federation.migration.cutover.workloads import Workloads
 from federation.migration.move import Mover
 from federation.migration.progress import Unfinished
 from federation.migration.promote import Refused
@@ -73,6 +74,8 @@ class Cutover:
         await self.journal.update(runs=self._record.runs + 1)
         try:
             objects = None
+            if not self._record.has_handed_over:
+                await self._federated.pause_failover()
             if self._record.stage == Stage.CLEARING:
                 await self._clear_target()
             if self._record.stage == Stage.PREPARING:
@@ -89,7 +92,9 @@ class Cutover:
                 raise
             await self.roll_back(leave_data=True)
             raise RolledBack(describe(error)) from error
-        await self._finish()
+        if not self._record.has_ended:
+            await self._finish()
+        await self._end()
 
     async def _clear_target(self) -> None:
         await self._federated.stop_in(self.target.name)  # a failover must not start on an incomplete copy
@@ -148,7 +153,9 @@ class Cutover:
         self.report(f"Stopping the application in {site.name}.")
         refs = set(self._record.workloads)
         scheduled = {ref for ref in refs if ref.kind == "CronJob"}
-        owned = {ref_of(obj) for obj in (await site.workloads()).among(refs) if obj["metadata"].get("ownerReferences")}
+        owned = {
+            ref_of(obj) for obj in (await self._observe(site)).among(refs) if obj["metadata"].get("ownerReferences")
+        }
         for batch in filter(None, (scheduled - owned, refs - scheduled - owned, owned)):
             await self._stop_batch(site, batch)
         await wait_until_unused(site.client, site.namespace, self._record.claims.copied, self.seconds)
@@ -159,7 +166,7 @@ class Cutover:
         await stop_workloads(site.client, (await site.workloads()).among(set(refs) - federated))
 
         async def obstacle() -> str:
-            why = (await site.workloads()).why_running(refs)
+            why = (await self._observe(site)).why_running(refs)
             return why and f"{why} in {site.name}"
 
         await wait_until(obstacle, self.seconds)
@@ -171,8 +178,7 @@ class Cutover:
         await member_objects.create_all(self.target, objects, self._record.request)
 
         async def obstacle() -> str:
-            running = await self.target.workloads()
-            self._is_target_unused &= not running.may_have_written(self._record.claims.copied)
+            running = await self._observe(self.target)
             why = running.why_unready(self._record.awaited)
             return await self._federated.obstacle() or (why and f"in {self.target.name}, {why}")
 
@@ -182,14 +188,21 @@ class Cutover:
         self.report(f"The application is ready in {self.target.name}{after}.")
 
     async def _may_have_new_data(self) -> bool:
-        running = await self.target.workloads()
-        return not self._is_target_unused or running.may_have_written(self._record.claims.copied)
+        await self._observe(self.target)
+        return not self._is_target_unused
+
+    async def _observe(self, site: Site) -> Workloads:
+        running = await site.workloads()
+        if site is self.target and running.may_have_written(self._record.claims.copied):
+            self._is_target_unused = False
+        return running
 
     async def _finish(self) -> None:
         await self.journal.update(stage=Stage.FINISHING)
         record = self._record
         await self._federated.finish()
-        await claims.use_claims(self.target, record)
+        if await self._is_reachable(self.target):
+            await claims.use_claims(self.target, record)
         if await self._is_reachable(self.source):
             objects = await read_moving(self.source, record.request)
             await member_objects.leave_behind(self.source, objects.namespaced, record.request)
@@ -197,21 +210,33 @@ class Cutover:
         else:
             self.report(f"Warning: {self.source.name} is lost, so its stopped objects were not labeled.")
         self.transfer.remove(record)
-        await self.journal.delete()
         if record.claims.moved:
             self.report(f"The old data is retained in {self.source.name}: see `federate retained list`.")
+
+    async def _end(self) -> None:
+        await self.journal.update(has_ended=True)
+        await self._federated.resume_failover()
+        await self.journal.delete()
 
     async def roll_back(self, *, leave_data: bool) -> None:
         """Start the source again, with the target's changes unless `leave_data` is set. Raises one of FAILURES."""
         if self._record.stage == Stage.FINISHING:
             raise Refused(f"the application already runs in {self.target.name}: finish the move, and then move it back")
         await self.journal.update(runs=self._record.runs + 1)
+        if not self._record.has_ended:
+            await self._undo(leave_data=leave_data)
+        await self._end()
+
+    async def _undo(self, *, leave_data: bool) -> None:
         self.report(f"Rolling back to {self.source.name}.")
-        is_abandoned = leave_data and not await self._is_reachable(self.target)
+        was_unused = self._is_target_unused
+        is_abandoned = leave_data and not was_unused and not await self._is_reachable(self.target)
         if self._record.stage in (Stage.STARTING, Stage.RETURNING):
             await self.journal.update(stage=Stage.RETURNING)
             if not is_abandoned:
                 await self._stop(self.target)
+            if was_unused and not self._is_target_unused:
+                leave_data = False  # it started after the move had given up
             if self._record.returned or (self._record.claims.groups and not leave_data):
                 await self._copy_back()
         await self.journal.update(stage=Stage.UNDOING)
@@ -227,10 +252,10 @@ class Cutover:
             self.report(f"The data that {self.source.name} had before is kept in the restic repository {location}.")
         else:
             self.transfer.remove(record)
-        await self.journal.delete()
 
     async def _copy_back(self) -> None:
         self.report(f"Copying the data from {self.target.name} back to {self.source.name}.")
+        await wait_until_unused(self.source.client, self.source.namespace, self._record.claims.copied, 0)
         async with self.transfer.mount(self.source, self._record, writable=True) as writer:
             if not self._record.returned:
                 await writer.back_up(["before-rollback"], live=False)
@@ -246,11 +271,15 @@ class Cutover:
         own = set(record.workloads) - set(record.templates.stopped)
         if not own and not await self._is_reachable(source):
             return  # the federation starts its workloads when the source returns, or fails them over
-        workloads = (await source.workloads()).among(own)
+        workloads = (await source.workloads()).among(own) if own else []
         # A labeled workload shows that the record is outdated: its move has finished.
         await start_workloads(source.client, [obj for obj in workloads if not member_objects.is_left_behind(obj)])
-        await remove_copy_pods(source.client, source.namespace)
-        self.report(f"The application was started in {source.name}.")
+        try:
+            await remove_copy_pods(source.client, source.namespace)
+        except FAILURES as error:  # if the source has just been lost, its failover waits for this rollback
+            self.report(f"Warning: copy Pods may remain in {source.name}: {describe(error)}.")
+        else:
+            self.report(f"The application was started in {source.name}.")
 
     async def _clean_target(self) -> None:
         record, target = self._record, self.target

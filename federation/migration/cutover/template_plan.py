@@ -67,6 +67,8 @@ class TemplatePlanner:
         policy = await Mover(self._federation).policy(record.policy) if record else None
         if not self._request.with_data:
             self._findings.block(f"objects run where the data of {schedule} is: use --with-data")
+        if record and record.data and record.data.restore:
+            self._findings.block(f"{schedule} is failing over to {record.data.restore.cluster}: wait for it")
         if policy is None or not any(group.matches(target) for group in propagation_policy_of(policy).affinities):
             self._findings.block(f"the policy of {schedule} does not select {target.name}")
 

@@ -10,6 +10,13 @@ DATA_IN = "federation.hanse.io/data-in"
 """On a BackupSchedule: `CLUSTER` or `CLUSTER/TEXT`. Each new value declares that the cluster has the current data."""
 RESTORE_IN = "federation.hanse.io/restore-in"
 """The same, but each new value starts a failover into the cluster from the newest backup."""
+MOVING = "federation.hanse.io/moving"
+"""On a BackupSchedule: the ID of an unfinished move. No restore begins, because both would write to the same claims."""
+
+
+def paused_message(move: str) -> str:
+    """The state of the data has this message once the annotation MOVING is in effect."""
+    return f"failover is paused until move {move} ends; if `federate migrate move` was interrupted, run it again"
 
 
 def annotation(template: Object, key: str) -> str:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.placement.data.claims import missing_claims
-from federation.placement.data.requests import DATA_IN, RESTORE_IN, requested_cluster
+from federation.placement.data.requests import DATA_IN, RESTORE_IN, paused_message, requested_cluster
 from federation.placement.data.state import DataState, Restore, Restored, RestoreReport
 
 COMPLETED, NO_BACKUP = "Completed", "NoBackup"
@@ -38,6 +38,7 @@ class DataInput:
     max_age_seconds: int | None
     data_in: str
     restore_in: str
+    moving: str = ""
 
 
 def next_state(before: DataState | None, inputs: DataInput) -> DataState:
@@ -51,6 +52,8 @@ def next_state(before: DataState | None, inputs: DataInput) -> DataState:
         return replace(state, restore=None)  # nothing has run elsewhere, so its data is still the newest
     if restore is not None and restore.cluster in inputs.selected and restore.cluster not in inputs.lost:
         return _continued(state, restore, inputs)
+    if inputs.moving:
+        return replace(state, restore=None, message=paused_message(inputs.moving))
     if state.cluster not in inputs.lost:
         return replace(state, restore=None)
     target = next((name for name in inputs.candidates if name != state.cluster), None)
@@ -81,7 +84,9 @@ def _with_requests(state: DataState, inputs: DataInput) -> DataState:
             state = replace(state, rejected=f"{DATA_IN} had no effect: the policy selects no cluster {cluster!r}")
     if inputs.restore_in != state.restore_in:
         state, cluster = replace(state, restore_in=inputs.restore_in, rejected=""), requested_cluster(inputs.restore_in)
-        if cluster in inputs.candidates and state.cluster not in ("", cluster):
+        if cluster and inputs.moving:
+            state = replace(state, rejected=f"{RESTORE_IN} had no effect: a move had not finished")
+        elif cluster in inputs.candidates and state.cluster not in ("", cluster):
             state = _attempt(state, Restore(cluster, "", format_time(inputs.now), requested=True), inputs.now)
         elif inputs.restore_in:
             state = replace(state, rejected=f"{RESTORE_IN} had no effect: {cluster!r} is not an available standby")

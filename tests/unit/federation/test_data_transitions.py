@@ -71,6 +71,13 @@ def test_data_begins_where_the_claims_are(with_claims, cluster):
     assert step(None, with_claims=with_claims, data_in="west").cluster == cluster
 
 
+def test_no_restore_begins_during_a_move():
+    paused = step(IN_EAST, "east", moving="1", restore_in="west")
+    assert (paused.restore, "paused" in paused.message, "a move" in paused.rejected) == (None, True, True)
+    assert step(paused, "east").restore.cluster == "west"
+    assert step(RESTORING, "east", moving="1") == RESTORING
+
+
 def test_request_acts_once_or_never():
     declared = step(IN_EAST, data_in="west/1")
     assert (declared.cluster, step(declared, data_in="west/1")) == ("west", declared)

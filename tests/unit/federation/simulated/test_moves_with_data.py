@@ -10,10 +10,13 @@ import pytest_asyncio
 
 from cluster.api.resources import CONFIG_MAPS, NAMESPACES, NODES, SERVICES, named
 from cluster.backups.kinds import DEFINITIONS, definitions
+from federation.api.resources import CLUSTERS
+from federation.controllers.member_sync import deletion_brake
 from federation.errors import FederateError
 from federation.membership.retention.marks import is_retained
 from federation.migration.cutover.member_objects import is_left_behind
 from federation.migration.cutover.record import Journal, Stage
+from federation.migration.cutover.run import Cutover
 from federation.migration.cutover.site import Site
 from federation.migration.move import Mover
 from federation.migration.promote import Promoter, Refused
@@ -22,6 +25,7 @@ from tests.federations.simulated.moved_database import CLAIM, DATABASE, Killed, 
 from tests.federations.simulated.stack import own_task
 from tests.integration.federation.members import get
 from tests.long_runs import long_run
+from tests.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 SETS = named("statefulsets.apps")
@@ -130,8 +134,15 @@ async def sites(two_members, tmp_path):
     members = {"east": two_members.east.client, "west": two_members.west.client}
     namespace = f"shop-{secrets.token_hex(3)}"
     async with own_task(Sites(two_members.api.client, members, tmp_path, namespace).running()) as running:
+        await confirm_deletions(running, "yes")  # together, these moves exceed the limit
         yield running
+        await confirm_deletions(running, None)
         print(*running.lines[-30:], sep="\n")
+
+
+async def confirm_deletions(sites, value):
+    for name in OTHER:
+        await sites.federation.patch(CLUSTERS, name, {"metadata": {"annotations": {deletion_brake.CONFIRM: value}}})
 
 
 async def install(sites, how):
@@ -237,6 +248,52 @@ async def test_a_full_disk_or_a_target_that_cannot_start_rolls_the_move_back(sit
             await sites.command("east", "west", **what).move()
     finally:
         await sites.members["west"].patch(NODES, "node-1", {"spec": {"unschedulable": False}})
+    await sites.check_runs_in("east")
+
+
+@long_run
+async def test_a_target_that_starts_after_the_timeout_returns_its_commits(sites, monkeypatch):
+    await install(sites, "namespace")
+    roll_back = Cutover.roll_back
+
+    async def start_and_roll_back(cutover, **arguments):
+        await sites.members["west"].patch(NODES, "node-1", {"spec": {"unschedulable": False}})
+        await until(lambda: sites.writer == "west", "the target writes")
+        await roll_back(cutover, **arguments)
+
+    monkeypatch.setattr(Cutover, "roll_back", start_and_roll_back)
+    await sites.members["west"].patch(NODES, "node-1", {"spec": {"unschedulable": True}})
+    with pytest.raises(FederateError, match="was rolled back"):
+        await sites.command("east", "west").move()
+    await sites.check_runs_in("east")
+
+
+@long_run
+async def test_a_rollback_does_not_overwrite_a_source_that_runs_again(sites):
+    await install(sites, "namespace")
+    await kill(sites.command("east", "west", last_line="The application is ready").move())
+    outdated = await sites.record()
+    await sites.command("east", "west").roll_back()
+    await sites.check_runs_in("east")
+    await Journal(sites.federation, sites.namespace).write(outdated)
+
+    with pytest.raises(FederateError, match="in use by Pod db-0"):
+        await sites.command("east", "west").roll_back()
+    await sites.command("east", "west", leave_data=True).roll_back()
+    await sites.check_runs_in("east")
+
+
+@long_run
+async def test_a_rollback_is_unfinished_while_a_blocked_deletion_keeps_the_database_down(sites, monkeypatch):
+    what = await install(sites, "federated")
+    await confirm_deletions(sites, None)
+    monkeypatch.setattr(deletion_brake, "deletions_need_confirmation", lambda *_: True)
+    with pytest.raises(FederateError, match=r"has not finished.*confirm-deletions"):
+        await sites.command("east", "west", **what).move()
+
+    monkeypatch.undo()
+    await confirm_deletions(sites, "yes")
+    await sites.command("east", "west", **what).roll_back()
     await sites.check_runs_in("east")
 
 
