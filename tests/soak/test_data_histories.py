@@ -1,4 +1,4 @@
-"""Histories of failovers with data hold their properties, and each property fails without its safeguard."""
+"""Histories of failovers and moves with data hold their properties, and each property fails without its safeguard."""
 
 import os
 from unittest import mock
@@ -23,6 +23,7 @@ SAFEGUARDS = {
         "stale data",
         ["restore_store"],
     ),
+    "migration.cutover.run.copy": (mock.AsyncMock(), "stale copy", ["move"]),
 }
 """For each safeguard: what replaces it, the violation that follows, and the events that lead to it."""
 

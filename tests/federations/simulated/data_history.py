@@ -1,11 +1,12 @@
 """
-Random histories of a tenant's application that fails over with its data, in a whole federation (stack.py).
+Random histories of a tenant's application that fails over and moves with its data, in a whole federation (stack.py).
 
 `west` and `north` begin without nodes. The pool of `west` is declared; `north` publishes its own and is in pull mode.
 """
 
 import asyncio
 import contextlib
+import math
 import random
 import tempfile
 from collections.abc import AsyncIterator, Sequence
@@ -19,7 +20,10 @@ from cluster.machinery.objects import Object
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.controllers.placement.effective_policy import REBALANCE
+from federation.errors import FederateError
 from federation.membership.join import join
+from federation.membership.retention.marks import is_retained
+from federation.migration.cutover.record import Stage
 from federation.migration.recovery.run import adopt, overwrite
 from federation.migration.recovery.survey import survey
 from federation.placement.data.requests import DATA_IN, RESTORE_IN
@@ -27,7 +31,8 @@ from tests.fakes import virtual_time
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.fakes.member.peculiarities import Peculiarities
-from tests.federations.simulated.data_sites import BACKUP_SECONDS, CLAIM, NAME, NAMESPACE, POOL, Backup, Site
+from tests.federations.simulated.data_sites import BACKUP_SECONDS, CLAIM, NAME, NAMESPACE, POOL, Backup, Site, Volume
+from tests.federations.simulated.moved_database import Commands, Killed
 from tests.federations.simulated.platform_history import START
 from tests.federations.simulated.properties import BINDINGS
 from tests.federations.simulated.repeatable import repeatable
@@ -50,16 +55,22 @@ EVENTS = (
     "cut_off", "lose_power", "lose_standby", "reconnect", "fail_over", "break_backups", "drill", "taint", "rebalance",
     "lose_policy", "restart", "restore_store",
 )  # fmt: skip
+MOVES = ("move", "resume_move", "roll_back_move")
+DURING_MOVES = ("reconnect", "outage", "outage", "drill", "restart", "taint", "rebalance")
+MOVED = (f"{STATEFUL_SETS.qualified}/{NAME}",)
 
 
 class DataHistory:
-    """Each of EVENTS is a method. `owner` is the site whose writes count."""
+    """Each of EVENTS and MOVES is a method. `owner` is the site whose writes count."""
 
-    def __init__(self, stack: Stack, chance: random.Random) -> None:
+    def __init__(self, stack: Stack, chance: random.Random, clients: dict[str, ApiClient], home: Path) -> None:
         self.stack, self._chance = stack, chance
         self.repository: list[Backup] = []
         self.sites = {name: Site(member, self.repository) for name, member in stack.members.items()}
         self.owner, self.data = self.sites["east"], Object()
+        self.commands = Commands(stack.api, clients, home, NAMESPACE, lambda name, claim: self.sites[name].disk(claim))
+        self._acknowledged: Volume = ()
+        """The writes that the database must have whenever it runs. Only a failover drops any."""
         self.watching = contextlib.AsyncExitStack()
         self._story: list[str] = []
         self._away: set[str] = set()
@@ -85,10 +96,14 @@ class DataHistory:
             for name in running - before:
                 self.expect(self.sites[name] is self.owner, f"the database starts in {name} without the current data")
             current = self.owner.volume
+            if self.owner.has_database:
+                self.expect(current[: len(self._acknowledged)] == self._acknowledged, "a move has lost writes")
             for site in self.sites.values():
                 if site.has_power:
                     site.tick()
             self.expect(self.owner.volume[: len(current)] == current, "the current data was overwritten")
+            if self.owner.has_database:
+                self._acknowledged = self.owner.volume
 
     async def watch_placement(self) -> None:
         """Start a new watch. One that resumes at a version of a lost store would miss changes."""
@@ -105,8 +120,13 @@ class DataHistory:
             self._least = len(self.owner.last_backup)
         site = self.sites.get(self.data.get("cluster"), self.owner)
         if site is not self.owner and not self._is_recovering:
-            self.expect(site.volume == self.owner.volume[: len(site.volume)], "abandoned writes have come back")
-            self.expect(len(site.volume) >= max(1, self._least), "the newest backup was not restored")
+            if "restored" in self.data:
+                self.expect(site.volume == self.owner.volume[: len(site.volume)], "abandoned writes have come back")
+                self.expect(len(site.volume) >= max(1, self._least), "the newest backup was not restored")
+                self._acknowledged = site.volume
+            else:
+                self.expect(site.volume == self._acknowledged, "a move has made a stale copy current")
+                site.last_backup = ()
             self.owner = site
 
     async def annotate(self, key: str, cluster: str) -> None:
@@ -124,7 +144,7 @@ class DataHistory:
                 break
         self.expect(not unfinished, f"in the end, {unfinished}")
         sites = self.sites.values()
-        kept = {write for site in sites if site.member.get(CLAIMS, CLAIM, NAMESPACE) for write in site.volume}
+        kept = {write for site in sites for write in site.kept_writes()}
         kept.update(write for backup in self.repository if not backup.origin for write in backup.volume)
         self.expect(all(site.written <= kept for site in sites), "a copy of the data was not kept")
         self.check()
@@ -134,6 +154,10 @@ class DataHistory:
             names = [name for name, site in self.sites.items() if site.member.objects(kind, NAMESPACE)]
             if names != ([] if kind == RESTORES else [self.owner.member.name]):
                 return f"{names} have a {kind.kind}"
+        if not self.owner.has_database:
+            return "the database is stopped"
+        if is_retained(self.owner.member.get(CLAIMS, CLAIM, NAMESPACE)):
+            return "the current data is listed as retained"
         return "" if self.repository[-1].origin == self.data.get("origin") else "there is no backup"
 
     # Events.
@@ -198,6 +222,48 @@ class DataHistory:
         await self.stack.stop_manager()
         await self.stack.start_manager()
 
+    async def outage(self) -> None:
+        """Cut the owner off for long enough to begin a failover, and perhaps to finish it."""
+        await self.cut_off()
+        await asyncio.sleep(self._chance.uniform(5, 40))
+        await self.reconnect()
+
+    async def move(self) -> None:
+        source, target = await self._route()
+        await self.commands.command(source, target, objects=MOVED).move()
+        self.expect(self.owner is self.sites[target], "the move has not taken place")
+
+    async def resume_move(self) -> None:
+        await self._interrupt_move(rolls_back=False)
+
+    async def roll_back_move(self) -> None:
+        await self._interrupt_move(rolls_back=True)
+
+    async def _route(self) -> tuple[str, str]:
+        await self.calm_down()
+        source = self.owner.member.name
+        return source, self._chance.choice([name for name in NAMES if name != source])
+
+    async def _interrupt_move(self, *, rolls_back: bool) -> None:
+        """Kill a move and then the command that continues it, with another event after each. The third one must end."""
+        route, record = await self._route(), None
+        for writes in (self._chance.randint(1, 36), self._chance.randint(1, 18), math.inf):
+            command = self.commands.command(*route, objects=MOVED, writes=writes)
+            stage = record and record.stage
+            goes_back = stage == Stage.UNDOING or (rolls_back and stage not in (None, Stage.FINISHING))
+            self.tell(f"{'roll back' if goes_back else 'move'} {route} from the stage {stage}, for {writes} writes")
+            try:
+                await (command.roll_back() if goes_back else command.move())
+            except Killed:
+                self.tell(f"killed, then {(event := self._chance.choice(DURING_MOVES))}")
+                await getattr(self, event)()
+                await asyncio.sleep(self._chance.uniform(0, 25))
+            except FederateError as error:
+                self.expect("has failed over" in error.why, f"{error.what}: {error.why}")
+            if (record := await self.commands.record()) is None:
+                break
+        self.expect(record is None, "the move cannot be ended")
+
     async def restore_store(self) -> None:
         """Return the federation's store to before a failover, and recover."""
         stack = self.stack
@@ -211,13 +277,11 @@ class DataHistory:
         await self.watch_placement()
         await self.reconnect()
         await asyncio.sleep(20)
-        async with contextlib.AsyncExitStack() as exits:
-            clients = {name: await exits.enter_async_context(ApiClient(stack.members[name].config)) for name in NAMES}
-            surveyed = await survey(stack.api, clients)
-            if self._chance.random() < 0.5:
-                await adopt(stack.api, surveyed, prefer=NAMES)
-            else:
-                await overwrite(stack.api, surveyed, prune=False)
+        surveyed = await survey(stack.api, self.commands.members)
+        if self._chance.random() < 0.5:
+            await adopt(stack.api, surveyed, prefer=NAMES)
+        else:
+            await overwrite(stack.api, surveyed, prune=False)
         await asyncio.sleep(10)
         if not self.data.get("cluster"):
             await self.annotate(DATA_IN, self.owner.member.name)
@@ -235,7 +299,8 @@ async def running_application(home: Path, seed: int = 0) -> AsyncIterator[DataHi
             stack.members[name] = await stack.exits.enter_async_context(member)
             for definition in definitions():
                 member.put(DEFINITIONS, definition)
-        history = DataHistory(stack, random.Random(seed))
+        clients = {name: await exits.enter_async_context(ApiClient(stack.members[name].config)) for name in NAMES}
+        history = DataHistory(stack, random.Random(seed), clients, home)
         history.sites["north"].publish_pool()
         await exits.enter_async_context(stack.pulling(stack.members["north"]))
         for name in ("east", "west"):
@@ -267,7 +332,7 @@ def run_data_history(seed: int, script: Sequence[str] = ()) -> None:
 
     async def live_through(home: Path) -> None:
         chance = random.Random(seed)
-        events = ["fail_over", "fail_over", *chance.choices(EVENTS, k=7)]
+        events = ["fail_over", "fail_over", *chance.choices(EVENTS, k=7), *MOVES]
         async with running_application(home, seed) as history:
             for event in script or chance.sample(events, len(events)):
                 history.tell(f"* {event}")

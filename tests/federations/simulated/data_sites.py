@@ -17,6 +17,7 @@ from tests.federations.templates import STORAGE
 
 NAMESPACE, NAME, CLAIM = "shop", "db", "data-db-0"
 POOL = {"name": "spare", "maxNodes": 1, "labels": {"pool": "spare"}, "allocatable": {"cpu": "4", "memory": "8Gi"}}
+DISK = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/disk"}}
 BACKUP_SECONDS, RESTORE_SECONDS, BOOT_SECONDS = 10, 4, 8
 Volume = tuple[str, ...]
 
@@ -33,35 +34,48 @@ class Backup:
 class Site:
     member: FakeMember
     repository: list[Backup]
-    volume: Volume = ()
     has_power: bool = True
     takes_backups: bool = True
     publishes_pool: bool = False
     written: set[str] = field(default_factory=set)
     last_backup: Volume = ()
+    _disks: dict[str, list[str]] = field(default_factory=dict)
     _backed_up_at: float = 0
     _booting: int = 0
     _restores: dict[str, int] = field(default_factory=dict)
 
     @property
     def has_database(self) -> bool:
-        return self.member.get(STATEFUL_SETS, NAME, NAMESPACE) is not None
+        database = self.member.get(STATEFUL_SETS, NAME, NAMESPACE)
+        return database is not None and database["spec"]["replicas"] > 0
+
+    @property
+    def volume(self) -> Volume:
+        return tuple(self.disk())
+
+    def disk(self, name: str = CLAIM) -> list[str]:
+        claim = self.member.get(CLAIMS, name, NAMESPACE)
+        return self._disks.setdefault(claim["spec"].get("volumeName", claim["metadata"]["uid"]), []) if claim else []
+
+    def kept_writes(self) -> set[str]:
+        return {write for claim in self.member.objects(CLAIMS) for write in self.disk(claim["metadata"]["name"])}
 
     def tick(self) -> None:
         """Run for a second."""
         now = asyncio.get_running_loop().time()
         if self.publishes_pool and int(now) % 60 == 0:
             self.publish_pool()
+        self._bind_claims()
         restores = self.member.objects(RESTORES)
         unfinished = [restore for restore in restores if restore.get("status", {}).get("phase") != "Completed"]
         if not self.member.objects(resources.NODES):
-            self._booting += bool(unfinished or self.has_database)
+            self._booting += bool(unfinished or self.has_database or self.volume)
             if self._booting == BOOT_SECONDS:
                 self._add_node()
             return
         if self.has_database:
             self._create_claim()
-            self.volume += (f"{self.member.name} {now:.0f}",)
+            self.disk().append(f"{self.member.name} {now:.0f}")
             self.written.add(self.volume[-1])
         for restore in unfinished:
             self._set_status(RESTORES, restore, self._restore(restore))
@@ -100,13 +114,22 @@ class Site:
             return {"phase": "Failed", "reason": "ClaimInUse" if self.has_database else "ExistingData"}
         saved = {"previousData": self._back_up("")["name"]} if self.volume else {}
         self._create_claim()
-        self.volume = self.last_backup = matching[-1].volume
+        self.disk()[:] = self.last_backup = matching[-1].volume
         return {"phase": "Completed", "backup": matching[-1].summary, **saved}
 
     def _create_claim(self) -> None:
         if self.member.get(CLAIMS, CLAIM, NAMESPACE) is None:
-            self.volume = ()
             self._put(CLAIMS, {"name": CLAIM, "namespace": NAMESPACE, "labels": {"app": NAME}}, spec=dict(STORAGE))
+            self._bind_claims()
+
+    def _bind_claims(self) -> None:
+        for claim in self.member.objects(CLAIMS):
+            name, uid = claim["metadata"]["name"], claim["metadata"]["uid"]
+            if "volumeName" not in claim["spec"]:
+                reference = {"name": name, "namespace": NAMESPACE, "uid": uid}
+                self._put(resources.named("persistentvolumes"), {"name": uid}, spec={**DISK, "claimRef": reference})
+                self.member.put(CLAIMS, {**claim, "spec": {**claim["spec"], "volumeName": uid}})
+            self._set_status(CLAIMS, self.member.get(CLAIMS, name, NAMESPACE), {"phase": "Bound"})
 
     def _add_node(self) -> None:
         self._put(resources.NODES, {"name": "worker", "labels": POOL["labels"]})

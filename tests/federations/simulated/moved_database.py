@@ -64,15 +64,53 @@ class Killed(BaseException):
     pass
 
 
-class Sites:
-    """`members` are the clients of east and west."""
+class Commands:
+    """Moves that can be killed. `members` has the clients, and `disk` returns the commits of a cluster's claim."""
 
-    def __init__(self, federation, members, folder, namespace):
+    def __init__(self, federation, members, folder, namespace, disk):
         self.federation, self.members, self.folder, self.namespace = federation, members, folder, namespace
-        self.disks, self.snapshots = defaultdict(list), {}
-        self.acknowledged, self.writer, self.lines = [], "", []
+        self.disk, self.snapshots = disk, {}
+        self.writer, self.lines = "", []
         self.is_full = False
         self._writes_left, self._last_line = math.inf, ""
+
+    async def record(self):
+        return await Journal(self.federation, self.namespace).read()
+
+    def command(self, source, target, *, writes=math.inf, last_line="", **arguments):
+        """Return a command that is killed after a number of writes, or when it prints a line."""
+        self._writes_left, self._last_line = writes, last_line
+        request = Request(source, target, self.namespace, **{"with_data": True, **arguments})
+        members = {name: self._mortal(client) for name, client in self.members.items()}
+        transfer = _ListTransfer(self.folder, sites=self)
+        return Operation(self._mortal(self.federation), members.get, request, transfer, 10, self._print)
+
+    def _print(self, line):
+        self.lines.append(line)
+        if self._last_line and line.startswith(self._last_line):
+            raise Killed
+
+    def count_write(self):
+        self._writes_left -= 1
+        if self._writes_left <= 0:
+            raise Killed
+
+    def _mortal(self, client: ApiClient):
+        async def request(method, path, **arguments):
+            response = await client.request(method, path, **arguments)
+            if method != "GET" and "dryRun" not in (arguments.get("params") or {}):
+                self.count_write()
+            return response
+
+        mortal = copy.copy(client)
+        mortal.request = request
+        return mortal
+
+
+class Sites(Commands):
+    def __init__(self, federation, members, folder, namespace):
+        super().__init__(federation, members, folder, namespace, self._disk)
+        self.disks, self.acknowledged = defaultdict(list), []
         self._claims = {name: Informer(client, CLAIMS, namespace=namespace) for name, client in members.items()}
         self._pods = {name: Informer(client, PODS, namespace=namespace) for name, client in members.items()}
 
@@ -117,14 +155,11 @@ class Sites:
         body = {"metadata": {"name": metadata["uid"]}, "spec": volume}
         await self.members[cluster].create(named("persistentvolumes"), body)
 
-    def disk(self, cluster, claim=CLAIM):
+    def _disk(self, cluster, claim=CLAIM):
         return self.disks[self._claims[cluster].get(Key(self.namespace, claim))["spec"]["volumeName"]]
 
     def claims(self, cluster):
         return {claim["metadata"]["name"]: claim for claim in self._claims[cluster].list()}
-
-    async def record(self):
-        return await Journal(self.federation, self.namespace).read()
 
     async def check_runs_in(self, cluster):
         await until(lambda: self.writer == cluster, f"the database runs in {cluster}")
@@ -132,39 +167,10 @@ class Sites:
         assert (self.writer, self.disk(cluster)) == (cluster, self.acknowledged)
         assert await self.record() is None
 
-    def command(self, source, target, *, writes=math.inf, last_line="", **arguments):
-        """Return a command that is killed after a number of writes, or when it prints a line."""
-        self._writes_left, self._last_line = writes, last_line
-        request = Request(source, target, self.namespace, **{"with_data": True, **arguments})
-        members = {name: self._mortal(client) for name, client in self.members.items()}
-        transfer = _ListTransfer(self.folder, sites=self)
-        return Operation(self._mortal(self.federation), members.get, request, transfer, 10, self._print)
-
-    def _print(self, line):
-        self.lines.append(line)
-        if self._last_line and line.startswith(self._last_line):
-            raise Killed
-
-    def count_write(self):
-        self._writes_left -= 1
-        if self._writes_left <= 0:
-            raise Killed
-
-    def _mortal(self, client: ApiClient):
-        async def request(method, path, **arguments):
-            response = await client.request(method, path, **arguments)
-            if method != "GET" and "dryRun" not in (arguments.get("params") or {}):
-                self.count_write()
-            return response
-
-        mortal = copy.copy(client)
-        mortal.request = request
-        return mortal
-
 
 @dataclasses.dataclass(frozen=True)
 class _ListTransfer(Transfer):
-    sites: Sites | None = None
+    sites: Commands | None = None
 
     @contextlib.asynccontextmanager
     async def mount(self, site, record, *, writable=False):
@@ -174,7 +180,7 @@ class _ListTransfer(Transfer):
 
 @dataclasses.dataclass
 class _ListVolumes:
-    sites: Sites
+    sites: Commands
     disks: dict[str, list[int]]
 
     async def claims_with_data(self):
@@ -190,7 +196,7 @@ class _ListVolumes:
     async def restore(self, snapshots):
         for claim, disk in self.disks.items():
             disk[:] = ["half written"]
-            await asyncio.sleep(0.3)
+            await asyncio.sleep(1)  # a running source writes meanwhile
             self.sites.count_write()
             if self.sites.is_full and not self.sites.writer:
                 raise BackupError("no space left on device")
