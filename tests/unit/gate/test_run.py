@@ -38,7 +38,8 @@ def test_waits(resource):
 
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
-    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --strict-markers -p tests.gate\n")
+    # Without --basetemp, pytest deletes the temporary files of earlier runs, which can take minutes.
+    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --strict-markers -p tests.gate --basetemp=.temporary\n")
     (tmp_path / "tests").mkdir()
     plant(tmp_path, "good", "def test_good(): pass")
     return tmp_path
