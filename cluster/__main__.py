@@ -16,6 +16,7 @@ from cluster.generated_files import REINSTALL_HINT, missing_generated
 from cluster.process.environment import collect_garbage_rarely
 from cluster.process.error_messages import messages_of
 from cluster.process.flag_values import address, port
+from cluster.process.logging_setup import log_to_stderr
 from cluster.process.open_files import raise_limit
 from cluster.shell_quoting import export_command
 
@@ -107,9 +108,7 @@ def _stop_on_eof(stop: asyncio.Event) -> None:
 def main(argv: Sequence[str] | None = None) -> int:
     flags = parse(sys.argv[1:] if argv is None else argv)
     levels = {0: logging.WARNING, 1: logging.INFO, 2: logging.INFO, 3: logging.INFO}
-    logging.basicConfig(
-        level=levels.get(flags.verbosity, logging.DEBUG), format="%(asctime)s %(levelname)s %(name)s: %(message)s"
-    )
+    log_to_stderr(levels.get(flags.verbosity, logging.DEBUG), "%(asctime)s %(levelname)s %(name)s: %(message)s")
     if missing := missing_generated():
         sys.stderr.write(f"the control plane cannot run: generated code in {missing[0]} is missing. {REINSTALL_HINT}\n")
         return 1

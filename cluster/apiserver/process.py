@@ -13,6 +13,7 @@ from cluster.api import versions
 from cluster.apiserver.flags import options
 from cluster.process import open_files
 from cluster.process.environment import collect_garbage_rarely
+from cluster.process.logging_setup import log_to_stderr
 
 if TYPE_CHECKING:
     from cluster.apiserver.profile import Profile
@@ -37,7 +38,7 @@ def run(
     gc.disable()  # imports leave little garbage, and collecting it would take a tenth of the startup time
     parsed = options.parse(list(arguments), program, profile_flags)
     versions.serve(parsed.emulated_version)
-    logging.basicConfig(level=logging.DEBUG if parsed.verbosity >= 4 else logging.INFO, format=_LOG_FORMAT)
+    log_to_stderr(logging.DEBUG if parsed.verbosity >= 4 else logging.INFO, _LOG_FORMAT)
     from cluster.apiserver import app
     from cluster.apiserver.background import memory_release
     from cluster.apiserver.profile import CLUSTER

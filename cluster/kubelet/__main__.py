@@ -24,6 +24,7 @@ from cluster.kubelet.configuration import (
 )
 from cluster.kubelet.images.credential_provider_config import load_providers
 from cluster.process.flag_values import port
+from cluster.process.logging_setup import log_to_stderr
 
 log = logging.getLogger(__name__)
 
@@ -183,7 +184,7 @@ def main() -> int:
     options = parser().parse_args()
     versions.serve(options.emulated_version)
     level = logging.DEBUG if options.verbosity >= 4 else logging.INFO
-    logging.basicConfig(level=level, format="%(asctime)s %(levelname).1s %(name)s: %(message)s")
+    log_to_stderr(level, "%(asctime)s %(levelname).1s %(name)s: %(message)s")
     try:
         settings = build_settings(options)
     except SettingsError as error:

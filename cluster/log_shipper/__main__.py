@@ -19,6 +19,7 @@ from cluster.log_shipper.sender import Sender
 from cluster.log_shipper.shipper import Shipper
 from cluster.machinery.log_receiver import Receiver, ReceiverError, read_receiver
 from cluster.process.flag_values import address_and_port
+from cluster.process.logging_setup import log_to_stderr
 from cluster.process.systemd import notify_ready, notify_stopping
 
 log = logging.getLogger("cluster.log_shipper")
@@ -59,7 +60,7 @@ def output_of(receiver: Receiver) -> Output:
 
 def main() -> int:
     flags = parse_flags(sys.argv[1:])
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname).1s %(name)s %(message)s")
+    log_to_stderr(logging.INFO)
     stop, wake = threading.Event(), threading.Event()
 
     def end(*_: object) -> None:

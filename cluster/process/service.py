@@ -11,16 +11,14 @@ import signal
 from collections.abc import Coroutine
 
 from cluster.process import open_files
+from cluster.process.logging_setup import log_to_stderr
 from cluster.process.stopping import enforce_shutdown
 from cluster.process.systemd import notify_stopping
 
 
 def start_logging(verbosity: int) -> None:
     """Log to standard error. Verbosity 4 or higher enables debug messages, like upstream's `--v`."""
-    logging.basicConfig(
-        level=logging.DEBUG if verbosity >= 4 else logging.INFO,
-        format="%(asctime)s %(levelname).1s %(name)s %(message)s",
-    )
+    log_to_stderr(logging.DEBUG if verbosity >= 4 else logging.INFO)
     logging.getLogger("aiohttp").setLevel(logging.WARNING)
     logging.getLogger("asyncio").setLevel(logging.WARNING)
 
