@@ -295,6 +295,7 @@ def equipped(cluster: Operator) -> None:
     """Enable Ingress and monitoring. test_3_dashboards.py queries the collected metrics."""
     done = cluster.provision("cluster", NAME, "--ingress", "--monitoring")
     assert done.code == 0, done.err + done.out
+    assert "does not serve" not in done.err
 
 
 @pytest.fixture(scope="session")

@@ -77,7 +77,7 @@ def test_ingress_gets_a_certificate_by_an_http_challenge(
     node = eventually(lambda: cluster.kubectl(*nodes, "-o=jsonpath={..addresses[0]}").split(), "an ingress node")[-1]
     with every_name_at(tmp_path, node) as names, pebble(tmp_path, dns_server=names, address=address_toward(node)) as ca:
         objects = json.dumps(ca.issuer("pebble", CLUSTER_GROUP)) + json.dumps(secure_ingress("default/acme", "a.test"))
-        eventually(lambda: cluster.try_kubectl("apply", "-f", "-", stdin=objects).code == 0, "issuers are known")
+        cluster.kubectl("apply", "-f", "-", stdin=objects)
         try:
             eventually(lambda: ca.served_serial(node, 443, "a.test"), "a trusted certificate", timeout=120)
         finally:
@@ -89,9 +89,7 @@ def test_tls_host_is_served_by_an_ingress_and_a_gateway(
     cluster: Operator, equipped: None, authority: pathlib.Path
 ) -> None:
     cluster.kubectl("create", "deployment", "web", "-n", SPACE, "--image=hanse.local/web:1", "--replicas=2")
-    eventually(
-        lambda: cluster.try_kubectl("apply", "-n", SPACE, "-f", "-", stdin=OBJECTS).code == 0, "Gateways are known"
-    )
+    cluster.kubectl("apply", "-n", SPACE, "-f", "-", stdin=OBJECTS)
 
     def status(kind: str) -> Any:
         return cluster.get(kind, "web", "-n", SPACE).get("status") or {}

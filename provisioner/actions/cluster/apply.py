@@ -14,9 +14,10 @@ from pathlib import Path
 
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from inventory.model import ClusterSpec, HostSpec
+from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.action_log import admin_client, save_state
 from provisioner.actions.cluster.cloud import NETWORK, TRYING_FALLBACK, ensure_endpoints, with_fallback_placement
+from provisioner.actions.cluster.ingress_kinds import wait_for_ingress_kinds
 from provisioner.actions.cluster.observe import build_bundle, observe, with_file_changes
 from provisioner.actions.cluster.old_templates import without_template_changes
 from provisioner.actions.cluster.traffic import mark_untested
@@ -394,6 +395,8 @@ async def _join_nodes(run: Run, previous: ClusterSpec | None) -> None:
         await start_node_services(run)  # this includes importing the images, which must not count against the wait
         await _wait_nodes(run, client)
         await label_nodes(client, run.spec, previous)
+        if run.spec.with_role(Role.INGRESS) and not (previous and previous.with_role(Role.INGRESS)):
+            await wait_for_ingress_kinds(run, client)
 
 
 async def _wait_nodes(run: Run, client: ApiClient) -> None:
