@@ -130,6 +130,7 @@ AUTOSCALER_CREDENTIALS = Format("the node autoscaler's credentials")
 LOG_POSITIONS = Format("the log shipper's positions")
 IMAGE_PULL = Format("the kubelet's record of an image pull")
 APPLICATION_BACKUP = Format("the record of an application backup")
+MOVE = Format("the record of a move")
 FEDERATION = Format("a federation's configuration", (_fields_added, _fields_added))
 
 

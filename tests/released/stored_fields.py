@@ -32,6 +32,7 @@ from cluster.log_shipper.positions import Positions, write_positions
 from cluster.snapshots import seal
 from cluster.stored_formats import Content, Format
 from federation.host.home import FederationConfig, Home
+from federation.migration.cutover.record import MoveRecord
 from playbooks.library import hanse_files
 from provisioner import operation_record, releases
 from provisioner.actions import user_kubeconfigs
@@ -107,6 +108,7 @@ def current_fields() -> Fields:
         _write_host_state(Path(directory))
         Home("example").write(example(FederationConfig))
         example(catalog.Record).encode()
+        example(MoveRecord).encode()
         records += _records_without_header(home)
     fields: dict[str, set[str]] = {}
     names = {format_: name for name, format_ in FORMATS.items()}

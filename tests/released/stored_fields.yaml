@@ -239,6 +239,67 @@ LOG_POSITIONS:
   - .cursor str
   - .logs.*[0] int
   - .logs.*[1] int
+MOVE:
+  format: 1
+  fields:
+  - .awaited[][0] str
+  - .awaited[][1] str
+  - .awaited[][2] str
+  - .awaited[][3] str
+  - .claims.exclusive bool
+  - .claims.existing[] str
+  - .claims.groups[].claims[] str
+  - .claims.groups[].fs_group int
+  - .claims.groups[].group int
+  - .claims.groups[].requests.* str
+  - .claims.groups[].scheduling.* str
+  - .claims.groups[].selinux.* str
+  - .claims.groups[].supplemental_groups[] int
+  - .claims.groups[].user int
+  - .claims.groups[].workload str
+  - .claims.moved[] str
+  - .claims.stale[] str
+  - .claims.staying[] str
+  - .hasEnded bool
+  - .hasHandedOver bool
+  - .id str
+  - .objects[][0] str
+  - .objects[][1] str
+  - .objects[][2] str
+  - .objects[][3] str
+  - .request.excluded[] str
+  - .request.leaveData bool
+  - .request.namespace str
+  - .request.objects[] str
+  - .request.source str
+  - .request.storageClasses.* str
+  - .request.target str
+  - .request.withData bool
+  - .returned.*.bytes int
+  - .returned.*.files int
+  - .returned.*.id str
+  - .runs int
+  - .stage Clearing|Preparing|Copying|Stopping|Starting|Finishing|Returning|Undoing
+  - .templates.followers[][0] str
+  - .templates.followers[][1] str
+  - .templates.followers[][2] str
+  - .templates.followers[][3] str
+  - .templates.policies[].before.* str
+  - .templates.policies[].handed_over bool
+  - .templates.policies[].pinned.* str
+  - .templates.policies[].refs[][0] str
+  - .templates.policies[].refs[][1] str
+  - .templates.policies[].refs[][2] str
+  - .templates.policies[].refs[][3] str
+  - .templates.schedules[] str
+  - .templates.stopped[][0] str
+  - .templates.stopped[][1] str
+  - .templates.stopped[][2] str
+  - .templates.stopped[][3] str
+  - .workloads[][0] str
+  - .workloads[][1] str
+  - .workloads[][2] str
+  - .workloads[][3] str
 OPERATIONS:
   format: 6
   fields:

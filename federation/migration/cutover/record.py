@@ -5,6 +5,7 @@ from typing import Any
 
 import msgspec
 
+from cluster import stored_formats
 from cluster.api.resources import CONFIG_MAPS
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.volumes import ClaimSnapshot
@@ -112,6 +113,20 @@ class MoveRecord(Stored, frozen=True):
     returned: dict[str, ClaimSnapshot] = msgspec.field(default_factory=dict)
     """The target's data, with which a rollback has begun to overwrite the source's."""
 
+    def encode(self) -> str:
+        return msgspec.json.encode(stored_formats.with_version_header(stored_formats.MOVE, self.as_json())).decode()
+
+
+def decode_record(text: str, location: str) -> MoveRecord:
+    """Raises Refused."""
+    try:
+        content = stored_formats.migrate_to_current(stored_formats.MOVE, msgspec.json.decode(text), location)
+        return msgspec.convert(content, MoveRecord)
+    except stored_formats.NewerFormatError as error:
+        raise Refused(str(error)) from error
+    except (msgspec.DecodeError, TypeError) as error:
+        raise Refused(f"{location} is not the record of a move: {error}") from error
+
 
 class Journal:
     """
@@ -129,17 +144,16 @@ class Journal:
     async def read(self) -> MoveRecord | None:
         try:
             stored = await self._federation.get(CONFIG_MAPS, self._name, namespace=SYSTEM_NAMESPACE)
-            self.record = msgspec.json.decode((stored.get("data") or {}).get("record", ""), type=MoveRecord)
         except NotFound:
             return None
-        except msgspec.DecodeError as error:
-            raise Refused(f"ConfigMap {SYSTEM_NAMESPACE}/{self._name} is not the record of a move: {error}") from error
+        text = (stored.get("data") or {}).get("record", "")
+        self.record = decode_record(text, f"ConfigMap {SYSTEM_NAMESPACE}/{self._name}")
         self._version = stored["metadata"]["resourceVersion"]
         return self.record
 
     async def write(self, record: MoveRecord) -> None:
         metadata = {"name": self._name, "namespace": SYSTEM_NAMESPACE, "resourceVersion": self._version}
-        data = {"record": msgspec.json.encode(record).decode()}
+        data = {"record": record.encode()}
         store = self._federation.update if self._version else self._federation.create
         try:
             stored = await store(CONFIG_MAPS, {"metadata": metadata, "data": data})

@@ -1,0 +1,26 @@
+"""Operators with different versions of Hanse share the record of an unfinished move."""
+
+import json
+
+import pytest
+
+from federation.migration.cutover.record import Claims, MoveRecord, Request, Stage, Templates, decode_record
+from federation.migration.promote import Refused
+
+RECORD = MoveRecord("1", Request("east", "west", "shop"), (), Templates(), Claims(("data",)), (), (), Stage.COPYING)
+
+
+def test_record_is_read_as_written():
+    assert decode_record(RECORD.encode(), "ConfigMap move-shop") == RECORD
+
+
+def test_newer_record_names_the_version_that_can_resume_the_move():
+    newer = json.loads(RECORD.encode()) | {"format": 99, "hanse": "9.0.0"}
+    with pytest.raises(Refused, match=r"Use Hanse 9\.0\.0 or newer"):
+        decode_record(json.dumps(newer), "ConfigMap move-shop")
+
+
+@pytest.mark.parametrize("text", ["", "[]", "{}"])
+def test_other_text_is_rejected(text):
+    with pytest.raises(Refused, match="ConfigMap move-shop is not the record of a move"):
+        decode_record(text, "ConfigMap move-shop")
