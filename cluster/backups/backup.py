@@ -10,7 +10,7 @@ from cluster.backups.catalog import Backup, Consistency, Record, delete_snapshot
 from cluster.backups.claim_groups import only
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.hooks import pods_with_hooks, require_same_processes
-from cluster.backups.kinds import CLAIMS, RESTORING, annotations_of, kind_of, name_of, title_of
+from cluster.backups.kinds import CLAIMS, RESTORING, kind_of, title_of
 from cluster.backups.pod_start import is_exclusive
 from cluster.backups.repository import Repository
 from cluster.backups.retention import expired
@@ -22,7 +22,7 @@ from cluster.backups.workloads import pod_of, replica_claims
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.labels import Selector
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.wording import pluralize
 
 Report = Callable[[str], None]

@@ -13,10 +13,10 @@ import msgspec
 
 from cluster.api.quota import is_terminal, pod_amounts
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import GROUP, SESSION, STOPPED, USER, annotations_of, labels_of, name_of
+from cluster.backups.kinds import GROUP, SESSION, STOPPED, USER
 from cluster.backups.workloads import pod_of, replica_claims
 from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Object, copy_object
+from cluster.machinery.objects import Object, annotations_of, copy_object, labels_of, name_of
 
 WORKLOAD = f"{GROUP}/workload"
 """Label that stands for a workload's labels. With those, a copy Pod would be adopted and receive traffic."""

@@ -6,13 +6,13 @@ from dataclasses import dataclass, field
 
 from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import DEFINITIONS, SOURCE_UID, annotations_of, kind_of, name_of, title_of
+from cluster.backups.kinds import DEFINITIONS, SOURCE_UID, kind_of, title_of
 from cluster.backups.objects import cleaned, in_creation_order
 from cluster.backups.waiting import wait_until
 from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.names import path_segment
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, annotations_of, key_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 
 _DEFINITION_SECONDS = 60

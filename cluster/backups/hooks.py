@@ -9,13 +9,13 @@ from typing import Literal
 import msgspec
 
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import SESSION, annotations_of, labels_of, name_of
+from cluster.backups.kinds import SESSION
 from cluster.backups.workloads import is_using
 from cluster.client.component import go_duration
 from cluster.client.pod_exec import exit_code_of, pod_command
 from cluster.client.rest import ApiClient
 from cluster.machinery.labels import Selector
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 
 Phase = Literal["pre", "post"]
 _SHOWN_BYTES = 500

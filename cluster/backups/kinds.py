@@ -9,7 +9,7 @@ from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
 from cluster.machinery.manifests import read_manifests
 from cluster.machinery.names import dns_subdomain
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of, name_of
 
 GROUP = "backup.hanse.io"
 SCHEDULES = Resource(GROUP, "v1alpha1", "backupschedules", "BackupSchedule", namespaced=True)
@@ -64,18 +64,6 @@ def definitions() -> list[Object]:
     """Return the CRDs, without the labels of an addon."""
     objects = read_manifests(MANIFEST.read_bytes())
     return [{**obj, "metadata": {"name": name_of(obj)}} for obj in objects if obj["kind"] == DEFINITIONS.kind]
-
-
-def name_of(obj: Object) -> str:
-    return str(obj["metadata"]["name"])
-
-
-def labels_of(obj: Object) -> dict[str, str]:
-    return (obj.get("metadata") or {}).get("labels") or {}
-
-
-def annotations_of(obj: Object) -> dict[str, str]:
-    return (obj.get("metadata") or {}).get("annotations") or {}
 
 
 def kind_of(obj: Object) -> str:

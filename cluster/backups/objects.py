@@ -12,9 +12,9 @@ from cluster.api import resources
 from cluster.api.quota import is_terminal
 from cluster.backups import kinds
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import annotations_of, kind_of, labels_of, name_of, title_of
+from cluster.backups.kinds import kind_of, title_of
 from cluster.backups.workloads import can_stop, pod_of, start_patch
-from cluster.machinery.objects import Object, copy_object
+from cluster.machinery.objects import Object, annotations_of, copy_object, labels_of, name_of
 from cluster.machinery.patches import merge_patch
 
 RBAC = "rbac.authorization.k8s.io"

@@ -8,7 +8,7 @@ from cluster.api.storage.claims import volume_mode
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.copy_pods import CopyPod, egress_policy
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.kinds import CLAIMS, NETWORK_POLICIES, SCHEDULES, SESSION, labels_of, name_of
+from cluster.backups.kinds import CLAIMS, NETWORK_POLICIES, SCHEDULES, SESSION
 from cluster.backups.repository import Bucket, Repository
 from cluster.backups.restic import CA_FILE, Restic
 from cluster.backups.selection import list_all
@@ -17,7 +17,7 @@ from cluster.backups.waiting import wait_until
 from cluster.backups.workloads import is_using
 from cluster.client.rest import ApiClient
 from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
 from cluster.machinery.status_errors import BadRequest, Forbidden, Invalid, NotFound
 from cluster.settings import RESTIC_IMAGE
 

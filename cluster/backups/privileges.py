@@ -4,10 +4,10 @@ import itertools
 from collections.abc import Sequence
 
 from cluster.api.validation.pods.security_standards import violations
-from cluster.backups.kinds import kind_of, labels_of
+from cluster.backups.kinds import kind_of
 from cluster.backups.objects import RBAC, cleaned
 from cluster.backups.workloads import pod_of
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, key_of, labels_of
 
 _RULE_FIELDS = ("apiGroups", "resources", "verbs")
 _LEVEL_LABELS = tuple(f"pod-security.kubernetes.io/{mode}" for mode in ("enforce", "audit", "warn"))

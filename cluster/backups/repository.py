@@ -8,9 +8,8 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import name_of
 from cluster.machinery.names import dns_label, dns_subdomain
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 
 PASSWORD, CA = "RESTIC_PASSWORD", "ca.crt"
 _KEYS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")

@@ -21,7 +21,7 @@ from cluster.backups.catalog import (
 from cluster.backups.claim_groups import ClaimGroup, only
 from cluster.backups.creation import Created, create_objects, missing_objects
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.kinds import CLAIMS, RESTORED, RESTORING, annotations_of, kind_of, name_of, title_of
+from cluster.backups.kinds import CLAIMS, RESTORED, RESTORING, kind_of, title_of
 from cluster.backups.privileges import is_privileged, untrusted_labels, violates_baseline
 from cluster.backups.repository import Repository
 from cluster.backups.selection import list_all
@@ -31,7 +31,7 @@ from cluster.backups.volumes import Volumes
 from cluster.backups.workloads import is_replica_claim
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden
 from cluster.wording import pluralize
 

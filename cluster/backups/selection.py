@@ -7,14 +7,14 @@ from cluster.api.pod_references import references_of
 from cluster.api.resources import NAMESPACES, PODS, Resource, by_kind, named
 from cluster.backups.claim_groups import ClaimGroup, claim_groups
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import CLAIMS, DEFINITIONS, EXCLUDE, GROUP, annotations_of, kind_of, labels_of, name_of
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, EXCLUDE, GROUP, kind_of
 from cluster.backups.objects import GENERATED_KINDS, HELM_NAME, HELM_NAMESPACE, is_generated, is_helm_record
 from cluster.backups.workloads import can_stop, pod_of, replica_claims
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.labels import Selector
 from cluster.machinery.manifests import MODE_LABEL
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import Forbidden, NotFound
 
 _PAGE = 500

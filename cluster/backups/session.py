@@ -15,14 +15,14 @@ import msgspec
 from cluster.api.resources import LEASES, PODS
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.hooks import run_hook
-from cluster.backups.kinds import SESSION, UNDO, Undo, name_of, undo_of
+from cluster.backups.kinds import SESSION, UNDO, Undo, undo_of
 from cluster.backups.selection import list_all
 from cluster.backups.stopping import start_workloads, stop_workloads
 from cluster.backups.waiting import wait_until
 from cluster.backups.workloads import is_stopped
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_micro_time
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable
 
 from cluster.api import resources
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.kinds import STOPPED as STOPPED, WORKLOADS as WORKLOADS, name_of, title_of
+from cluster.backups.kinds import STOPPED as STOPPED, WORKLOADS as WORKLOADS, title_of
 from cluster.backups.objects import is_generated
 from cluster.backups.selection import list_all
 from cluster.backups.waiting import wait_until
@@ -18,7 +18,7 @@ from cluster.backups.workloads import (
     stop_patch,
 )
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
 
 

@@ -7,8 +7,8 @@ from typing import Any
 
 from cluster.api.quota import is_terminal
 from cluster.backups.errors import BackupError
-from cluster.backups.kinds import SESSION, STOPPED, annotations_of, kind_of, labels_of, name_of, title_of
-from cluster.machinery.objects import Object
+from cluster.backups.kinds import SESSION, STOPPED, kind_of, title_of
+from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 
 _SCALED = ("Deployment.apps", "StatefulSet.apps", "ReplicaSet.apps", "ReplicationController")
 _SWITCHES: dict[str, tuple[tuple[str, ...], Any]] = {

@@ -28,6 +28,18 @@ def key_of(obj: Object) -> Key:
     return Key(metadata.get("namespace") or "", metadata.get("name") or "")
 
 
+def name_of(obj: Object) -> str:
+    return (obj.get("metadata") or {}).get("name") or ""
+
+
+def labels_of(obj: Object) -> dict[str, str]:
+    return (obj.get("metadata") or {}).get("labels") or {}
+
+
+def annotations_of(obj: Object) -> dict[str, str]:
+    return (obj.get("metadata") or {}).get("annotations") or {}
+
+
 def copy_object(obj: Object) -> Object:
     """Return a deep copy. A JSON round trip is seven times faster than copy.deepcopy."""
     copied: Object = orjson.loads(orjson.dumps(obj))

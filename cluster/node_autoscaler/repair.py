@@ -2,9 +2,10 @@
 
 from collections import defaultdict
 
+from cluster.machinery.objects import labels_of
 from cluster.node_autoscaler.model import Cause, Member, MemberPhase, Pool
 from cluster.node_autoscaler.situation import Situation, time_text
-from cluster.node_autoscaler.snapshot import is_cordoned, is_ready, labels_of
+from cluster.node_autoscaler.snapshot import is_cordoned, is_ready
 from cluster.scheduler.node_info import ZONE_LABEL
 
 

@@ -5,10 +5,10 @@ import random
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, key_of, labels_of
 from cluster.node_autoscaler.node_storage import NodeStorage
 from cluster.node_autoscaler.pods import controller_of
-from cluster.node_autoscaler.snapshot import Snapshot, is_cordoned, is_ready, labels_of
+from cluster.node_autoscaler.snapshot import Snapshot, is_cordoned, is_ready
 from cluster.node_autoscaler.templates import Template
 from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.cycle import Cycle, Unschedulable

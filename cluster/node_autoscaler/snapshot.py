@@ -33,10 +33,6 @@ def condition(obj: Object, type_: str) -> Object:
     return next((c for c in (obj.get("status") or {}).get("conditions") or () if c.get("type") == type_), {})
 
 
-def labels_of(obj: Object) -> dict[str, str]:
-    return obj["metadata"].get("labels") or {}
-
-
 def is_ready(node: Object | None) -> bool:
     return node is not None and condition(node, "Ready").get("status") == "True"
 

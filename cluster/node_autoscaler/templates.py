@@ -5,11 +5,11 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, labels_of
 from cluster.node_autoscaler.history import History, Observed
 from cluster.node_autoscaler.model import MemberPhase, Pool
 from cluster.node_autoscaler.node_storage import NodeStorage
-from cluster.node_autoscaler.snapshot import Snapshot, by_name, is_ready, labels_of
+from cluster.node_autoscaler.snapshot import Snapshot, by_name, is_ready
 from cluster.scheduler.node_info import HOSTNAME_LABEL, REGION_LABEL, ZONE_LABEL
 from cluster.scheduler.requests import amount
 from cluster.scheduler.volumes.limits import limits_of

@@ -1,8 +1,8 @@
 """Serves BackupSchedules as templates. A VolumeRestore acts once on one cluster's claims, so it is not served."""
 
 from cluster.api.custom_resource import established
-from cluster.backups.kinds import SCHEDULES, definitions, name_of
-from cluster.machinery.objects import Object
+from cluster.backups.kinds import SCHEDULES, definitions
+from cluster.machinery.objects import Object, name_of
 
 
 def definition() -> Object:

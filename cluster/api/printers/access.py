@@ -4,16 +4,8 @@ from datetime import datetime
 from typing import Any
 
 from cluster.api.printers.ages import since
-from cluster.api.printers.formats import (
-    UNSET,
-    first_true_condition,
-    metadata_of,
-    name_of,
-    selector_text,
-    spec_of,
-    status_of,
-)
-from cluster.machinery.objects import Object
+from cluster.api.printers.formats import UNSET, first_true_condition, metadata_of, selector_text, spec_of, status_of
+from cluster.machinery.objects import Object, name_of
 
 
 def _age(obj: Object, now: datetime) -> str:

@@ -10,13 +10,12 @@ from cluster.api.printers.formats import (
     first_true_condition,
     is_true,
     metadata_of,
-    name_of,
     number,
     or_none,
     spec_of,
     status_of,
 )
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 
 _ROLE_PREFIX = "node-role.kubernetes.io/"
 _UNKNOWN = "<unknown>"

@@ -24,10 +24,6 @@ def status_of(obj: Object) -> Object:
     return status
 
 
-def name_of(obj: Object) -> str:
-    return metadata_of(obj).get("name") or ""
-
-
 def number(holder: Object, key: str) -> int:
     value = holder.get(key)
     return value if isinstance(value, int) else 0

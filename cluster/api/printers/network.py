@@ -11,12 +11,11 @@ from cluster.api.printers.formats import (
     and_more,
     labels_text,
     metadata_of,
-    name_of,
     selector_text,
     spec_of,
     status_of,
 )
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 
 _SHOWN = 3
 

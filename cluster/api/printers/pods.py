@@ -9,8 +9,8 @@ from datetime import datetime
 from typing import Any
 
 from cluster.api.printers.ages import since
-from cluster.api.printers.formats import condition, is_true, metadata_of, name_of, number, or_none, spec_of, status_of
-from cluster.machinery.objects import Object
+from cluster.api.printers.formats import condition, is_true, metadata_of, number, or_none, spec_of, status_of
+from cluster.machinery.objects import Object, name_of
 
 
 @dataclass(slots=True)

@@ -5,10 +5,10 @@ from datetime import datetime
 from typing import Any
 
 from cluster.api.printers.ages import since
-from cluster.api.printers.formats import NONE, UNSET, metadata_of, name_of, spec_of, status_of
+from cluster.api.printers.formats import NONE, UNSET, metadata_of, spec_of, status_of
 from cluster.api.storage.claims import class_of_claim, class_of_volume
 from cluster.api.storage.classes import is_default_class
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 
 _MODES = (("ReadWriteOnce", "RWO"), ("ReadOnlyMany", "ROX"), ("ReadWriteMany", "RWX"), ("ReadWriteOncePod", "RWOP"))
 

@@ -14,14 +14,13 @@ from cluster.api.printers.formats import (
     is_true,
     labels_text,
     metadata_of,
-    name_of,
     number,
     selector_text,
     spec_of,
     status_of,
     template_cells,
 )
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 
 
 def _age(obj: Object, now: datetime) -> str:

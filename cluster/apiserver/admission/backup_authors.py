@@ -7,7 +7,7 @@ from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, Attributes, Authorizer, UserInfo, refuse
 from cluster.backups import kinds
 from cluster.backups.errors import BackupError
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of, labels_of
 
 Permission = tuple[str, Resource, str]
 """A verb, a resource and a subresource."""
@@ -59,7 +59,7 @@ def _needed(resource: Resource, new: Object, old: Object) -> Iterable[Permission
 
 def _recorded_undo(lease: Object) -> str | None:
     """Return None for a Lease that the controller ignores."""
-    return kinds.annotations_of(lease).get(kinds.UNDO, "") if kinds.SESSION in kinds.labels_of(lease) else None
+    return annotations_of(lease).get(kinds.UNDO, "") if kinds.SESSION in labels_of(lease) else None
 
 
 def _to_end_session(lease: Object) -> list[Permission]:

@@ -8,7 +8,7 @@ from cluster.api.resources import NAMESPACES, PODS, SECRETS, Resource
 from cluster.backups.backup import WARNING, BackupRequest, back_up
 from cluster.backups.catalog import Backup, Consistency
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.kinds import CLAIMS, RESTORES, WORKLOADS, kind_of, name_of
+from cluster.backups.kinds import CLAIMS, RESTORES, WORKLOADS, kind_of
 from cluster.backups.repository import Repository, declared_repository
 from cluster.backups.restore import RestoreRequest, find_backup, invalidate_marks, restore_volumes
 from cluster.backups.schedules import failure_of, is_overdue, last_backup_time, must_wait_for, next_time
@@ -19,7 +19,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.controller_manager.conditions import with_condition
 from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
 

@@ -24,11 +24,11 @@ from cluster.kube_proxy.conntrack import Flow, delete_flows, tracked_flows
 from cluster.kube_proxy.network_policy.limits import excess_of
 from cluster.kube_proxy.network_policy.node_peers import node_groups
 from cluster.kube_proxy.network_policy.pod_starts import StartedPods, listening
-from cluster.kube_proxy.network_policy.pods import labels_of, trimmed
+from cluster.kube_proxy.network_policy.pods import trimmed
 from cluster.kube_proxy.network_policy.rules import TABLE, PolicyRules
 from cluster.kube_proxy.nftables import Nftables, NftablesError, remove_table, table_exists
 from cluster.kube_proxy.pod_network.plan import tunnel_addresses
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, key_of, labels_of
 from cluster.net.families import Family
 
 log = logging.getLogger(__name__)

@@ -35,10 +35,6 @@ def address_of(pod: Object, family: Family = IPV4) -> str:
     return "" if finished or (pod.get("spec") or {}).get("hostNetwork") else address_in(status, family)
 
 
-def labels_of(pod: Object) -> dict[str, str]:
-    return (pod.get("metadata") or {}).get("labels") or {}
-
-
 def ports_named(pod: Object, name: str, protocol: str) -> list[int]:
     """Container ports with this name. `protocol` in lower case."""
     return [

@@ -16,9 +16,9 @@ from typing import Any, TypeVar
 
 from cluster.kube_proxy.network_policy.limits import excess_of
 from cluster.kube_proxy.network_policy.node_peers import NodeGroups, group_of
-from cluster.kube_proxy.network_policy.pods import address_of, labels_of, ports_named
+from cluster.kube_proxy.network_policy.pods import address_of, ports_named
 from cluster.machinery.labels import Selector, selector_of
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, key_of, labels_of
 from cluster.net.families import IPV4, Family, Network, family_of
 
 LAST_PORT = 65535

@@ -13,7 +13,7 @@ import hashlib
 from collections.abc import Iterable
 
 from cluster.kube_proxy.network_policy.node_peers import NodeGroups
-from cluster.kube_proxy.network_policy.pods import address_of, labels_of
+from cluster.kube_proxy.network_policy.pods import address_of
 from cluster.kube_proxy.network_policy.policies import (
     Allowance,
     Direction,
@@ -23,7 +23,7 @@ from cluster.kube_proxy.network_policy.policies import (
     with_tunnel_addresses,
 )
 from cluster.kube_proxy.table import Rules, Table
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, labels_of
 from cluster.net.families import family_of
 
 TABLE = "hanse-policy"

@@ -4,9 +4,9 @@ import contextlib
 
 import msgspec
 
-from cluster.backups.kinds import CLAIMS, RESTORES, name_of
+from cluster.backups.kinds import CLAIMS, RESTORES
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref
 from federation.membership.retention.marks import retain_patch

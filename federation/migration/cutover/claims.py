@@ -2,10 +2,10 @@
 
 from cluster.api.resources import named
 from cluster.backups.creation import create_objects
-from cluster.backups.kinds import CLAIMS, annotations_of, name_of
+from cluster.backups.kinds import CLAIMS
 from cluster.backups.objects import cleaned
 from cluster.backups.waiting import wait_until
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of, name_of
 from federation.membership.retention.marks import is_managed, is_retained, retain_patch, reuse_patch
 from federation.migration.cutover.record import MoveRecord
 from federation.migration.cutover.site import Site

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 
 from cluster.api.storage.claims import volume_mode
 from cluster.api.storage.classes import default_class
-from cluster.backups.kinds import STOPPED, annotations_of, labels_of, name_of
+from cluster.backups.kinds import STOPPED
 from cluster.backups.workloads import is_using, pod_of
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.wording import pluralize
 from federation.api.refs import Ref, ref_of
 from federation.membership.retention.marks import is_managed

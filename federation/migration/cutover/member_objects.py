@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 
 from cluster.api.resources import ALL, NAMESPACES, by_kind, named
 from cluster.backups.creation import create_objects
-from cluster.backups.kinds import CLAIMS, SCHEDULES, labels_of, name_of
+from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.backups.selection import list_all, read_application
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, labels_of, name_of
 from federation.api.refs import Ref, ref_of
 from federation.membership.retention.marks import is_managed, is_retained
 from federation.membership.retention.protect import protect_data

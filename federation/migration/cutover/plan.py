@@ -8,11 +8,11 @@ from dataclasses import dataclass
 
 from cluster.api.resources import NAMESPACES
 from cluster.backups.claim_groups import claim_groups
-from cluster.backups.kinds import CLAIMS, name_of
+from cluster.backups.kinds import CLAIMS
 from cluster.backups.pod_start import is_exclusive
 from cluster.backups.workloads import can_stop, is_using, replica_claims
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.refs import Ref, ref_of

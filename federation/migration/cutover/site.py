@@ -6,13 +6,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from cluster.api.resources import PODS, Resource, by_kind
-from cluster.backups.kinds import CLAIMS, name_of
+from cluster.backups.kinds import CLAIMS
 from cluster.backups.selection import list_all
 from cluster.backups.stopping import WORKLOADS
 from cluster.backups.waiting import wait_until
 from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import ref_of
 from federation.migration.cutover.workloads import Workloads

@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 
 from cluster.api.resources import NODES, PODS, Resource
-from cluster.backups.kinds import CLAIMS, name_of
+from cluster.backups.kinds import CLAIMS
 from cluster.backups.objects import cleaned
 from cluster.backups.selection import list_all
 from cluster.backups.workloads import pod_of
 from cluster.machinery.json_values import json_equal
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import AlreadyExists, BadRequest, Forbidden, Invalid
 from federation.api.refs import ref_of
 from federation.migration.cutover.findings import (

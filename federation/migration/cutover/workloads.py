@@ -3,9 +3,9 @@
 from collections.abc import Collection, Iterable
 
 from cluster.api.quota import is_terminal
-from cluster.backups.kinds import SESSION, labels_of
+from cluster.backups.kinds import SESSION
 from cluster.backups.workloads import mounted_claims
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, labels_of
 from federation.api.refs import Ref, ref_of
 
 

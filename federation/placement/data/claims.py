@@ -3,8 +3,8 @@
 import re
 from collections.abc import Collection, Iterable, Iterator
 
-from cluster.backups.kinds import CLAIMS, EXCLUDE, labels_of, name_of
-from cluster.machinery.objects import Object
+from cluster.backups.kinds import CLAIMS, EXCLUDE
+from cluster.machinery.objects import Object, labels_of, name_of
 from federation.placement.dependencies import dependencies_of
 from federation.placement.workloads import JOB, ReadByRule, group_kind, is_divided, replicas_of
 

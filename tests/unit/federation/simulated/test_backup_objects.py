@@ -22,6 +22,7 @@ from cluster.backups.session import LEASE_SECONDS, Session, open_session
 from cluster.backups.stopping import can_stop, start_workloads, stop_workloads, wait_until_unused, workloads_using
 from cluster.backups.volumes import ClaimSnapshot, Volumes
 from cluster.clock import utc_now
+from cluster.machinery.objects import labels_of
 from tests.federations.simulated.stack import real_member, running_apiserver
 from tests.waiting import until
 
@@ -245,6 +246,6 @@ async def test_restore_takes_no_privileges_from_a_backup(client, monkeypatch):
     restored = await restore.restore_application(client, restore_request("edited"), lines.append)
 
     assert "Deployment web" in restored.objects.created
-    labels = kinds.labels_of(await client.get(resources.NAMESPACES, "edited"))
+    labels = labels_of(await client.get(resources.NAMESPACES, "edited"))
     assert labels == {**level, "kubernetes.io/metadata.name": "edited"}
     assert "team" in lines[-1]
