@@ -123,7 +123,7 @@ async def customers(addresses: Sequence[str], authority: pathlib.Path) -> AsyncI
 
 
 async def test_a_shop_of_three_tiers(nodes: Cluster) -> None:
-    eventually(lambda: nodes.try_kubectl("apply", "-f", str(MANIFEST)).code == 0, "it is there", timeout=60)
+    nodes.kubectl("apply", "-f", str(MANIFEST))
     for what in ("deployment/page", "deployment/api", "statefulset/database"):
         assert nodes.try_kubectl("rollout", "status", what, "--timeout=100s").code == 0
     assert nodes.try_kubectl("uncordon", DIES).code == 0
