@@ -5,6 +5,7 @@ No I/O. Source of the rules and of the link attributes: k8s.io/apimachinery, pkg
 """
 
 import html
+import re
 import zlib
 from collections.abc import Callable, Iterator, Mapping
 from html.parser import HTMLParser
@@ -27,6 +28,7 @@ PIECE_SIZE = 8 << 10
 TAG_LIMIT = 32 << 10
 """A longer tag or comment passes through unchanged, because the parser rescans it with each piece."""
 _END_TAG_ROOM = 64
+_MARKUP = re.compile("<")
 
 
 class Links:
@@ -95,9 +97,12 @@ class _Rewriter(HTMLParser):
         super().__init__(convert_charrefs=False)
         self._change = change
         self._done: list[str] = []
+        self.clear_cdata_mode()
 
     def take(self, chunk: bytes) -> bytes:
-        self.feed(chunk.decode("latin-1"))
+        # In recent patch releases of Python, `feed` holds input back until `close`, which drops incomplete markup.
+        self.rawdata += chunk.decode("latin-1")
+        self.goahead(False)
         if len(self.rawdata) > TAG_LIMIT:
             # In a script or style element, keep what may be the start of its end tag.
             passed = len(self.rawdata) - (_END_TAG_ROOM if self.cdata_elem else 0)
@@ -132,11 +137,10 @@ class _Rewriter(HTMLParser):
     def handle_data(self, data: str) -> None:
         self._done.append(data)
 
-    def handle_entityref(self, name: str) -> None:
-        self._done.append(f"&{name};")
-
-    def handle_charref(self, name: str) -> None:
-        self._done.append(f"&#{name};")
+    def clear_cdata_mode(self) -> None:
+        """Treat character references as text. The base class does not report whether one ends with a semicolon."""
+        super().clear_cdata_mode()
+        self.interesting = _MARKUP
 
     def handle_comment(self, data: str) -> None:
         self._done.append(f"<!--{data}-->")

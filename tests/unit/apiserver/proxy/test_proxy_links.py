@@ -57,6 +57,12 @@ def test_a_page_keeps_everything_but_its_absolute_links(size: int) -> None:
     )
 
 
+@pytest.mark.parametrize("size", [1, 7, 10_000])
+@pytest.mark.parametrize("page", [b"AT&T and ?a=1&b=2 &#39 &# x", b"<style></style>R&D ", b'<p>cut <a title="of'])
+def test_ampersands_and_incomplete_markup_are_unchanged(page: bytes, size: int) -> None:
+    assert page_through(page, size) == page
+
+
 def test_compressed_page_is_decompressed() -> None:
     assert page_through(gzip.compress(b'<a href="/x">'), 5, **{"Content-Encoding": "gzip"}) == b'<a href="/p/x">'
 
