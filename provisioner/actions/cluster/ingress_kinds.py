@@ -1,4 +1,4 @@
-"""Wait for the kinds that the masters define once Ingress is enabled, so that `kubectl apply` can follow at once."""
+"""Wait for the kinds that the masters define once Ingress is enabled, so that `kubectl apply` can use them."""
 
 from cluster.api.acme.kinds import CLUSTER_GROUP, certificates_in, issuers_in
 from cluster.api.gateway_api import kinds as gateway_kinds
