@@ -16,7 +16,7 @@ from tests.bench.figures import Figures, process_cpu_seconds
 from tests.fakes.fake_member import FakeMember
 from tests.federations.world import World, world
 from tests.histories.servers import Server
-from tests.integration.federation.processes import KUBECTL
+from tests.kubectl import KUBECTL
 
 MEMBERS = 10
 PACE = 0.05

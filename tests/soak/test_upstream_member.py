@@ -22,12 +22,13 @@ from tests.helm_programs import PINS, helm_program
 from tests.integration.control_plane_processes import process, running, wait_ready
 from tests.integration.federation.agents import agent, federation
 from tests.integration.federation.members import config_map, deployment
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.working_member import LINES, serving_kubelet
+from tests.kubectl import needs_kubectl
 from tests.package_layers import CONDA_PREFIX, CondaForge
 from tests.waiting import eventually
 
-pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(900)]
+pytestmark = [needs_kubectl, pytest.mark.timeout(900)]
 CHART = pathlib.Path(__file__).parents[1] / "charts" / "shop"
 ON_LOOPBACK = ("--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none")
 PROGRAMS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")

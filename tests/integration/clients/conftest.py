@@ -3,6 +3,7 @@
 import os
 import pathlib
 import subprocess
+import sys
 import uuid
 from collections.abc import Callable, Iterator
 
@@ -23,7 +24,8 @@ def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
 def run_as_user(plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Run:
     """Return a function that runs a command with the cluster's kubeconfig and checks its exit code."""
     home = tmp_path_factory.mktemp("home")
-    environment = {"PATH": os.environ["PATH"], "HOME": str(home), "KUBECONFIG": str(plane.kubeconfig)}
+    path = f"{pathlib.Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"  # kubectl is in .venv
+    environment = {"PATH": path, "HOME": str(home), "KUBECONFIG": str(plane.kubeconfig)}
 
     def run(*argv: str | pathlib.Path, stdin: str = "", code: int | None = 0) -> "subprocess.CompletedProcess[str]":
         done = subprocess.run(

@@ -14,7 +14,8 @@ from dataclasses import dataclass
 import pytest
 
 from tests.integration.control_plane_processes import ROOT, process
-from tests.integration.federation.processes import KUBECTL, Endpoint
+from tests.integration.federation.processes import Endpoint
+from tests.kubectl import KUBECTL
 from tests.ports import free_ports
 
 # A `federate` wrapper that creates the federation on free ports.

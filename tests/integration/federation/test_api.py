@@ -5,9 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
+from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.kubectl import needs_kubectl
 
-pytestmark = NEEDS_KUBECTL
+pytestmark = needs_kubectl
 
 CLUSTER = """
 apiVersion: federation/v1beta1

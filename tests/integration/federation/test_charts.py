@@ -16,12 +16,13 @@ from cluster.client.rest import ApiClient
 from cluster.testing import control_plane
 from tests.helm_programs import PINS, helm_program
 from tests.integration.federation.members import controllers, join_members
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
+from tests.integration.federation.processes import Endpoint, federation_apiserver
 from tests.integration.network.namespaces import lacking, private_loopback
+from tests.kubectl import needs_kubectl
 from tests.long_runs import long_run
 from tests.waiting import TIMEOUT, eventually
 
-pytestmark = [NEEDS_KUBECTL, pytest.mark.skipif(bool(lacking()), reason=lacking())]
+pytestmark = [needs_kubectl, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
 CHARTS = Path(__file__).parents[2] / "charts" / "federated"
 WAIT = f"--timeout={TIMEOUT:g}s"

@@ -31,7 +31,8 @@ from federation.host.processes import Processes
 from federation.host.supervisor import supervisor_of
 from tests.integration.federation.command import federate, run_federate
 from tests.integration.federation.name_servers import resolver, until_resolves
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.processes import Endpoint
+from tests.kubectl import needs_kubectl
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT, eventually, until
 
@@ -110,7 +111,7 @@ async def check_that_names_outlive_the_api_server(
     assert services.running("apiserver") is None
 
 
-@NEEDS_KUBECTL
+@needs_kubectl
 @pytest.mark.timeout(180)  # it starts the API server four times
 def test_federation_lifecycle_from_init_to_destroy(operator: Operator) -> None:
     made = init(operator)

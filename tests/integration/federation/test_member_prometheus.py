@@ -22,12 +22,13 @@ from tests.federations.proxy import PASS, REFUSE, Proxy
 from tests.federations.world import register
 from tests.integration.conftest import release_program
 from tests.integration.control_plane_processes import process
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
+from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.kubectl import needs_kubectl
 from tests.long_runs import long_run
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT, until_passes
 
-pytestmark = NEEDS_KUBECTL
+pytestmark = needs_kubectl
 MEMBERS = ("east", "north", "west")
 CONFIG = """
 global: {{scrape_interval: 1s, scrape_timeout: 1s}}

@@ -13,8 +13,9 @@ import pytest
 from cluster.testing import control_plane
 from tests.federations.templates import stateful_set
 from tests.integration.federation.command import federate
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.published_services import World, balance, serve, template
+from tests.kubectl import needs_kubectl
 from tests.ports import free_port
 from tests.waiting import eventually
 
@@ -41,7 +42,7 @@ def host(tmp_path_factory: pytest.TempPathFactory, dns_port: int) -> Iterator[En
         federate(home, "destroy", "world")
 
 
-@NEEDS_KUBECTL
+@needs_kubectl
 def test_member_joins_is_viewed_fails_and_leaves(host: Endpoint, dns_port: int) -> None:
     with contextlib.ExitStack() as running:
         member = running.enter_context(control_plane(hollow_nodes=2))
@@ -115,7 +116,7 @@ def test_failed_join_and_leave_report_the_reason(host: Endpoint, tmp_path: Path)
     assert federate(host.home, "leave", "missing", code=2)["why"] == "it is not a member"
 
 
-@NEEDS_KUBECTL
+@needs_kubectl
 def test_the_version_changes_only_if_no_object_needs_the_current_one(host: Endpoint) -> None:
     def minor() -> str:
         return json.loads(host.did("get", "--raw", "/version"))["minor"]

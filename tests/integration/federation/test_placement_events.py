@@ -5,7 +5,8 @@ import json
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from tests.federations.simulated.placement import Federation, deployment, deployment_ref, parts
-from tests.integration.federation.processes import NEEDS_KUBECTL, federation_apiserver
+from tests.integration.federation.processes import federation_apiserver
+from tests.kubectl import needs_kubectl
 
 
 async def place_web(endpoint):
@@ -21,7 +22,7 @@ async def place_web(endpoint):
             await federation.stop()
 
 
-@NEEDS_KUBECTL
+@needs_kubectl
 async def test_describe_shows_placement_events(tmp_path):
     with federation_apiserver(tmp_path) as endpoint:
         await place_web(endpoint)

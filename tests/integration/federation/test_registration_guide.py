@@ -6,11 +6,12 @@ import pathlib
 import pytest
 
 from tests.docs.guides import Terminal, guide
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.terminal import member, operator as operator
+from tests.kubectl import needs_kubectl
 from tests.waiting import eventually
 
-pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(240)]
+pytestmark = [needs_kubectl, pytest.mark.timeout(240)]
 PAGE = "register-clusters"
 
 

@@ -14,11 +14,12 @@ from provisioner.progress import PlainProgress
 from provisioner.runbooks.execute import execute_runbook
 from provisioner.runbooks.library import runbook
 from tests.integration.control_plane_processes import ROOT
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.terminal import member, operator as operator
+from tests.kubectl import needs_kubectl
 from tests.waiting import eventually
 
-pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(240)]
+pytestmark = [needs_kubectl, pytest.mark.timeout(240)]
 FEDERATION = {"FEDERATION": "prod"}
 
 

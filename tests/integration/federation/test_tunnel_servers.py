@@ -14,12 +14,13 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership import agents
 from tests.integration.conftest import etcd_program
 from tests.integration.federation.agents import Federation, Server, agent, federation_of_servers
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.working_member import LINES, working_member
+from tests.kubectl import needs_kubectl
 from tests.long_runs import long_run
 from tests.waiting import eventually
 
-pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(300)]
+pytestmark = [needs_kubectl, pytest.mark.timeout(300)]
 
 LEASES = resources.named("leases.coordination.k8s.io")
 PROXY = "/apis/federation/v1beta1/clusters/edge/proxy"

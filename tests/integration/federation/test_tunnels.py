@@ -22,11 +22,12 @@ from federation.agent.credentials import load
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.agents import lease_name
 from tests.integration.federation.agents import Federation, agent, call, federation
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.working_member import LINES, working_member
+from tests.kubectl import needs_kubectl
 from tests.waiting import TIMEOUT, eventually
 
-pytestmark = NEEDS_KUBECTL
+pytestmark = needs_kubectl
 
 PROXY = "/apis/federation/v1beta1/clusters/edge/proxy"
 UPGRADE = {"Connection": "Upgrade", "Upgrade": "echo"}

@@ -18,8 +18,9 @@ from cluster.testing import control_plane
 from federation.controllers.dns.record_sets import FINALIZER
 from tests.integration.federation.command import federate
 from tests.integration.federation.name_servers import SECRET, ZONE, key_file, missing, name_server
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.published_services import World, apply, balance, obj, serve, template
+from tests.kubectl import needs_kubectl
 from tests.long_runs import long_run
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT, eventually
@@ -60,7 +61,7 @@ async def port(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[
         yield port
 
 
-@NEEDS_KUBECTL
+@needs_kubectl
 async def test_names_stay_in_the_zone_from_init_until_their_service_is_deleted(port: int, tmp_path: Path) -> None:
     home = tmp_path / "home"
     api, dns_port = free_ports(2)

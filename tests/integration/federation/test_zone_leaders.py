@@ -12,8 +12,9 @@ from cluster.testing import control_plane
 from federation.dns.ownership import EPOCH_SIZE, owner_name, read_owner
 from tests.integration.federation.agents import LEASE, LEASES, federation_with_managers
 from tests.integration.federation.name_servers import ZONE, key_file, missing, name_server
-from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
+from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.published_services import World, balance, serve, template
+from tests.kubectl import needs_kubectl
 from tests.waiting import TIMEOUT, eventually
 
 LEADING = ("--leader-elect-lease-duration=20s", "--leader-elect-renew-deadline=15s", "--leader-elect-retry-period=1s")
@@ -30,7 +31,7 @@ def generation(port: int) -> int:
     return owner.generation
 
 
-@NEEDS_KUBECTL
+@needs_kubectl
 @pytest.mark.skipif(bool(missing("bind")), reason=missing("bind") or "installed")
 async def test_next_leader_continues_with_a_higher_generation(tmp_path: Path) -> None:
     (tmp_path / "server").mkdir()
