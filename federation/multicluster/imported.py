@@ -180,9 +180,9 @@ def _service(key: Key, spec: Object) -> Object:
 
 
 def _slices(key: Key, export: Export, reach: _Reach, service: str) -> Iterable[Object]:
-    for number, (family, addresses, ports) in enumerate(reach.outside):
+    for family, addresses, ports in reach.outside:
         endpoints = [{"addresses": [address], "conditions": {"ready": True}} for address in addresses]
-        yield _slice(key, export, f"outside-{number}", service, family, ports, endpoints)
+        yield _slice(key, export, f"outside-{family}", service, family, ports, endpoints)
     for endpoint_slice in _ip_slices(export) if reach.is_direct else ():
         endpoints = [
             _endpoint(endpoint)

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from cluster.machinery.labels import validate_annotations, validate_labels
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 
@@ -90,6 +91,12 @@ def merge(exports: Iterable[Export]) -> Merged:
         ]
     members = tuple(candidate for candidate in valid if candidate.is_headless == oldest.is_headless)
     labels, annotations = export.get("exportedLabels") or {}, export.get("exportedAnnotations") or {}
+    errors = validate_labels(labels, "spec.exportedLabels")
+    errors += validate_annotations(annotations, "spec.exportedAnnotations")
+    if errors:  # every member would reject the ServiceImport
+        labels, annotations = {}, {}
+        message = str(errors[0])[:1024]
+        conditions[oldest.cluster].append(Condition("MetadataExported", "False", "InvalidMetadata", message))
     return Merged(spec, dict(labels), dict(annotations), members, conditions)
 
 

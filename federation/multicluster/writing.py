@@ -1,20 +1,25 @@
 """Reconciles the imported objects in one member, writing only those that differ."""
 
+import contextlib
 from typing import Any
+
+import orjson
 
 from cluster.api import resources
 from cluster.api.printers.formats import condition
 from cluster.api.resources import Resource
 from cluster.clock import utc_now
 from cluster.machinery.json_values import json_equal
-from cluster.machinery.objects import Key, Object, key_of
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.objects import Key, Object, annotations_of, key_of, labels_of
+from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.multicluster.imported import Imported
-from federation.multicluster.kinds import CLUSTER_LABEL, derived_name
+from federation.multicluster.kinds import CLUSTER_LABEL, IMPORTED, derived_name, digest
 from federation.multicluster.member import MulticlusterMember
 from federation.multicluster.merge import Condition
 
 MANAGER = "federation-imports"
+_DIGEST = "federation.hanse.io/import-digest"
+"""Annotation: the hash of what was applied. It reveals removed fields, which `contains` cannot see."""
 _READY = Condition("Ready", "True", "Ready", "the Service is imported")
 
 
@@ -24,6 +29,8 @@ async def apply_import(member: MulticlusterMember, key: Key, wanted: Imported, *
 
     `keep` lists clusters whose state is unknown; their existing endpoints are kept. Raises ApiError.
     """
+    if member.imports.get(key) is None:
+        await _refuse_foreign_import(member, key)
     spec = dict(wanted.service_import["spec"])
     if wanted.service is not None:
         service = await put(member, resources.SERVICES, wanted.service, member.derived.get(key_of(wanted.service)))
@@ -48,6 +55,14 @@ async def apply_import(member: MulticlusterMember, key: Key, wanted: Imported, *
             await delete(member, resources.ENDPOINT_SLICES, key_of(endpoint_slice))
     if wanted.service is None:
         await _remove_service(member, key)
+
+
+async def _refuse_foreign_import(member: MulticlusterMember, key: Key) -> None:
+    """The cache has only the federation's own ServiceImports."""
+    with contextlib.suppress(NotFound):
+        present = await member.client.get(member.imports.resource, key.name, namespace=key.namespace)
+        if IMPORTED not in labels_of(present):
+            raise AlreadyExists(f"ServiceImport {key} exists, and the federation did not create it")
 
 
 async def clear(member: MulticlusterMember, key: Key) -> None:
@@ -77,6 +92,9 @@ async def put(
     member: MulticlusterMember, resource: Resource, wanted: Object, present: Object | None, *, exact: str = ""
 ) -> Object:
     """Apply the object if it differs and return the result. The field `exact` must have no extra keys."""
+    content = orjson.dumps(wanted, option=orjson.OPT_SORT_KEYS).decode()
+    annotations = {**annotations_of(wanted), _DIGEST: digest(content)}
+    wanted = {**wanted, "metadata": {**wanted["metadata"], "annotations": annotations}}
     if member.owner:
         wanted = {**wanted, "metadata": {**wanted["metadata"], "ownerReferences": member.owner}}
     if present is not None and contains(present, wanted) and (not exact or _same_keys(present[exact], wanted[exact])):

@@ -4,8 +4,6 @@ import asyncio
 import logging
 from collections.abc import Callable, Mapping
 
-import orjson
-
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
@@ -13,7 +11,6 @@ from cluster.machinery.objects import Key, Object
 from federation.dns.addresses import facts_of
 from federation.multicluster.gateway.manifest import DEPLOYMENTS, KINDS, key_in
 from federation.multicluster.gateway.settings import KEY, NAME, Link, Peer, peers_of
-from federation.multicluster.kinds import digest
 from federation.multicluster.member import MulticlusterMember, on_any_change
 from federation.multicluster.merge import Condition, tcp_ports
 from federation.multicluster.writing import delete, put
@@ -22,8 +19,6 @@ log = logging.getLogger(__name__)
 
 READY = "ServiceGatewayReady"
 """The Cluster's condition. It exists for as long as the member may have objects of a gateway."""
-_DIGEST = "federation.hanse.io/gateway-digest"
-"""Annotation that reveals a field that is no longer wanted."""
 
 
 class Installation:
@@ -107,9 +102,7 @@ class Installation:
     async def apply(self, objects: Mapping[Resource, Object]) -> None:
         """Raises ApiError."""
         for resource, obj in objects.items():
-            annotations = {**obj["metadata"].get("annotations", {}), _DIGEST: digest(orjson.dumps(obj).decode())}
-            wanted = {**obj, "metadata": {**obj["metadata"], "annotations": annotations}}
-            await put(self.member, resource, wanted, self.get(resource))
+            await put(self.member, resource, obj, self.get(resource))
 
 
 async def uninstall(member: MulticlusterMember) -> None:

@@ -253,3 +253,12 @@ def test_gateway_carries_the_tcp_ports_and_the_others_keep_their_path() -> None:
 )
 def test_only_distinct_pod_networks_with_one_label_need_no_gateway(label: str, cidr: str, is_routed: bool) -> None:
     assert pod_networks(label, a=["10.1.0.0/24"], z=[cidr]).is_routed("a", "z") == is_routed
+
+
+def test_slices_of_different_families_never_share_a_name() -> None:
+    """The address type of an EndpointSlice is immutable."""
+    ipv6, ipv4 = (
+        imported(KEY, merge([export("a", ingress=address)]), "b", "", UNKNOWN, {}).slices[0]
+        for address in ("2001:db8::1", "192.0.2.1")
+    )
+    assert ipv6["metadata"]["name"] != ipv4["metadata"]["name"]

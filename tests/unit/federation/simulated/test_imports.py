@@ -14,6 +14,7 @@ from federation.membership.leave import leave
 from federation.multicluster.kinds import EXPORTS, IMPORTS, SERVICE_LABEL, definitions, schema_of
 from federation.multicluster.member import DEFINITIONS
 from tests.federations.simulated.exports import Lab, Member, with_namespace
+from tests.federations.simulated.settling import settle
 from tests.federations.simulated.stack import real_member, running_apiserver
 from tests.waiting import until, until_equal, until_passes
 
@@ -32,6 +33,42 @@ async def lab(federation) -> Lab:
     stack, clients = federation
     namespace = f"shop-{uuid.uuid4().hex[:8]}"
     return Lab(stack, *[await with_namespace(client, name, namespace) for name, client in clients.items()])
+
+
+async def test_removed_port_name_leaves_the_import(lab: Lab) -> None:
+    async def names() -> list[str]:
+        page = await lab.b.client.list(resources.SERVICES, namespace=lab.b.namespace)
+        return [port.get("name", "") for service in page["items"] for port in service["spec"]["ports"]]
+
+    await lab.a.serve("web", "10.1.0.1")
+    await until_equal(names, ["http"])
+    patch = {"spec": {"ports": [{"port": 80, "targetPort": 8080}]}}
+    await lab.a.client.patch(resources.SERVICES, "web", patch, namespace=lab.a.namespace)
+    await until_equal(names, [""])
+
+
+async def test_invalid_exported_label_is_reported_and_does_not_block_the_import(lab: Lab) -> None:
+    await lab.a.serve("web", "10.1.0.1", export=False)
+    await lab.a.create(EXPORTS, "web", spec={"exportedLabels": {"team": "Web Shop"}})
+    await until_equal(partial(named, lab.b, "web"), ["a"])
+    await until_equal(lambda: lab.a.condition("web", "MetadataExported"), ("False", "InvalidMetadata"))
+
+    await lab.a.client.patch(EXPORTS, "web", {"spec": {"exportedLabels": {"team": "shop"}}}, namespace=lab.a.namespace)
+    await settle()
+    assert (await lab.b.imported("web"))["metadata"]["labels"]["team"] == "shop"
+    assert await lab.a.condition("web", "MetadataExported") != ("False", "InvalidMetadata")
+
+
+async def test_import_of_another_owner_is_left_alone(lab: Lab) -> None:
+    spec = {"type": "ClusterSetIP", "ips": ["192.0.2.7"], "ports": [{"port": 5432}]}
+    foreign = await lab.b.create(IMPORTS, "web", spec=spec)
+    await lab.a.serve("web", "10.1.0.1")
+    await until_equal(partial(named, lab.a, "web"), ["a"])
+    await settle()
+    assert await lab.b.imported("web") == foreign
+
+    await lab.b.client.delete(IMPORTS, "web", namespace=lab.b.namespace)
+    await until_equal(partial(named, lab.b, "web"), ["a"])
 
 
 async def test_exported_service_is_imported_by_members_with_the_namespace(lab: Lab) -> None:
