@@ -361,7 +361,9 @@ class RecordSetPublisher:
         resolved = tuple(address for hostname in facts.hostnames for address in self._resolve(hostname))
         if self._settings.is_plain_zone and facts.hostnames:
             addresses = (*facts.addresses, *(resolved or memory.published_for(name)[0]))
-            return MemberFacts(name, region, zones, phase, addresses, (), facts.ready)
+            # Until the hostname resolves, readiness is unknown. That keeps the member's probes and their failures.
+            ready = None if facts.ready and not addresses else facts.ready
+            return MemberFacts(name, region, zones, phase, addresses, (), ready)
         return MemberFacts(name, region, zones, phase, facts.addresses, facts.hostnames, facts.ready, resolved)
 
     async def _publish(

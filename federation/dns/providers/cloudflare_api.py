@@ -109,7 +109,8 @@ class CloudflareApi:
         except (cloudflare.AuthenticationError, cloudflare.PermissionDeniedError) as error:
             raise ProviderError("Cloudflare rejects the API token; it needs Zone Read and DNS Edit") from error
         except cloudflare.APIStatusError as error:
-            why = "; ".join(f"{entry.message} ({entry.code})" for entry in error.errors) or f"HTTP {error.status_code}"
+            details = [f"{entry.message} ({entry.code})" for entry in error.errors or ()]
+            why = "; ".join(details) or f"HTTP {error.status_code}"
             raise (EditsRejected if error.status_code < 500 else ProviderError)(f"Cloudflare: {why}") from error
         except cloudflare.APIError as error:
             raise ProviderError(f"cannot reach Cloudflare: {error.__cause__ or error}") from error

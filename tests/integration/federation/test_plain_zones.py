@@ -7,6 +7,8 @@ import math
 import random
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 
 from cluster.api import resources
 from cluster.machinery.objects import Key
@@ -216,3 +218,14 @@ async def test_init_checks_and_stores_the_provider(zone, tmp_path):
         assert (await run("dns", "plan"), (await run("init", "far"))["started"]) == ({"steps": []}, [])
     finally:
         await run("destroy", "far")
+
+
+@only("cloudflare")
+async def test_error_without_details_is_reported(zone, monkeypatch):
+    async def respond(_):
+        return web.json_response({"title": "Bad gateway"}, status=502)
+
+    async with RawTestServer(respond) as server:
+        monkeypatch.setenv("CLOUDFLARE_BASE_URL", str(server.make_url("/")))
+        with pytest.raises(ProviderError, match="HTTP 502"):
+            await provider(zone).check()

@@ -3,7 +3,11 @@
 import asyncio
 import contextlib
 import random
+from types import SimpleNamespace
 
+import dns.message
+import dns.resolver
+import dns.rrset
 import pytest
 
 from cluster.api import resources
@@ -12,6 +16,7 @@ from federation.controllers.dns.member_view import INGRESSES
 from federation.controllers.dns.prober import Prober
 from federation.dns.probes.reports import EXPIRY_SECONDS, PROBER
 from federation.dns.probes.targets import NETWORKS
+from federation.dns.providers.choose import EMBEDDED
 from tests.federations.names import simulated_names
 from tests.federations.simulated.stack import background
 from tests.long_runs import long_run
@@ -145,3 +150,33 @@ async def test_ingress_is_probed_on_nodes_without_an_annotation(tmp_path, monkey
         await asyncio.sleep(10)
         assert probers.attempts == {(address, 80, "health-check.apps.example.com") for address in nodes}
         assert await names.ask("a.apps.example.com") == nodes[1:]
+
+
+async def test_failed_load_balancer_stays_out_of_a_plain_zone_while_a_new_leader_resolves_it(tmp_path, monkeypatch):
+    async def resolve(name, rtype, **_):
+        await asyncio.sleep(2)
+        query = dns.message.make_query(name, rtype)
+        response = dns.message.make_response(query)
+        if rtype == "A":
+            response.answer.append(dns.rrset.from_text(f"{name}.", 60, "IN", "A", A))
+        question = query.question[0]
+        received = dns.message.from_wire(response.to_wire())
+        return dns.resolver.Answer(question.name, question.rdtype, question.rdclass, received)
+
+    monkeypatch.setattr("dns.asyncresolver.default_resolver", SimpleNamespace(resolve=resolve))
+    monkeypatch.setattr("federation.controllers.dns.controller.PLAIN_PROVIDERS", (EMBEDDED,))
+    async with probed(tmp_path, monkeypatch) as (names, probers):
+        member = names.world.members["m0"]
+        [service] = member.objects(resources.SERVICES, "shop")
+        status = {"loadBalancer": {"ingress": [{"hostname": "lb.test"}]}}
+        member.put_status(resources.SERVICES, {**service, "status": status})
+        await probers.permit()
+        probers.blocked = {(host, A) for host in HOSTS}
+        await names.until([B])
+
+        await names.world.stop_manager()
+        await names.world.start_manager()
+        for _ in range(10):
+            await asyncio.sleep(1)
+            assert await names.ask() == [B]
+        assert f"{A} (m0) fails its probe" in await probers.condition()
