@@ -19,7 +19,8 @@ from tests.ports import free_ports
 from tests.waiting import eventually
 
 LOOPBACK = "127.0.0.1"
-_PREDICTABLE = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"}
+_PREDICTABLE = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "100"}
+"""Like Let's Encrypt, Pebble then remembers the hosts that an account has validated."""
 
 
 @dataclass(frozen=True, slots=True)

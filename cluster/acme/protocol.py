@@ -57,9 +57,20 @@ class Account:
                 return replace(self, url=existing.location)
 
     def new_order(self, hosts: Sequence[str]) -> Order:
+        """
+        Create an order that relies on no earlier HTTP challenge.
+
+        Servers remember a validation for the whole account, but it proved only that one namespace serves the host.
+        """
         with self._connected() as acme:
             names = [messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host) for host in hosts]
             response = _post(acme, acme.directory["newOrder"], messages.NewOrder(identifiers=names))
+            if reused := _validated_by_http(acme, response):
+                for url in reused:
+                    _post(acme, url, messages.UpdateAuthorization(status=messages.STATUS_DEACTIVATED))
+                response = _post(acme, acme.directory["newOrder"], messages.NewOrder(identifiers=names))
+                if _validated_by_http(acme, response):
+                    raise AcmeError("the server reuses an earlier validation of these hosts", final=True)
             return Order(response.headers["Location"], private_key_pem(make_private_key()).decode(), unix_time())
 
     def challenges(self, order: Order, challenge_type: str) -> tuple[Challenge, ...]:
@@ -134,6 +145,16 @@ def _registration(url: str) -> messages.RegistrationResource:
 
 def _post(acme: client.ClientV2, url: str, body: interfaces.JSONDeSerializable | None = None) -> requests.Response:
     return acme.net.post(url, body, new_nonce_url=acme.directory["newNonce"])
+
+
+def _validated_by_http(acme: client.ClientV2, order: requests.Response) -> list[str]:
+    """Return the URLs of the order's authorizations that an HTTP challenge has already made valid."""
+    return [
+        url
+        for url in order.json()["authorizations"]
+        for challenge in _post(acme, url).json().get("challenges") or ()
+        if (challenge["type"], challenge["status"]) == ("http-01", "valid")
+    ]
 
 
 def _read_order(acme: client.ClientV2, order: Order) -> messages.Order:

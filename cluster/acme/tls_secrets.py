@@ -70,6 +70,12 @@ def issued_in(secret: Object | None) -> Issued | None:
     return Issued(hosts, annotations.get(SERVER, ""), expires, renews)
 
 
+def supersedes(secret: Object, previous: Object) -> bool:
+    """Return whether both certificates were obtained automatically from one server, and the new one lacks no host."""
+    new, old = issued_in(secret), issued_in(previous)
+    return bool(new and old and new.server == old.server and new.serves(old.hosts, now=0))
+
+
 def renewal_time(chain: str, now: float) -> float:
     """
     Return the middle of the remaining lifetime, which leaves the other half for outages.

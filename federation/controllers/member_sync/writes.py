@@ -7,6 +7,7 @@ Uses server-side apply where available, and otherwise a three-way merge against 
 
 import orjson
 
+from cluster.acme.tls_secrets import supersedes
 from cluster.api.resources import Resource, by_kind
 from cluster.client.rest import PatchType
 from cluster.machinery.objects import Object
@@ -107,7 +108,9 @@ class Writer:
         wanted = with_tracking_annotations(
             rendered.obj, generation=generation, adopted=True, uid=live["metadata"]["uid"]
         )
-        if not action.overwrite and (field := await self._would_change(resource, wanted, live)):
+        # A member stops renewing its own certificate once the Ingress is federated.
+        may_differ = action.overwrite or (resource.qualified == "secrets" and supersedes(rendered.obj, live))
+        if not may_differ and (field := await self._would_change(resource, wanted, live)):
             raise AdoptionConflict(
                 f"the cluster has an unmanaged object with this name whose {field} differs; "
                 "make it match, delete it there, or set conflictResolution: Overwrite in the policy"

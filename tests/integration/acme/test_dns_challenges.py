@@ -11,6 +11,7 @@ from cryptography import x509
 
 from cluster.acme.tls_secrets import hosts_of
 from cluster.api.gateway_api.kinds import GATEWAYS
+from cluster.api.resources import SECRETS
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.testing import control_plane
@@ -131,3 +132,11 @@ async def test_renewal_reaches_a_standby_in_pull_mode_despite_stages(tmp_path: P
 
         await until_delivered(await user.next_chain("shop/web", b""))
         await until_delivered(await user.renew("shop/web"))
+
+        # The member has obtained a certificate for an Ingress before the federation takes it over.
+        earlier = await user.client.get(SECRETS, "web", namespace="shop")
+        metadata = {key: earlier["metadata"][key] for key in ("namespace", "labels", "annotations")}
+        async with ApiClient(load_kubeconfig(east.kubeconfig)) as client:
+            await client.create(SECRETS, {**earlier, "metadata": {**metadata, "name": "local"}})
+            await user.apply(secure_ingress("shop/local", SHOP))
+            await until_equal(lambda: User(client).chain("shop/local"), await user.next_chain("shop/local", b""))

@@ -126,7 +126,19 @@ async def test_ingress_gets_and_renews_a_certificate(site: Site) -> None:
             await user.sees("shop/web", "SecretNotManaged")
             await user.client.delete(INGRESSES, "web", namespace="shop")
             await until_equal(lambda: _certificates(user), [])
-            assert (await user.chain("shop/web"), ca.orders()) == (ca.ca_bundle, 2)
+            assert (await user.chain("shop/web"), ca.orders()) == (ca.ca_bundle, 3), "a renewal takes two orders"
+
+
+@long_run
+async def test_validation_of_another_namespace_is_not_reused(site: Site) -> None:
+    user = site.user
+    await user.define(kinds.GATEWAY_CLASSES, kinds.GATEWAYS)
+    with site.pebble() as ca:
+        async with site.controller(), site.ingress():
+            await user.apply(ca.issuer("pebble", CLUSTER_GROUP), secure_ingress("shop/web", "shop.test"))
+            await user.sees("shop/web", "Issued")
+            await user.apply(secure_gateway("team/web", "shop.test"))
+            await user.sees("team/web", "Failed", "validation failed")
 
 
 async def _certificates(user: User) -> list[object]:
