@@ -23,8 +23,8 @@ CHECK_INTERVAL = 5.0  # seconds between file checks; each check is three stat ca
 
 
 def _unnamed_file() -> IO[bytes]:
-    """Return a file that disappears with this process. On Linux, it never touches a disk."""
-    if sys.platform == "linux":
+    """Return a file that disappears with this process. A memfd never touches a disk, but conda's Python has none."""
+    if sys.platform == "linux" and hasattr(os, "memfd_create"):
         return os.fdopen(os.memfd_create("hanse-pem", os.MFD_CLOEXEC), "w+b")
     else:  # noqa: RET505 - mypy checks only the branch of its platform
         return tempfile.TemporaryFile()
