@@ -260,12 +260,12 @@ def units(names: "list[str]") -> "dict[str, dict[str, str]]":
                     running = inputs_in(file.read().split("\0"))
             except OSError:
                 running = ""  # the process has exited
+        # HAProxy reloads whenever its routes change, and serves meanwhile.
+        state = "active" if data["ActiveState"] == "reloading" else data["ActiveState"]
         states[data["Id"].rpartition(".")[0]] = {
-            "active": data["ActiveState"],
+            "active": state,
             "started": data["ActiveEnterTimestampMonotonic"],
-            "ended": timestamp(data.get("ActiveExitTimestampMonotonic", "0"))
-            if data["ActiveState"] != "active"
-            else "",
+            "ended": timestamp(data.get("ActiveExitTimestampMonotonic", "0")) if state != "active" else "",
             "status": data.get("StatusText", ""),
             "running_inputs": running,
             "wanted_inputs": wanted,

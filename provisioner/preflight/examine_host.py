@@ -365,7 +365,8 @@ def selinux_has_unconfined_services() -> bool:
 def active_units() -> "list[str]":
     argv = ["systemctl", "is-active", *(name + ".service" for name in FOREIGN_UNITS)]
     states = command(*argv).split()
-    return [name for name, state in zip(FOREIGN_UNITS, states) if state == "active"]  # noqa: B905 - Python 3.9
+    running = ("active", "reloading")
+    return [name for name, state in zip(FOREIGN_UNITS, states) if state in running]  # noqa: B905 - Python 3.9
 
 
 def remains() -> "list[str]":

@@ -4,6 +4,7 @@ import base64
 import json
 
 from tests.machines.conftest import ETCDCTL, NAME, Operator, documented, machine_address, on_host
+from tests.waiting import eventually
 
 
 def ready(node: dict[str, object]) -> bool:
@@ -44,6 +45,31 @@ def test_status_reads_and_reports_every_part(cluster: Operator) -> None:
 
     assert done.code == 0, done.err
     assert "containerd" in {component["name"] for component in json.loads(done.out)["unsupported_components"]}
+
+
+def test_a_service_that_reloads_counts_as_running(cluster: Operator) -> None:
+    drop_in = "/run/systemd/system/cluster-dns.service.d/reload.conf"
+    begin = f"""
+        mkdir -p $(dirname {drop_in})
+        printf '%s\\n' [Service] 'ExecReload=sh -c "while [ -e {drop_in} ]; do sleep 0.2; done"' > {drop_in}
+        systemctl daemon-reload
+        systemctl reload --no-block cluster-dns
+    """
+
+    def state() -> str:
+        return on_host(cluster, 4, "systemctl show -P ActiveState cluster-dns").strip()
+
+    try:
+        on_host(cluster, 4, begin)
+        eventually(lambda: state() == "reloading", "the reload begins")
+
+        done = cluster.provision("status", NAME)
+
+        assert (done.code, state()) == (0, "reloading"), done.out + done.err
+    finally:
+        on_host(cluster, 4, f"rm -r $(dirname {drop_in})")
+        eventually(lambda: state() == "active", "the reload ends")
+        on_host(cluster, 4, "systemctl daemon-reload")
 
 
 def test_kubelet_is_found_by_its_command_line_as_longhorn_does(cluster: Operator) -> None:
