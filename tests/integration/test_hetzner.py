@@ -331,6 +331,14 @@ def test_stalled_connection_ends_with_an_error(monkeypatch: pytest.MonkeyPatch) 
             client.servers.get_all()
 
 
+def test_a_read_is_repeated_after_a_server_error(commands: Commands, project: Project) -> None:
+    project.faults.schedule("lost", 1)
+
+    commands.succeed(*OPEN, "--dry-run")
+
+    assert project.faults.schedule("", 0)[:2] == ["GET /server_types"] * 2
+
+
 @pytest.mark.parametrize("fault", ["outage", *(pytest.param(fault, marks=long_run) for fault in ("rejected", "lost"))])
 def test_rerun_converges_after_a_fault_at_any_call(commands: Commands, project: Project, fault: str) -> None:
     fail_at_single_calls(commands, OPEN, project.faults.schedule, project.made, fault=fault)

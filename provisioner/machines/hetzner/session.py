@@ -44,9 +44,30 @@ def open_client(token: str = "") -> Any:
             next_step="Create a read and write token in the project's console, and set the variable to it.",
         )
     endpoint = {"api_endpoint": os.environ[ENDPOINT]} if os.environ.get(ENDPOINT) else {}
-    return hcloud.Client(
+    client = hcloud.Client(
         token=token, application_name="hanse", poll_interval=0.5, poll_max_retries=1200, timeout=TIMEOUT, **endpoint
     )
+    _retry_reads(client)
+    return client
+
+
+def _retry_reads(client: Any) -> None:
+    """Repeat a read after the server errors that `hcloud` does not retry. It has no public setting for that."""
+    from requests.adapters import HTTPAdapter, Retry
+
+    retry = Retry(
+        connect=0,
+        read=False,
+        other=0,
+        status=3,
+        allowed_methods=["GET"],
+        status_forcelist=[500, 503],
+        backoff_factor=0.5,
+        raise_on_status=False,
+        respect_retry_after_header=False,
+    )
+    for scheme in ("https://", "http://"):
+        client._client._session.mount(scheme, HTTPAdapter(max_retries=retry))
 
 
 def code_of(error: Exception) -> str:
