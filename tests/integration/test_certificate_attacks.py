@@ -16,7 +16,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from tests.integration.conftest import TOKEN, Api, serving
 
 NOW = dt.datetime.now(dt.UTC)
-HOUR = dt.timedelta(hours=1)
+DAY = dt.timedelta(days=1)
+"""Longer than any test run, because NOW is read when the tests are collected."""
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 
@@ -33,8 +34,8 @@ def make(
     groups: tuple[str, ...] = (),
     is_authority: bool = False,
     usage: x509.ObjectIdentifier | None = ExtendedKeyUsageOID.CLIENT_AUTH,
-    starts: dt.datetime = NOW - HOUR,
-    ends: dt.datetime = NOW + HOUR,
+    starts: dt.datetime = NOW - DAY,
+    ends: dt.datetime = NOW + 2 * DAY,
     key: Key | None = None,
     constraints: x509.NameConstraints | None = None,
     names: tuple[str, ...] = (),
@@ -79,7 +80,7 @@ ATTACKS: dict[str, tuple[Callable[[], Pair], dict[str, str]]] = {
     "an authority of the same name": (lambda: make("eve", make("kubernetes", is_authority=True), groups=MASTERS), {}),
     "signed by itself": (lambda: make("eve", groups=MASTERS), {}),
     "expired": (lambda: make("eve", CLIENTS, groups=MASTERS, ends=NOW - dt.timedelta(minutes=1)), {}),
-    "not yet valid": (lambda: make("eve", CLIENTS, groups=MASTERS, starts=NOW + dt.timedelta(minutes=30)), {}),
+    "not yet valid": (lambda: make("eve", CLIENTS, groups=MASTERS, starts=NOW + DAY), {}),
     "for servers": (lambda: make("eve", CLIENTS, groups=MASTERS, usage=ExtendedKeyUsageOID.SERVER_AUTH), {}),
     "for signing code": (lambda: make("eve", CLIENTS, groups=MASTERS, usage=ExtendedKeyUsageOID.CODE_SIGNING), {}),
     "without a name": (lambda: make("", CLIENTS, groups=MASTERS), {}),

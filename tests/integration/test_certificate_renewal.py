@@ -109,12 +109,21 @@ async def cluster(home: Path) -> AsyncIterator[tuple[Api, Path]]:
             yield api, pki
 
 
+async def wait_for_signer(api: Api, pki: Path) -> None:
+    install_node_certificates(pki, 3600, 0)
+    user = f"{{client-certificate: {pki}/kubelet-client.crt, client-key: {pki}/kubelet-client.key}}"
+    content, usages = CertificateContent("system:node:n1", ("system:nodes",)), ("client auth", "digital signature")
+    async with ApiClient(load_kubeconfig(config(api, pki, "first", user))) as client:
+        await ask_for_certificate(client, content, signer=KUBELET_CLIENT, usages=usages, prefix="first")
+
+
 async def test_all_certificates_renew_repeatedly_without_failed_requests(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(credential_files, "CHECK_INTERVAL", 0.2)
     monkeypatch.setattr(certificates, "FIRST_PAUSE", 0.5)
     async with cluster(tmp_path) as (api, pki):
+        await wait_for_signer(api, pki)  # the certificates may expire sooner than it starts
         install_node_certificates(pki, LIFE, AGE)
         clients = {
             name: ApiClient(

@@ -50,7 +50,8 @@ async def test_etcd_is_upgraded_member_by_member_under_load(etcd: Etcd, tmp_path
     older = await asyncio.to_thread(older_etcd)
     for member in etcd.members:
         await member.kill()
-        await asyncio.to_thread(shutil.rmtree, member.log.parent / member.name)
+        with contextlib.suppress(FileNotFoundError):  # it was killed before it created its directory
+            await asyncio.to_thread(shutil.rmtree, member.log.parent / member.name)
         member.argv[0] = older
     for member in etcd.members:
         await member.start()
@@ -70,6 +71,12 @@ async def test_etcd_is_upgraded_member_by_member_under_load(etcd: Etcd, tmp_path
         await traffic.end_and_check()
         assert traffic.ended == 0, "the client's watch had to restart"
         assert "3.4.23" not in await etcd.versions(session)
+
+        async def version_is_raised() -> bool:
+            async with session.get(f"{etcd.members[0].url}/version") as response:
+                return (await response.json())["etcdcluster"] != "3.4.0"
+
+        await until(version_is_raised, "the leader raises the cluster's version")
         # Rollback needs a snapshot, because the older etcd cannot open the newer one's data.
         await etcd.members[0].kill()
         etcd.members[0].argv[0] = older

@@ -107,7 +107,7 @@ async def test_external_tokens_use_the_fast_path_until_they_expire(etcd_url, tmp
 
 def comparable(event):
     text = json.dumps({**event, "auditID": "", "requestReceivedTimestamp": "", "stageTimestamp": ""})
-    return re.sub(r'"(uid|resourceVersion|creationTimestamp|time)": "[^"]*"', r'"\1": ""', text)
+    return re.sub(r'"(uid|resourceVersion|\w+Timestamp|time)": "[^"]*"', r'"\1": ""', text)
 
 
 @pytest.mark.parametrize("level", ["Metadata", "RequestResponse"])

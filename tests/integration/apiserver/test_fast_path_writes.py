@@ -55,7 +55,7 @@ async def send(client: RawConnection, *pieces: bytes) -> RawResponse:
 def normalized(response: RawResponse) -> tuple[bytes, bytes]:
     """Return the head and body without the values that differ between writes."""
     head = re.sub(rb"(Date|Content-Length): [^\r]*", rb"\1:", response.head)
-    body = re.sub(rb'"(resourceVersion|creationTimestamp|lastTransitionTime|time)":"[^"]*"', rb'"\1":""', response.body)
+    body = re.sub(rb'"(resourceVersion|\w+Timestamp|lastTransitionTime|time)":"[^"]*"', rb'"\1":""', response.body)
     return head, re.sub(rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", b"UID", body)
 
 

@@ -30,6 +30,8 @@ here.
 """
 RACING = {"kind-FlowSchema/1", "kind-FlowSchema/2", "crd/2"}
 """These requests directly follow the creation of an object that a controller then updates."""
+FROM_FIRST_REVISION = {"selectors-paging/23"}
+"""A worker that filled its cache after another worker's first write answers this watch with 410 Gone."""
 
 
 def recorded_flags(directory: Path) -> list[str]:
@@ -60,7 +62,8 @@ async def check_answers(port: int, ca_file: str, connections: int = 1, *, comple
     sent = [exchange for exchange in recording if complete or not waits(exchange)]
     mismatches = await asyncio.to_thread(replay, sent, port, ca_file, TOKEN, connections)
     assert len(recording) == REQUESTS
-    assert mismatches.keys() <= DIFFERENT | RACING, "\n".join(
+    allowed = DIFFERENT | RACING | (FROM_FIRST_REVISION if connections > 1 else set())
+    assert mismatches.keys() <= allowed, "\n".join(
         f"{name}: {differences[:4]}" for name, differences in mismatches.items()
     )
 

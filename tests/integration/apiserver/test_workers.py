@@ -68,8 +68,9 @@ def test_connections_are_spread_evenly(server: Supervised) -> None:
     first = server.connect()
     eventually(lambda: first.total(READY) == 2, "both workers to respond")  # one that is still busy is passed over
     connections = [first, *(server.connect() for _ in range(5))]
-    assert sorted(Counter(server.worker_of(connection).pid for connection in connections).values()) == [3, 3]
+    # First, because the server closes a connection that sends no request.
     assert all(connection.call("GET", "/readyz") == (200, "ok") for connection in connections)
+    assert sorted(Counter(server.worker_of(connection).pid for connection in connections).values()) == [3, 3]
 
 
 def test_open_connections_are_counted_and_new_ones_go_to_the_worker_with_the_fewest(server: Supervised) -> None:

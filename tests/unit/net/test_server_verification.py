@@ -23,7 +23,7 @@ def certificate(name: str, key: Key, issuer: str, signer: Key, *, ca: bool) -> x
     """Create a certificate as EKS and many tools do: without key identifiers or CA key usage."""
     subject, by = (x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)]) for common_name in (name, issuer))
     builder = x509.CertificateBuilder(by, subject, key.public_key(), x509.random_serial_number())
-    builder = builder.not_valid_before(NOW - dt.timedelta(hours=1)).not_valid_after(NOW + dt.timedelta(hours=1))
+    builder = builder.not_valid_before(NOW - dt.timedelta(hours=1)).not_valid_after(NOW + dt.timedelta(days=1))
     builder = builder.add_extension(x509.BasicConstraints(ca, None), critical=ca)
     if not ca:
         builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), critical=False)
