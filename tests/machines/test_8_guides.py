@@ -56,7 +56,11 @@ def test_a_cluster_is_created_exposed_restored_and_upgraded(operator: Operator, 
 
 
 def test_two_clusters_are_created_and_federated(operator: Operator, tmp_path: pathlib.Path) -> None:
-    output = operator.terminal(tmp_path, NAMES).follow("register-clusters", *guide("register-clusters"))
+    *steps, rebuilt = guide("register-clusters")
+    assert rebuilt == "Register a rebuilt cluster"
+    steps.insert(steps.index("Unregister a cluster"), rebuilt)  # it needs the federation, which the last steps delete
+
+    output = operator.terminal(tmp_path, NAMES).follow("register-clusters", *steps)
 
     rows = [line.split()[:3] for line in output.splitlines()]
     assert ["web", "guide-east", "2/2"] in rows

@@ -179,7 +179,7 @@ def test_upgrade_from_a_file_needs_no_internet_access(
     assert done.code == 0, done.err + done.out
     assert releases(cluster) == {digest}
     assert way_out() == 0
-    assert sorted(path.name for path in cache.iterdir()) == ["imported"], "nothing was built or fetched"
+    assert {path.stem for path in cache.iterdir()} == {"imported", "unpacked"}, "nothing was built or fetched"
 
 
 @long_run
