@@ -13,7 +13,8 @@ ROOT = Path(__file__).parents[2]
 
 
 def paths_of(part: Part) -> list[str]:
-    return sorted({str(path.relative_to(ROOT)) for pattern in part.patterns for path in ROOT.glob(f"tests/{pattern}")})
+    paths = {str(path.relative_to(ROOT)) for pattern in part.patterns for path in ROOT.glob(f"tests/{pattern}")}
+    return sorted(paths - {f"tests/{path}" for path in part.excluded})
 
 
 def _passes(part: Part, rounds: int) -> bool:

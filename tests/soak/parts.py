@@ -1,10 +1,11 @@
 """The parts of `make soak`. Each can run alone. tests/unit/gate/test_soak_parts.py checks that no test is left out."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 LONG = {"HANSE_LONG": "1"}
 WORKERS = ("-n4", "--dist=loadfile", "--no-loadscope-reorder")
+_PROVIDER_TESTS = ("test_aws_commands.py", "test_clouds.py", "test_hetzner.py", "test_libvirt.py")
 
 
 @dataclass(frozen=True)
@@ -15,6 +16,8 @@ class Part:
     environment: Mapping[str, str] = field(default_factory=dict)
     repeated: bool = False
     """Whether it runs ROUNDS times."""
+    excluded: tuple[str, ...] = ()
+    """Files that match the patterns but belong to another part."""
 
 
 def _soak(*names: str) -> Part:
@@ -29,6 +32,12 @@ def _integration(*patterns: str) -> Part:
     return Part(tuple(f"integration/{pattern}" for pattern in patterns), ("--timeout=600", *WORKERS), LONG)
 
 
+def _divided(name: str, part: Part, *keywords: str) -> dict[str, Part]:
+    """Return a part for the tests that match each keyword, and one for the other tests."""
+    selections = {name: f"not ({' or '.join(keywords)})"} | {f"{name}-{keyword}": keyword for keyword in keywords}
+    return {name: replace(part, options=(*part.options, "-k", selection)) for name, selection in selections.items()}
+
+
 PARTS = {
     "properties": Part(("unit",), ("-n2", "--dist=loadfile"), {**LONG, "HANSE_HYPOTHESIS": "searching"}),
     "fuzzing": _soak("fuzzing"),
@@ -37,7 +46,10 @@ PARTS = {
     "apiserver": _integration("apiserver", "clients", "etcd"),
     "node": _integration("compare", "conformance", "ingress", "kubelet", "network"),
     "federation": _integration("acme", "federation"),
-    "services": _integration("release", "test_*.py"),
+    "services": replace(_integration("test_*.py"), excluded=tuple(f"integration/{name}" for name in _PROVIDER_TESTS)),
+    "building": _integration("release"),
+    "providers": _integration("test_clouds.py", "test_hetzner.py", "test_libvirt.py"),
+    **_divided("aws", _integration("test_aws_commands.py"), "rejected", "lost", "outage"),
     # The machine tests, including those marked long_run. These four parts each create the five-node cluster.
     "applications": _machines("1_*", "2_*", "3_*", "9_destroy"),
     "host-faults": _machines("6_damaged_files", "6_diagnosis", "6_killed_storage", "6_*_faults", "6_out_of_service"),
@@ -58,7 +70,7 @@ PARTS = {
     # Tests that exist only here.
     "controller-interruptions": _soak("controller_interruptions"),
     "api-histories": _soak("long_history"),
-    "placement-histories": _soak("placement", "placement_histories"),
+    **_divided("placement-histories", _soak("placement", "placement_histories"), "second", "third", "fourth"),
     "federation-histories": Part(("soak/test_platform_histories.py",), ("-n2",)),
     "data-histories": _soak("data_histories"),
     "fleet-upgrade-histories": _soak("upgrade_histories"),

@@ -37,10 +37,11 @@ def _run(first: int) -> str:
 
 
 @pytest.mark.timeout(7200)
-def test_no_desired_object_is_deleted_in_hundred_thousand_histories() -> None:
+@pytest.mark.parametrize("quarter", range(4), ids=["first", "second", "third", "fourth"])
+def test_no_desired_object_is_deleted_in_hundred_thousand_histories(quarter: int) -> None:
     with ProcessPoolExecutor() as pool:
         wrong = []
-        for done, text in enumerate(pool.map(_run, range(FIRST, FIRST + HISTORIES, EACH)), 1):
+        for done, text in enumerate(pool.map(_run, range(FIRST, FIRST + HISTORIES, EACH)[quarter::4]), 1):
             wrong += [text] if text else []
             if not done % 25:
                 print(f"{done * EACH} histories, {len(wrong)} groups of {EACH} went wrong", flush=True)

@@ -9,7 +9,8 @@ from tests.soak.parts import PARTS
 
 
 def test_every_test_file_is_in_exactly_one_part() -> None:
-    paths = [ROOT / path for part in PARTS.values() for path in paths_of(part)]
+    undivided = {part.patterns: part for part in PARTS.values()}
+    paths = [ROOT / path for part in undivided.values() for path in paths_of(part)]
     in_parts = Counter(file for path in paths for file in (path.rglob("test_*.py") if path.is_dir() else [path]))
     folders = ("unit", "integration", "machines", "soak")
     files = [file for folder in folders for file in (ROOT / "tests" / folder).rglob("test_*.py")]
