@@ -53,7 +53,8 @@ def open_client(token: str = "") -> Any:
 
 def _retry_reads(client: Any) -> None:
     """Repeat a read after the server errors that `hcloud` does not retry. It has no public setting for that."""
-    from requests.adapters import HTTPAdapter, Retry
+    from requests.adapters import HTTPAdapter
+    from urllib3.util import Retry
 
     retry = Retry(
         connect=0,
