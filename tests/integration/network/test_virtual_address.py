@@ -29,8 +29,6 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
 ADDRESS = "192.0.2.100"
-FAILOVER = 8.0
-"""The promised maximum in seconds. `make test` checks it in virtual time, in test_address_handover.py."""
 
 
 @dataclass
@@ -149,12 +147,14 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
         yield Lab(masters, client)
 
 
-def failover(lab: Lab, away: Master) -> float:
-    """Seconds from now until a client that knows the old MAC address is served again by the other master."""
-    started = time.monotonic()
+def failover(lab: Lab, away: Master) -> None:
+    """
+    Wait until the other master serves a client that knows the old MAC address.
+
+    test_address_handover.py checks the time limit, in virtual time.
+    """
     other = next(master for master in lab.masters if master is not away)
     eventually(lambda: other.has_address() and answers(lab.client, ADDRESS), "the other master serves")
-    return time.monotonic() - started
 
 
 def test_exactly_one_master_holds_the_address(lab: Lab) -> None:
@@ -214,12 +214,12 @@ def test_a_master_whose_apiserver_dies_hands_over(lab: Lab) -> None:
 
 
 @long_run
-def test_a_master_whose_apiserver_hangs_hands_over_in_time(lab: Lab) -> None:
+def test_a_master_whose_apiserver_hangs_hands_over(lab: Lab) -> None:
     holder, _ = lab.settle()
     assert holder.process is not None
     os.kill(holder.process.pid, signal.SIGSTOP)
     try:
-        assert failover(lab, holder) < FAILOVER
+        failover(lab, holder)
         assert not holder.has_address()
     finally:
         os.kill(holder.process.pid, signal.SIGCONT)
@@ -227,11 +227,11 @@ def test_a_master_whose_apiserver_hangs_hands_over_in_time(lab: Lab) -> None:
 
 
 @long_run
-def test_master_without_etcd_hands_over_in_time(lab: Lab) -> None:
+def test_master_without_etcd_hands_over(lab: Lab) -> None:
     holder, _ = lab.settle()
     holder.cut_from_etcd()
     try:
-        assert failover(lab, holder) < FAILOVER
+        failover(lab, holder)
         assert not holder.has_address()
     finally:
         holder.join_etcd()
