@@ -254,10 +254,11 @@ def restore(team: Team) -> Sequence[str]:
 
 @command(Ability.BUCKET, failpoints=1, weight=3, when=lambda team: team.colleague is None)
 def share_state(team: Team) -> Sequence[str]:
-    team.succeed("state", "share", team.cluster, *team.site.bucket_options)
+    url = f"{team.site.bucket}/{team.operator}"  # a state that was shared before an adoption keeps its prefix
+    team.succeed("state", "share", team.cluster, url)
     team.colleague = next(team.numbers)
     team.hand_over()
-    team.succeed("state", "attach", team.cluster, *team.site.bucket_options)
+    team.succeed("state", "attach", team.cluster, url)
     return ["cluster", team.cluster]
 
 

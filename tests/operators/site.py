@@ -50,8 +50,8 @@ class Site(ABC):
     cluster: str
     folder: Path
     abilities: frozenset[Ability]
-    bucket_options: Sequence[str] = ()
-    """The arguments of `provision state share` and `attach` after the cluster's name."""
+    bucket: str = ""
+    """The URL of the bucket for shared state."""
 
     def home(self, operator: int) -> Path:
         """Return the operator's $HANSE_HOME."""

@@ -69,7 +69,7 @@ class _Kill:
 
 class SimulatedSite(Site):
     cluster = "sim"
-    bucket_options = ("s3://states/clusters",)
+    bucket = "s3://states"
 
     def __init__(self, folder: Path, world: World, *, makes_machines: bool) -> None:
         self.folder, self._world = folder, world
