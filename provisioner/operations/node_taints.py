@@ -11,6 +11,7 @@ from inventory.model import ClusterSpec
 from inventory.topology import CONTROL_PLANE_TAINT, changed_masters
 from provisioner.execution.actions import Action, Difference
 from provisioner.execution.execute import Step
+from provisioner.phases.settings.node_metadata import UNTAINTED_ANNOTATION
 
 FREE, RESERVE = "free", "reserve"
 """Suffixes of the action IDs that remove and add the taint, e.g. `ops-1/free`."""
@@ -80,8 +81,11 @@ async def _set_taint(client: ApiClient, node: str, *, wanted: bool) -> None:
             if is_tainted != wanted:
                 taints = [*others, {"key": key, "effect": effect}] if wanted else others
                 # Taints are patched as one list, so the resourceVersion protects concurrent changes.
-                version = {"resourceVersion": obj["metadata"]["resourceVersion"]}
-                await client.patch(resources.NODES, node, {"metadata": version, "spec": {"taints": taints or None}})
+                metadata = {
+                    "resourceVersion": obj["metadata"]["resourceVersion"],
+                    "annotations": {UNTAINTED_ANNOTATION: None if wanted else "true"},
+                }
+                await client.patch(resources.NODES, node, {"metadata": metadata, "spec": {"taints": taints or None}})
         except Conflict:
             continue
         except NotFound:

@@ -16,6 +16,7 @@ from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.operations import drain
 from provisioner.operations.node_reports import still_reporting
 from provisioner.operations.node_taints import taint_actions, taint_steps
+from provisioner.phases.settings.node_metadata import node_change
 from tests.waiting import until
 
 LABELS = {"app": "web"}
@@ -83,6 +84,17 @@ async def test_masters_are_tainted_while_a_worker_exists(small: ControlPlane) ->
         await change(both, alone)
         assert await taints() == ["mine"]
         assert taint_actions(both, both) == ()
+
+        async def reconcile(spec: ClusterSpec) -> list[str]:
+            patch = node_change(await client.get(resources.NODES, master), spec.hosts[0]).patch or {}
+            patch.get("metadata", {}).pop("resourceVersion", None)  # the kubelet also writes the Node
+            await client.patch(resources.NODES, master, patch)
+            return await taints()
+
+        assert await reconcile(alone) == ["mine"]
+        assert await reconcile(both) == ["mine", "node-role.kubernetes.io/control-plane"], "the worker stayed"
+        await client.patch(resources.NODES, master, {"spec": {"taints": None}})
+        assert await reconcile(both) == [], "an operator may remove the taint"
 
 
 async def test_live_kubelet_is_distinguished_from_a_stale_ready_node(small: ControlPlane) -> None:

@@ -2,7 +2,8 @@
 Compute the patch that gives a Node the inventory's labels and taints. Pure.
 
 An annotation lists those that came from the inventory, so that removing one there removes it from the Node, while
-labels and taints from other sources stay. The control-plane taint is left to `operations.node_taints`.
+labels and taints from other sources stay. Operators may remove the control-plane taint, so it is restored only where
+`operations.node_taints` removed it.
 """
 
 from typing import NamedTuple
@@ -14,6 +15,7 @@ from inventory.topology import CONTROL_PLANE_TAINT
 
 LABELS_ANNOTATION = "hanse.io/inventory-labels"
 TAINTS_ANNOTATION = "hanse.io/inventory-taints"
+UNTAINTED_ANNOTATION = "hanse.io/control-plane-taint-removed"
 
 
 class NodeChange(NamedTuple):
@@ -39,6 +41,9 @@ def node_change(node: Object, host: HostSpec, previous: HostSpec | None = None) 
     removed = sorted(own_taints.intersection(values).difference(taints))
     wanted = {LABELS_ANNOTATION: ",".join(sorted(labels)), TAINTS_ANNOTATION: ",".join(sorted(taints))}
     annotation_patch = {key: value or None for key, value in wanted.items() if annotations.get(key, "") != value}
+    if UNTAINTED_ANNOTATION in annotations and CONTROL_PLANE_TAINT in host.taints:
+        annotation_patch[UNTAINTED_ANNOTATION] = None
+        added[CONTROL_PLANE_TAINT] = _parse_taint(CONTROL_PLANE_TAINT)
 
     descriptions = [
         f"remove label {key} from Node {host.name}" if value is None else f"label Node {host.name} with {key}={value}"
@@ -61,12 +66,14 @@ def wanted_labels(host: HostSpec) -> dict[str, str]:
 
 
 def wanted_taints(host: HostSpec) -> dict[str, Object]:
-    taints = {}
-    for text in (text for text in host.taints if text != CONTROL_PLANE_TAINT):
-        body, _, effect = text.rpartition(":")
-        key, _, value = body.partition("=")
-        taints[f"{key}:{effect}"] = {"key": key, **({"value": value} if value else {}), "effect": effect}
-    return taints
+    taints = [_parse_taint(text) for text in host.taints if text != CONTROL_PLANE_TAINT]
+    return {_identity(taint): taint for taint in taints}
+
+
+def _parse_taint(text: str) -> Object:
+    body, _, effect = text.rpartition(":")
+    key, _, value = body.partition("=")
+    return {"key": key, **({"value": value} if value else {}), "effect": effect}
 
 
 def _identity(taint: Object) -> str:

@@ -41,6 +41,14 @@ def test_replacing_the_only_master_resumes_after_its_member_was_removed(tmp_path
     assert team.hosts() == ["sim-2"]
 
 
+def test_masters_are_tainted_again_if_the_last_worker_stays(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [Step("remove_worker", Fault.KILL, "after host-1/free")], size=(1, 1))
+
+    assert any("taints of host-1 are outdated" in line for line in team.log)
+    assert team.hosts() == ["host-1", "host-2"]
+
+
 def test_an_adoption_runs_only_the_reviewed_plan(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=False) as site:
         team = run_history(site, 1, [], size=(1, 0))
