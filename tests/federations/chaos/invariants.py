@@ -19,7 +19,7 @@ from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.store import DELETED, Change
 from tests.federations.chaos.schedule import NAMESPACE, TAKEN, TAKEN_IN
 from tests.federations.chaos.user import GROUP_LABEL, RESOURCES, value_of
-from tests.federations.chaos.workloads import SCALED
+from tests.federations.chaos.workloads import SCALED, replica_violations
 from tests.federations.world import FakeFleet
 
 
@@ -96,8 +96,7 @@ class InvariantChecker:
                 yield f"resurrected: {kind} {name} in {of} is of template {uid}, not {template['metadata']['uid']}"
         if kind == "Deployment":
             existing = {of: copy["spec"]["replicas"] for of, copy in copies.items() if copy is not None}
-            if sum(existing.values()) != template["spec"]["replicas"]:
-                yield f"replicas: {name} has {existing}, together not {template['spec']['replicas']}"
+            yield from replica_violations(name, existing, template["spec"]["replicas"])
 
     def _left_over(self, resource: Resource, templates: Mapping[str, Object]) -> Iterable[str]:
         for of, member in self.world.members.items():

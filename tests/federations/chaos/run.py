@@ -20,7 +20,7 @@ from tests.federations.chaos.operator import confirm_deletions
 from tests.federations.chaos.schedule import MEMBERS, NAMESPACE, Step, is_trouble, schedule
 from tests.federations.chaos.trouble import Trouble
 from tests.federations.chaos.user import User
-from tests.federations.chaos.workloads import STEPS, Workloads, workload_steps
+from tests.federations.chaos.workloads import STEPS, SURPLUS, Workloads, workload_steps
 from tests.federations.world import START_SECONDS, World, wait_ready, world
 
 CONVERGENCE_TIMEOUT = 30.0
@@ -173,11 +173,16 @@ async def _round(
             found = [*await checker.violations(), *await workloads.violations()]
         except ApiError as error:
             found = [f"the federation's API does not answer: {error}"]
-        if not found or time.monotonic() - healed > converge_seconds:
+        seconds = time.monotonic() - healed
+        if not found:
+            await asyncio.sleep(SETTLED)
+            found = [*await checker.violations(), *await workloads.violations()]
+            # The total is also right just before a move, which starts new replicas before it stops the old ones.
+            if not found or not all(violation.startswith(SURPLUS) for violation in found):
+                found = [f"not for long: {violation}" for violation in found]
+                break
+        if seconds > converge_seconds:
             break
         await asyncio.sleep(0.1)
-    report.converged.append(time.monotonic() - healed)
-    if not found:
-        await asyncio.sleep(SETTLED)
-        found = [f"not for long: {one}" for one in [*await checker.violations(), *await workloads.violations()]]
+    report.converged.append(seconds)
     return found or await checker.needless_deletions(user.touched, workloads.drained)

@@ -24,6 +24,7 @@ from tests.federations.world import World
 
 JOBS, AUTOSCALERS = named("jobs.batch"), named("horizontalpodautoscalers.autoscaling")
 SCALED, ONCE = "w0", ("j0", "j1")
+SURPLUS = "too many replicas"
 MAX_REPLICAS = 12
 """The autoscaler's maxReplicas."""
 STEPS = {"scale": 4, "autoscaler": 3, "load": 3, "job": 4, "drain": 2}
@@ -125,10 +126,9 @@ class Workloads:
         wrong = [*self._strays(DEPLOYMENTS, SCALED, scaled), *self._strays(AUTOSCALERS, SCALED, scaler)]
         if scaled is not None:
             existing = {of: copy["spec"]["replicas"] for of, copy in self._copies(DEPLOYMENTS, SCALED)}
-            together, wanted = sum(existing.values()), scaled["spec"]["replicas"]
-            if scaler is None and together != wanted:
-                wrong.append(f"replicas: {SCALED} has {existing}, together not {wanted}")
-            elif scaler is not None and not together:
+            if scaler is None:
+                wrong += replica_violations(SCALED, existing, scaled["spec"]["replicas"])
+            elif not any(existing.values()):
                 wrong.append(f"replicas: {SCALED} and its autoscaler have none")
         if scaler is not None:
             parts = {of: copy["spec"]["maxReplicas"] for of, copy in self._copies(AUTOSCALERS, SCALED)}
@@ -183,3 +183,8 @@ def _decide(member: FakeMember, replicas: int) -> None:
     member.put(DEPLOYMENTS, {**scaled, "spec": {**scaled["spec"], "replicas": count}})
     reported = {"desiredReplicas": count, "currentReplicas": count, "lastScaleTime": member.api.writes.now()}
     member.put_status(AUTOSCALERS, {**scaler, "status": {**(scaler.get("status") or {}), **reported}})
+
+
+def replica_violations(name: str, by_member: dict[str, int], wanted: int) -> Iterator[str]:
+    if (total := sum(by_member.values())) != wanted:
+        yield f"{SURPLUS if total > wanted else 'too few replicas'}: {name} has {by_member} instead of {wanted}"
