@@ -12,7 +12,7 @@ TRIES = 3
 
 
 @pytest.mark.timeout(5400)
-@pytest.mark.parametrize(("apiservers", "workers"), [(3, 1), (2, 3)])
+@pytest.mark.parametrize(("apiservers", "workers"), [(3, 1), (2, 3)], ids=["servers", "workers"])
 async def test_long_history_has_no_violation(apiservers: int, workers: int) -> None:
     history, findings = await run(Settings(operations=OPERATIONS, apiservers=apiservers, workers=workers))
     assert not findings
