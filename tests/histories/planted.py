@@ -62,15 +62,15 @@ def no_comparison() -> None:
     """Write without comparing the revision."""
 
     def make(replace: Any) -> Any:
-        async def blind(self: ObjectStore, location: str, namespace: str, name: str, obj: Object, *rest: int) -> Entry:
-            current = await self.get(location, namespace, name)
+        async def blind(self: ObjectStore, place: str, key: str, obj: Object, value: bytes, *rest: int) -> Entry:
+            current = await self.get(place, obj["metadata"].get("namespace", ""), obj["metadata"]["name"])
             revision = current.revision if current is not None else rest[0]
-            stored: Entry = await replace(self, location, namespace, name, obj, revision, *rest[1:])
+            stored: Entry = await replace(self, place, key, obj, value, revision, *rest[1:])
             return stored
 
         return blind
 
-    put(ObjectStore, "replace", make)
+    put(ObjectStore, "_replace", make)
 
 
 def _events(change_of: Callable[[Any, Any, Change], None]) -> None:
@@ -155,7 +155,7 @@ def wrong_version() -> None:
 
         return off_by_one
 
-    put(ObjectStore, "replace", make)
+    put(ObjectStore, "_replace", make)
 
 
 def lost_write() -> None:
@@ -163,19 +163,15 @@ def lost_write() -> None:
     now = every(50)
 
     def make(replace: Any) -> Any:
-        async def forgetful(
-            self: ObjectStore, location: str, namespace: str, name: str, obj: Object, *rest: int
-        ) -> Entry:
+        async def forgetful(self: ObjectStore, place: str, key: str, obj: Object, value: bytes, *rest: int) -> Entry:
             if now():
-                from cluster.store.encoding import encode_stored
-
-                return Entry(encode_stored(obj), rest[0] + 1)
-            stored: Entry = await replace(self, location, namespace, name, obj, *rest)
+                return Entry(value, rest[0] + 1)
+            stored: Entry = await replace(self, place, key, obj, value, *rest)
             return stored
 
         return forgetful
 
-    put(ObjectStore, "replace", make)
+    put(ObjectStore, "_replace", make)
 
 
 def double_bind() -> None:
