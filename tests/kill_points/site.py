@@ -143,7 +143,7 @@ def _below(folder: Path, skipped: tuple[str, ...]) -> list[Path]:
         if path.name in skipped or path.name.startswith("machine-"):
             continue
         paths.append(path)
-        if path.is_dir() and not path.is_symlink():
+        if path.is_dir() and not path.is_symlink() and folder.name != "unpacked":  # releases have hidden files
             paths += _below(path, skipped)
     return paths
 
