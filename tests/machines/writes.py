@@ -18,6 +18,7 @@ from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError
+from tests.waiting import eventually
 
 RATE = 50
 WRITE_EVERY = 0.05  # seconds between the writes of RetryingWriter
@@ -70,12 +71,16 @@ def writing(kubeconfig: pathlib.Path, rate: float = RATE) -> Iterator[Writes]:
     thread = threading.Thread(target=work)
     thread.start()
     try:
+        eventually(lambda: reported.acknowledged or failed, "the first write")
         yield reported
+    except AssertionError as error:
+        error.add_note(str(reported))
+        raise
     finally:
         stop.set()
         thread.join()
-    if failed:
-        raise failed[0]  # the acknowledged writes could not be verified
+        if failed:
+            raise failed[0]  # the writer stopped, or the acknowledged writes could not be verified
 
 
 async def _write(kubeconfig: pathlib.Path, reported: Writes, stop: threading.Event, rate: float) -> None:
