@@ -422,7 +422,8 @@ def test_a_federation_in_a_cloud_has_members_in_two_regions(person: Operator) ->
         where = ["--nodes=1", f"--region={regions[name]}", *Aws.options, *options(sites[name])]
         if name == "fed":
             return [str(BIN / "federate"), "init", name, "--dns-zone=fed.example.com", *where]
-        return [str(BIN / "provision"), "cluster", name, "--no-merge", "--control-role=none", *where]
+        admitted = [f"--admin-cidr={sites[name].router}/32", f"--admin-cidr={sites['fed'].network}"]
+        return [str(BIN / "provision"), "cluster", name, "--no-merge", "--control-role=none", *where, *admitted]
 
     def must(*argv: str, stdin: str = "") -> str:
         done = run(list(argv), env=person.env, timeout=900, stdin=stdin)
