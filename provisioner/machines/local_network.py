@@ -62,7 +62,7 @@ class LocalNetwork:
             table ip {self._table} {{
                 chain out {{
                     type nat hook postrouting priority srcnat;
-                    ip saddr {self._subnet} oifname != "{self.bridge}" masquerade
+                    ip saddr {self._subnet} oifname != "{self.bridge}" oifname != "lo" masquerade
                 }}
             }}
         """

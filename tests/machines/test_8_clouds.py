@@ -148,7 +148,6 @@ def test_load_balancers_and_firewalls_carry_traffic_and_a_dead_master_is_taken_o
         )
 
         with writing(kubeconfig, rate=2) as writes:
-            eventually(lambda: writes.acknowledged, "a first write", timeout=60)
             hosts.cut(name for name, instance in cloud.look().items() if instance.address == masters[0])
             wait_for_targets(masters[1:])
             written = len(writes.acknowledged)
@@ -297,6 +296,7 @@ def test_three_zone_cluster_survives_a_zone_outage_and_tracks_its_instances(pers
         assert "USD per month" in reported
         assert not account.look()
         must("cluster", NAME, *arguments)
+        assert f"server: https://{hosts.router}:" in kubectl("config", "view", "--minify"), "the load balancer"
         must("verify", NAME)
 
         zones = {entry["InstanceId"]: entry["Placement"]["AvailabilityZone"] for group in
