@@ -17,6 +17,8 @@ from inventory.errors import FieldError
 from inventory.model import ClusterSpec, HostSpec, Role
 
 CONTROL_PLANE_TAINT = "node-role.kubernetes.io/control-plane:NoSchedule"
+UNTAINTED_ANNOTATION = "hanse.io/control-plane-taint-removed"
+"""Marks a Node whose control-plane taint the provisioner removed, and not an operator."""
 
 MAX_ETCD_MEMBERS = 7
 """

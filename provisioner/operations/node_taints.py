@@ -8,10 +8,9 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Conflict, NotFound
 from inventory.model import ClusterSpec
-from inventory.topology import CONTROL_PLANE_TAINT, changed_masters
+from inventory.topology import CONTROL_PLANE_TAINT, UNTAINTED_ANNOTATION, changed_masters
 from provisioner.execution.actions import Action, Difference
 from provisioner.execution.execute import Step
-from provisioner.phases.settings.node_metadata import UNTAINTED_ANNOTATION
 
 FREE, RESERVE = "free", "reserve"
 """Suffixes of the action IDs that remove and add the taint, e.g. `ops-1/free`."""

@@ -11,11 +11,10 @@ from typing import NamedTuple
 from cluster.machinery.objects import Object
 from inventory.model import HostSpec
 from inventory.settings.node_labels import RUNTIME_LABEL_PREFIX
-from inventory.topology import CONTROL_PLANE_TAINT
+from inventory.topology import CONTROL_PLANE_TAINT, UNTAINTED_ANNOTATION
 
 LABELS_ANNOTATION = "hanse.io/inventory-labels"
 TAINTS_ANNOTATION = "hanse.io/inventory-taints"
-UNTAINTED_ANNOTATION = "hanse.io/control-plane-taint-removed"
 
 
 class NodeChange(NamedTuple):
