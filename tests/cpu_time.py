@@ -24,7 +24,8 @@ def grows_linearly(prepare: Callable[[int], Callable[[], object]], size: int) ->
     """
     Return whether input of 16 times the size costs less than 80 times as much. Quadratic work costs 256 times as much.
 
-    Noise only ever adds time, so the best of several measurements counts.
+    The small input is measured once, because a cache may answer a repetition. Noise only ever adds time, so the best
+    of several measurements of the large input counts.
     """
-    small = max(min(cpu_seconds(prepare(size)) for _ in range(2)), _RESOLUTION)
+    small = max(cpu_seconds(prepare(size)), _RESOLUTION)
     return any(cpu_seconds(prepare(16 * size)) < 80 * small for _ in range(3))
