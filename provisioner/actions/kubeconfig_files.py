@@ -25,6 +25,7 @@ async def write_kubeconfig(run: Run) -> None:
         run.progress.line(
             f"{_shared_address_kind(spec)} {spec.control_plane.shared_address} does not respond: {why}; using {server}"
         )
+        run.progress.line(f"when it responds, run `{run.home.reconcile_command}` to point the kubeconfig to it")
     write_for(run, server)
 
 
@@ -33,12 +34,19 @@ def _shared_address_kind(spec: ClusterSpec) -> str:
 
 
 async def ensure_reachable_server(run: Run) -> None:
-    """If there is no shared address, point the kubeconfig to a reachable master, if any."""
-    spec = run.spec
-    if spec.control_plane.shared_address or len(spec.api_urls) == 1:
+    """
+    If the kubeconfig names a master, point it to the shared address once that responds, or else to a reachable master.
+
+    A new load balancer can take minutes to forward traffic, which is longer than `write_kubeconfig` waits.
+    """
+    spec, named = run.spec, named_server(run)
+    shared = spec.control_plane.shared_address
+    if (shared and named not in spec.api_urls) or (not shared and len(spec.api_urls) == 1):
         return
-    named = named_server(run)
-    server = await first_ready_server([*([named] if named in spec.api_urls else []), *spec.api_urls], run.home.pki)
+    if shared and not await readiness(spec.api_endpoint, operator_tls(run.home.pki)):
+        server = spec.api_endpoint
+    else:
+        server = await first_ready_server([*([named] if named in spec.api_urls else []), *spec.api_urls], run.home.pki)
     if server != named:
         write_for(run, server)
         user_kubeconfigs.refresh_login(run.home)

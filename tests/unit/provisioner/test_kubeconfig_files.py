@@ -1,4 +1,4 @@
-"""Without a virtual IP, the kubeconfig points to a reachable master."""
+"""The kubeconfig points to the shared address, or else to a reachable master."""
 
 import contextlib
 import datetime as dt
@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import pytest
 from aiohttp import web
 
-from inventory.model import ClusterSpec, HostSpec, Role
+from inventory.model import ClusterSpec, ControlPlaneSettings, HostSpec, Role
 from provisioner import kubeconfig
 from provisioner.actions import kubeconfig_files
 from provisioner.machines.existing import ExistingMachines
@@ -25,10 +25,10 @@ from provisioner.transports.login import SshAccess
 ROLES = frozenset({Role.CONTROL_PLANE, Role.ETCD, Role.NODE})
 
 
-def made_run(tmp_path: pathlib.Path, *addresses: str) -> Run:
+def made_run(tmp_path: pathlib.Path, *addresses: str, load_balancer: str = "") -> Run:
     hosts = tuple(HostSpec(name=f"m{n}", address=address, roles=ROLES) for n, address in enumerate(addresses))
     home = ClusterHome(tmp_path, "c")
-    spec = ClusterSpec(name="c", hosts=hosts)
+    spec = ClusterSpec(name="c", hosts=hosts, control_plane=ControlPlaneSettings(load_balancer=load_balancer))
     issue_certificates(spec, home.pki, dt.datetime.now(dt.UTC))
     access = SshAccess(known_hosts=home.known_hosts, accept_new_host_keys=False)
     return Run(spec=spec, home=home, provider=ExistingMachines(), access=access, progress=JsonProgress())
@@ -82,6 +82,26 @@ async def test_kubeconfig_points_to_a_reachable_master_and_keeps_it(
 
     await kubeconfig_files.ensure_reachable_server(run)
     assert server_in(run.home.kubeconfig) == "https://127.7.7.2:6443", "no master is reachable"
+
+
+async def test_kubeconfig_moves_to_a_load_balancer_that_was_not_ready(tmp_path, monkeypatch):
+    run, users = made_run(tmp_path, "127.7.7.1", "127.7.7.2", load_balancer="127.7.7.9"), tmp_path / "users"
+    monkeypatch.setenv("KUBECONFIG", str(users))
+    monkeypatch.setattr(kubeconfig_files, "SHARED_ADDRESS_TIMEOUT", 0)
+    async with master(run, "m0", "127.7.7.1"):
+        await kubeconfig_files.write_kubeconfig(run)
+    kubeconfig.merge_into_file(users, kubeconfig.read(run.home.kubeconfig))
+    assert server_in(users) == "https://127.7.7.1:6443"
+
+    async with master(run, "m1", "127.7.7.2"):
+        await kubeconfig_files.ensure_reachable_server(run)
+        assert server_in(users) == "https://127.7.7.2:6443"
+        async with master(run, "m1", "127.7.7.9"):
+            await kubeconfig_files.ensure_reachable_server(run)
+        assert server_in(users) == "https://127.7.7.9:6443"
+
+        await kubeconfig_files.ensure_reachable_server(run)
+        assert server_in(users) == "https://127.7.7.9:6443", "an outage does not undo it"
 
 
 async def test_verify_fails_over_to_another_master_for_exec(
