@@ -24,11 +24,11 @@ def file_lock(path: Path, what: str, report: Callable[[str], None] = lambda _: N
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("a+") as file:
-        if not _try_lock(file):
+        if not try_lock(file):
             reason, deadline = f"another run is using {what}", monotonic() + TIMEOUT
             report(f"waiting: {reason}")
             with current_phase().waiting(reason):
-                while not _try_lock(file):
+                while not try_lock(file):
                     if monotonic() > deadline:
                         raise ProvisionError(
                             reason,
@@ -39,7 +39,8 @@ def file_lock(path: Path, what: str, report: Callable[[str], None] = lambda _: N
         yield file
 
 
-def _try_lock(file: IO[str]) -> bool:
+def try_lock(file: IO[str] | IO[bytes]) -> bool:
+    """Take the exclusive lock of a file, unless the file is locked. Return whether that succeeded."""
     try:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

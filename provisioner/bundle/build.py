@@ -23,6 +23,7 @@ from provisioner.bundle import services
 from provisioner.bundle.architectures import Architecture, local_architecture
 from provisioner.bundle.archive import extract_runtime, join_segments, write_segment
 from provisioner.bundle.bytecode import UNCOMPILED
+from provisioner.bundle.cached_files import delete_unused, hold
 from provisioner.bundle.debian.lock import LOCK_FILE
 from provisioner.bundle.download import file_sha256
 from provisioner.bundle.errors import BundleBuildError
@@ -100,10 +101,9 @@ def ensure_runtime_archive(cache: Path, architecture: Architecture, releases: Se
         for name, source in sources():
             target, partial = directory / f"{name}.tar.gz", directory / "partial"
             if not target.exists() and extract_runtime(source, partial):
-                for older in directory.glob("*.tar.gz"):
-                    older.unlink()
+                delete_unused(directory.glob("*.tar.gz"))
                 partial.rename(target)
-            if target.exists():
+            if hold(target):
                 return target
     raise AssertionError("the runtime layer contains a runtime")
 
@@ -178,17 +178,24 @@ def _index_path(cache: Path, sources: str, components: Sequence[ComponentBuild])
 
 
 def _read_index(index: Path) -> Bundle | None:
-    if not index.exists():
+    if not hold(index):
         return None
     bundle = Bundle.from_record(json.loads(index.read_text()), index.parent)
+    _hold_archives(bundle)
     return bundle if bundle.architectures else None
 
 
+def _hold_archives(bundle: Bundle) -> None:
+    for architecture in bundle.checksums:
+        hold(bundle.archive(architecture))
+
+
 def _write_index(index: Path, bundle: Bundle) -> None:
-    """Record the release, and delete older ones from the cache. Clusters keep their own copy of the archives."""
+    """Record the release, and delete unused ones from the cache. Clusters keep their own copy of the archives."""
     write_atomically(index, json.dumps(bundle.to_record()).encode(), mode=0o644)
-    for path in set(index.parent.iterdir()) - {index, *map(bundle.archive, bundle.checksums)}:
-        path.unlink()
+    hold(index)
+    _hold_archives(bundle)
+    delete_unused(index.parent.iterdir())
 
 
 def _locked(cache: Path, report: Report) -> contextlib.AbstractContextManager[object]:

@@ -8,6 +8,8 @@ import subprocess
 import tarfile
 from collections.abc import Mapping
 
+from provisioner.bundle.architectures import local_architecture
+from provisioner.bundle.build import built_bundle
 from tests.machines.conftest import Operator
 
 Changes = Mapping[str, str | bytes | None]
@@ -22,7 +24,7 @@ def other_release(
 
     Without `complete`, it has only these files, which is enough for a release that is rejected for its metadata.
     """
-    digest = _digest(_installed_archive(cluster).name, name, changes)
+    digest = _digest(installed_archive(cluster).name, name, changes)
     if not (cluster.home / "cache" / "imported" / f"{digest}.json").exists():
         _, file = release_file(cluster, folder, name, changes, complete=complete)
         done = cluster.provision("bundle", "import", str(file))
@@ -31,9 +33,9 @@ def other_release(
     return digest
 
 
-def _installed_archive(cluster: Operator) -> pathlib.Path:
-    [archive] = (cluster.home / "cache" / "bundles").glob("*.tar.zst")
-    return archive
+def installed_archive(cluster: Operator) -> pathlib.Path:
+    bundle = built_bundle(cluster.home / "cache")
+    return bundle.archive(local_architecture())
 
 
 def _digest(archive: str, name: str, changes: Changes) -> str:
@@ -48,7 +50,7 @@ def release_file(
     cluster: Operator, folder: pathlib.Path, name: str, changes: Changes, *, complete: bool = True
 ) -> tuple[str, pathlib.Path]:
     """Create a bundle file with these changes. Return its digest and path."""
-    archive = _installed_archive(cluster)
+    archive = installed_archive(cluster)
     tree = folder / ("tree" if complete else name)
     if not tree.exists():
         tree.mkdir()

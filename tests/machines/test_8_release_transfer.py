@@ -9,6 +9,7 @@ import pytest
 from provisioner.phases.distribution.relay import PORT
 from tests.long_runs import long_run
 from tests.machines.conftest import run
+from tests.machines.other_releases import installed_archive
 from tests.machines.separate_operators import new_operators, plain_hosts
 from tests.waiting import eventually
 
@@ -51,12 +52,11 @@ def provision(person, hosts, *arguments):
     assert done.code == 0, done.err + done.out
     sent = bytes_sent(hosts) - before
     print(done.err, f"{arguments[0]} sent {sent / 1e6:.1f} MB")
-    [archive] = (person.home / "cache" / "bundles").glob("*.tar.zst")
     leftovers = (
         f"ls -A /opt/hanse/releases 2>&1 | grep -e transfer -e partial; grep -i ':{PORT:x} .* 0A ' /proc/net/tcp; :"
     )
     eventually(lambda: not any(hosts.sh(number, leftovers) for number in range(ALL)), "the hosts have cleaned up")
-    return done.err, sent / archive.stat().st_size
+    return done.err, sent / installed_archive(person).stat().st_size
 
 
 def test_new_cluster_gets_one_upload(person, hosts, tmp_path):
