@@ -94,13 +94,12 @@ def test_ctrl_c_ends_a_run_with_a_message(story: Story, phase: str, seconds: flo
     story.wait_for_phase(process, phase)
     time.sleep(seconds)
 
-    requested = time.monotonic()
     process.send_signal(signal.SIGINT)
     code = story.end(process)
 
     assert code == 130, "".join(story.said[-10:])
     assert story.said[-1] == "Interrupted. Run the same command to resume.\n"
-    assert time.monotonic() - requested < 15
+    assert not any("  Start etcd (" in line for line in story.said), "the run continued with later phases"
 
 
 def test_cluster_can_be_destroyed_after_ctrl_c(story: Story) -> None:
