@@ -13,7 +13,7 @@ from cluster.controller_manager.jobs.job_policies import met_success_rule
 from cluster.controller_manager.pod_batch import BURST
 from cluster.controller_manager.workloads.stateful_rollout import plan_step
 from cluster.machinery.cron_schedule import CronError, Schedule, latest_scheduled_time
-from tests.linear_work import assert_linear_work
+from tests.cpu_time import grows_linearly
 
 LARGEST = 2**31 - 1
 NOW = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
@@ -41,7 +41,7 @@ def test_index_ranges_cost_by_their_number_and_not_their_length() -> None:
     assert next_indexes(LARGEST, almost, 5) == [LARGEST - 1]
     assert met_success_rule(job, almost.with_indexes([LARGEST - 1])) == 0
     assert index_of({"metadata": {"annotations": {INDEX: "9" * 5000}}}) is None
-    assert_linear_work(lambda size: lambda: parse_indexes(",".join(str(2 * n) for n in range(size))), 1000)
+    assert grows_linearly(lambda size: lambda: parse_indexes(",".join(str(2 * n) for n in range(size))), 1000)
 
 
 @pytest.mark.parametrize(("policy", "created"), [("Parallel", BURST), ("OrderedReady", 1)])
@@ -81,4 +81,4 @@ def test_named_target_ports_are_resolved_in_linear_time() -> None:
         assert [entry.port for entry in ports_at(service, pod)] == list(range(1, size + 1))
         return lambda: ports_at(service, pod)
 
-    assert_linear_work(prepare, 500)
+    assert grows_linearly(prepare, 500)

@@ -10,7 +10,7 @@ from cluster.dns.records import service_records
 from cluster.dns.server import MAX_TCP_CONNECTIONS, MAX_TCP_PER_CLIENT, Connections
 from cluster.dns.wire import Type
 from cluster.machinery.objects import Object
-from tests.linear_work import assert_linear_work
+from tests.cpu_time import grows_linearly
 
 METADATA = {"name": "web", "namespace": "team"}
 NAME = encode_name("web.team.svc.cluster.local")
@@ -36,7 +36,7 @@ def test_any_port_name_leaves_the_service_in_dns(name: str) -> None:
 
 def test_headless_records_are_unique_and_built_in_linear_time() -> None:
     assert {kind: len(data) for kind, data in headless(2, 3)[NAME].items()} == {Type.A: 3, Type.SRV: 6}
-    assert_linear_work(lambda size: lambda: headless(20, size), 20)
+    assert grows_linearly(lambda size: lambda: headless(20, size), 20)
 
 
 def test_oversized_headless_service_keeps_only_its_addresses() -> None:

@@ -19,11 +19,11 @@ from cluster.ingress.routes import FixedResponse, Host, Owner, ServicePort, Traf
 from cluster.ingress.secrets import MAX_INITIAL_WAIT, MAX_WAIT, ReferencedSecrets
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import BadRequest
+from tests.cpu_time import grows_linearly
 from tests.fakes import virtual_time
 from tests.fakes.ingress_objects import ingress, merged
 from tests.fakes.ingress_requests import Request, find
 from tests.fakes.memory_api import MemoryApi, MemoryClient
-from tests.linear_work import assert_linear_work
 from tests.unit.ingress.gateway.cluster import Cluster, conditions_of
 
 SETTINGS = HaproxySettings(Path("/run/socket"))
@@ -160,7 +160,7 @@ def test_work_grows_linearly_with_routes_and_canaries() -> None:
         main = ingress("shop/a", "shop", *paths, spec=tls)
         return lambda: render_lines(configure(merged(main, canary, pems={"tls": "PEM"})[0], SETTINGS), {}, "1")
 
-    assert_linear_work(prepare, 125)
+    assert grows_linearly(prepare, 125)
 
 
 def test_copies_for_server_aliases_count_against_the_limit() -> None:

@@ -14,7 +14,7 @@ from cluster.kube_proxy.services import NodeContext, Origin, ProxiedService, rea
 from cluster.kube_proxy.table import Rules, Table
 from cluster.machinery.objects import Key, Object
 from cluster.net.families import IPV6
-from tests.linear_work import assert_linear_work
+from tests.cpu_time import grows_linearly
 
 NODE, KEY = NodeContext("n"), Key("team", "web")
 
@@ -56,7 +56,7 @@ def test_too_many_affinity_sets_leave_the_service_without_affinity(ports: int, h
 
 
 def test_service_is_compiled_in_linear_time() -> None:
-    assert_linear_work(lambda size: lambda: compile_service(KEY, read(size, 1), "10.244.0.0/16"), 300)
+    assert grows_linearly(lambda size: lambda: compile_service(KEY, read(size, 1), "10.244.0.0/16"), 300)
 
 
 async def test_failing_and_oversized_services_get_events_and_others_are_served() -> None:
@@ -138,7 +138,7 @@ def test_exceptions_are_subtracted_in_linear_time() -> None:
         block = {"cidr": "198.18.0.0/16", "except": [f"{address}/32" for address in addresses(2 * size)[::2]]}
         return lambda: read_policy(policy([{"ipBlock": block}], []))
 
-    assert_linear_work(prepare, 150)
+    assert grows_linearly(prepare, 150)
 
 
 @pytest.mark.parametrize(

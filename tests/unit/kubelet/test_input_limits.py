@@ -21,7 +21,7 @@ from cluster.kubelet.size_budget import MEBIBYTE, TooLarge
 from cluster.kubelet.volumes.mounts import parse_mounts
 from cluster.kubelet.volumes.projections import FileSources, volume_files
 from cluster.machinery.objects import Object
-from tests.linear_work import assert_linear_work
+from tests.cpu_time import grows_linearly
 
 FACTS = PodFacts((), (), "n", {})
 POD: Object = {"metadata": {"name": "p", "namespace": "ns"}, "spec": {}}
@@ -37,7 +37,7 @@ def parse_or_reject(text: str) -> None:
 @pytest.mark.parametrize("parser", [parse_or_reject, name_error, lambda text: expand(text, {"a": "b"})])
 @pytest.mark.parametrize("unit", [" ", "\t#", ":", "a-", "a.", "a/", "$(", "$(a)", "A='", "A= \n", "A=''\n"])
 def test_parsers_are_linear(parser, unit: str) -> None:
-    assert_linear_work(lambda size: lambda: parser(unit * size + "é"), 2000)
+    assert grows_linearly(lambda size: lambda: parser(unit * size + "é"), 2000)
 
 
 @given(st.dictionaries(NAMES, st.text("a =#\n\t$")), st.sampled_from(["", " \t"]), st.sampled_from(["", " # note"]))
