@@ -24,7 +24,7 @@ from tests.federations.chaos.workloads import STEPS, SURPLUS, Workloads, workloa
 from tests.federations.world import START_SECONDS, World, wait_ready, world
 
 CONVERGENCE_TIMEOUT = 30.0
-"""Seconds after recovery within which the invariants must hold."""
+"""Seconds within which the invariants must hold, once the faults have ended and the API server is ready."""
 JOB_SECONDS = 1.0
 SETTLED = 0.3
 """Seconds for which the invariants must keep holding."""
@@ -163,6 +163,7 @@ async def _round(
     await trouble.heal()
     healed = time.monotonic()
     await wait_ready(federation.api, federation.apiserver)
+    deadline = time.monotonic() + converge_seconds
     await workloads.heal()
     found = await user.violations()
     if found:
@@ -181,7 +182,7 @@ async def _round(
             if not found or not all(violation.startswith(SURPLUS) for violation in found):
                 found = [f"not for long: {violation}" for violation in found]
                 break
-        if seconds > converge_seconds:
+        if time.monotonic() > deadline:
             break
         await asyncio.sleep(0.1)
     report.converged.append(seconds)
