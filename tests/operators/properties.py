@@ -34,7 +34,9 @@ class PendingChangeError(AssertionError):
 
 def fingerprint(team: Team) -> Mapping[str, object]:
     state = team.site.state(team.operator)
-    files = [path for path in state.rglob("*") if path.name not in _NOT_STATE] if team.status else []
+    # The disks of running machines change constantly. The site's fingerprint covers the files that Hanse installs.
+    paths = (path for entry in state.glob("*") if entry.name != "machines" for path in (entry, *entry.rglob("*")))
+    files = [path for path in paths if path.name not in _NOT_STATE] if team.status else []
     files = [path for path in files if not (team.status["offsite"] and path.suffix == ".snapshot")]  # downloads
     return {
         **team.site.fingerprint(),
