@@ -48,7 +48,7 @@ PARTS = {
     "federation": _integration("acme", "federation"),
     "services": replace(_integration("test_*.py"), excluded=tuple(f"integration/{name}" for name in _PROVIDER_TESTS)),
     "building": _integration("release"),
-    "providers": _integration("test_clouds.py", "test_hetzner.py", "test_libvirt.py"),
+    **_divided("providers", _integration("test_clouds.py", "test_hetzner.py", "test_libvirt.py"), "duplicating"),
     **_divided("aws", _integration("test_aws_commands.py"), "rejected", "lost", "outage"),
     # The machine tests, including those marked long_run. These four parts each create the five-node cluster.
     "applications": _machines("1_*", "2_*", "3_*", "9_destroy"),
