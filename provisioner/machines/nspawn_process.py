@@ -181,6 +181,9 @@ def end_machine(name: str, root: Path) -> None:
     """Kill the machine, and wait until its processes and its network interface are gone."""
     deadline = monotonic() + _STOP_TIMEOUT
     link = Path("/sys/class/net", f"vb-{name}")
+    if link.exists():
+        # A host that loses power sends nothing, but the kernel would reset the connections of the killed processes.
+        subprocess.run(["ip", "link", "set", link.name, "down"], capture_output=True, check=False)
     while (left := [*supervisors().get(name, ()), *inits(root)]) or link.exists():
         for process in left:
             try:
