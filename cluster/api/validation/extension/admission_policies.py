@@ -14,10 +14,10 @@ from cluster.api.validation.rules import Errors, listed, mapping, one_of, requir
 from cluster.api.validation.selectors import validate_selector
 from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
+from cluster.machinery.repetitions import with_repetitions
 
 if TYPE_CHECKING:
-    from cluster.api.cel.admission import Variables
-    from cluster.api.cel.environment import Environment
+    from cluster.api.cel.policy_compiler import PolicyCompiler
 
 ANNOTATION_LIMIT = 20
 ANNOTATION_EXPRESSION_LIMIT = 5 * 1024
@@ -53,10 +53,11 @@ def validate_admission_policy(policy: Object) -> Errors:
         if policy.get("kind") == "MutatingAdmissionPolicy":
             errors += _check_changing(path, constraints)
     errors += validate_match_conditions("spec.matchConditions", spec, params=params is not None)
-    errors += _check_variables(spec)
+    compiler = _compiler(spec)
+    errors += _check_variables(compiler, spec)
     if policy.get("kind") == "ValidatingAdmissionPolicy":
-        return errors + _check_validations(policy, spec)
-    return errors + _check_mutations(spec)
+        return errors + _check_validations(compiler, policy, spec)
+    return errors + _check_mutations(compiler, spec)
 
 
 def _check_param_kind(path: str, kind: Object) -> Errors:
@@ -107,8 +108,8 @@ def _check_changing(path: str, resources: Object) -> Errors:
     ]
 
 
-def _check_variables(spec: Object) -> Errors:
-    """Validate the variables. Each may refer to the ones before it."""
+def _check_variables(compiler: "PolicyCompiler", spec: Object) -> Errors:
+    """Validate the variables and declare them in `compiler`. Each may refer to the ones before it."""
     errors: Errors = []
     for index, variable in enumerate(listed(spec, "variables")):
         path, name, expression = f"spec.variables[{index}]", text(variable, "name"), text(variable, "expression")
@@ -116,80 +117,52 @@ def _check_variables(spec: Object) -> Errors:
             errors.append(field_errors.required(f"{path}.name", "name is not specified"))
         elif not _IDENTIFIER.fullmatch(name) or name in _RESERVED:
             errors.append(field_errors.invalid(f"{path}.name", name, "must be a valid CEL identifier"))
-        errors += _check_expression(spec, f"{path}.expression", expression, (), upto=index)
+        errors += _check_expression(compiler, f"{path}.expression", expression, ())
+        if _IDENTIFIER.fullmatch(name) and expression.strip():
+            compiler.declare(name, expression)
     return errors
 
 
 def _check_expression(
-    spec: Object,
+    compiler: "PolicyCompiler",
     path: str,
     expression: str,
     wanted: tuple[str, ...],
     *,
-    upto: int | None = None,
     authorizer: bool = True,
     missing: str = "expression is not specified",
 ) -> Errors:
-    """Validate an expression that may use the first `upto` variables, or all of them if None."""
     if not expression.strip():
         return [field_errors.required(path, missing)]
-    return validate_expression(path, expression, _environment(spec, upto, authorizer=authorizer), wanted)
+    return validate_expression(path, expression, compiler.environment(expression, authorizer=authorizer), wanted)
 
 
-def _environment(spec: Object, upto: int | None = None, *, authorizer: bool = True) -> "Environment":
-    from cluster.api.cel import admission
+def _compiler(spec: Object) -> "PolicyCompiler":
+    from cluster.api.cel.policy_compiler import PolicyCompiler
 
-    return admission.environment(
-        params=spec.get("paramKind") is not None,
-        authorizer=authorizer,
-        variables=_variables(spec, upto),
-        composed=_is_composed(spec),
-    )
+    # A mutating policy always declares `variables`, even if it has none.
+    composed = bool(listed(spec, "variables")) or "mutations" in spec
+    return PolicyCompiler(params=spec.get("paramKind") is not None, composed=composed)
 
 
-def _is_composed(spec: Object) -> bool:
-    """Return whether `variables` is declared. In a mutating policy it always is, even if empty."""
-    return bool(listed(spec, "variables")) or "mutations" in spec
-
-
-def _variables(spec: Object, upto: int | None = None) -> "Variables":
-    """Return the variables with their types. Invalid ones are reported by `_check_variables`."""
-    from cluster.api.cel import admission
-    from cluster.api.cel.values import CompileError
-
-    known: dict[str, str] = {}
-    for variable in listed(spec, "variables")[:upto]:
-        name = text(variable, "name")
-        if not _IDENTIFIER.fullmatch(name) or not text(variable, "expression").strip():
-            continue
-        environment = admission.environment(
-            params=spec.get("paramKind") is not None, variables=tuple(known.items()), composed=True
-        )
-        try:
-            known[name] = admission.declared_type(environment.compile(text(variable, "expression")).result)
-        except CompileError:
-            known[name] = "dyn"
-    return tuple(known.items())
-
-
-def _check_validations(policy: Object, spec: Object) -> Errors:
+def _check_validations(compiler: "PolicyCompiler", policy: Object, spec: Object) -> Errors:
     if not listed(spec, "validations") and not listed(spec, "auditAnnotations"):
         detail = "validations or auditAnnotations must contain at least one item"
         return [field_errors.required(f"spec.{key}", detail) for key in ("validations", "auditAnnotations")]
     errors: Errors = []
     for index, validation in enumerate(listed(spec, "validations")):
-        errors += _check_validation(spec, f"spec.validations[{index}]", validation)
-    return errors + _check_annotations(policy, spec)
+        errors += _check_validation(compiler, f"spec.validations[{index}]", validation)
+    return errors + _check_annotations(compiler, policy, spec)
 
 
-def _check_validation(spec: Object, path: str, validation: Object) -> Errors:
-    errors = _check_expression(spec, f"{path}.expression", text(validation, "expression"), ("bool",))
+def _check_validation(compiler: "PolicyCompiler", path: str, validation: Object) -> Errors:
+    errors = _check_expression(compiler, f"{path}.expression", text(validation, "expression"), ("bool",))
     reported = text(validation, "messageExpression")
     if reported and not reported.strip():
         detail = "must be non-empty if specified"
         errors.append(field_errors.invalid(f"{path}.messageExpression", reported, detail))
     elif reported:
-        errors += _check_expression(spec, f"{path}.messageExpression", reported, ("string",), authorizer=False)
+        errors += _check_expression(compiler, f"{path}.messageExpression", reported, ("string",), authorizer=False)
     message = text(validation, "message")
     if message and not message.strip():
         detail = "must be non-empty if specified"
@@ -201,7 +174,7 @@ def _check_validation(spec: Object, path: str, validation: Object) -> Errors:
     return errors
 
 
-def _check_annotations(policy: Object, spec: Object) -> Errors:
+def _check_annotations(compiler: "PolicyCompiler", policy: Object, spec: Object) -> Errors:
     annotations, owner = listed(spec, "auditAnnotations"), text(mapping(policy, "metadata"), "name")
     errors: Errors = []
     if len(annotations) > ANNOTATION_LIMIT:
@@ -223,7 +196,7 @@ def _check_annotations(policy: Object, spec: Object) -> Errors:
             errors.append(field_errors.required(location, detail))
         else:
             errors += _check_expression(
-                spec, location, expression, ("string", "null_type"), missing="valueExpression is not specified"
+                compiler, location, expression, ("string", "null_type"), missing="valueExpression is not specified"
             )
         if key in seen:
             errors.append(field_errors.duplicate(f"{path}.key", key))
@@ -231,12 +204,12 @@ def _check_annotations(policy: Object, spec: Object) -> Errors:
     return errors
 
 
-def _check_mutations(spec: Object) -> Errors:
+def _check_mutations(compiler: "PolicyCompiler", spec: Object) -> Errors:
     errors: Errors = []
     if not listed(spec, "mutations"):
         errors.append(field_errors.required("spec.mutations", "mutations must contain at least one item"))
     for index, mutation in enumerate(listed(spec, "mutations")):
-        errors += _check_mutation(spec, f"spec.mutations[{index}]", mutation)
+        errors += _check_mutation(compiler, f"spec.mutations[{index}]", mutation)
     if (policy := spec.get("reinvocationPolicy")) is not None:
         errors += one_of("spec.reinvocationPolicy", policy, ("IfNeeded", "Never"))
     else:
@@ -244,7 +217,7 @@ def _check_mutations(spec: Object) -> Errors:
     return errors
 
 
-def _check_mutation(spec: Object, path: str, mutation: Object) -> Errors:
+def _check_mutation(compiler: "PolicyCompiler", path: str, mutation: Object) -> Errors:
     kind = text(mutation, "patchType")
     if not kind:
         return [field_errors.required(f"{path}.patchType")]
@@ -256,28 +229,21 @@ def _check_mutation(spec: Object, path: str, mutation: Object) -> Errors:
         errors.append(field_errors.required(f"{path}.{own}", f"must be specified when patchType is {kind}"))
     else:
         expression = text(mapping(mutation, own), "expression").strip()
-        errors += _check_patch(spec, f"{path}.{own}.expression", expression, kind)
+        errors += _check_patch(compiler, f"{path}.{own}.expression", expression, kind)
     if mutation.get(other) is not None:
         detail = f"must not be specified when patchType is {kind}"
         errors.append(field_errors.invalid(f"{path}.{other}", f"{{{other}}}", detail))
     return errors
 
 
-def _check_patch(spec: Object, path: str, expression: str, kind: str) -> Errors:
+def _check_patch(compiler: "PolicyCompiler", path: str, expression: str, kind: str) -> Errors:
     if not expression:
         return [field_errors.required(path)]
     from cluster.api.cel import admission
     from cluster.api.cel.values import CompileError
 
-    wanted = "Object" if kind == "ApplyConfiguration" else "list(JSONPatch)"
     try:
-        admission.compile_mutation(
-            expression,
-            wanted,
-            params=spec.get("paramKind") is not None,
-            variables=_variables(spec),
-            composed=_is_composed(spec),
-        )
+        compiler.mutation(expression, kind)
     except admission.WrongTypeError as error:
         return [field_errors.invalid(path, expression, str(error))]
     except CompileError as error:
@@ -318,9 +284,9 @@ def _check_param_reference(path: str, reference: Object) -> Errors:
 
 def _check_actions(path: str, actions: list[str]) -> Errors:
     errors: Errors = []
-    for index, action in enumerate(actions):
+    for index, action, is_repeated in with_repetitions(actions):
         errors += one_of(f"{path}[{index}]", action, ("Audit", "Deny", "Warn"))
-        if action in actions[:index]:
+        if is_repeated:
             errors.append(field_errors.duplicate(f"{path}[{index}]", action))
     if {"Deny", "Warn"} <= set(actions):
         detail = (

@@ -6,12 +6,12 @@ pkg/admission/plugin/cel/composition.go for variables.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
-from cluster.api.cel import admission
 from cluster.api.cel.environment import Program
 from cluster.api.cel.interpreter import Lazy, LazyFields
+from cluster.api.cel.policy_compiler import PolicyCompiler
 from cluster.api.cel.values import CelError, CompileError, CostExceededError, EvaluationError
 from cluster.apiserver.admission.policies.criteria import Criteria
 from cluster.apiserver.matching.evaluation import Evaluation
@@ -121,11 +121,11 @@ def compile_policy(policy: Object) -> Policy:
     spec = policy["spec"]
     params = spec.get("paramKind") is not None
     failure = spec.get("failurePolicy") or "Fail"
-    compiler = _Compiler(params, composed=bool(spec.get("variables")))
+    compiler = PolicyCompiler(params=params, composed=bool(spec.get("variables")))
     variables = []
     for declaration in spec.get("variables") or ():
-        variables.append(variable := Variable(str(declaration["name"]), compiler.plain(declaration["expression"])))
-        compiler = compiler.with_variable(variable)
+        variables.append(Variable(str(declaration["name"]), _expression(compiler, declaration["expression"])))
+        compiler.declare(declaration["name"], declaration["expression"])
     return Policy(
         name=policy["metadata"]["name"],
         fails=failure != "Ignore",
@@ -134,7 +134,7 @@ def compile_policy(policy: Object) -> Policy:
         variables=tuple(variables),
         validations=tuple(_validation(validation, compiler) for validation in spec.get("validations") or ()),
         annotations=tuple(
-            (annotation["key"], compiler.plain(annotation["valueExpression"]))
+            (annotation["key"], _expression(compiler, annotation["valueExpression"]))
             for annotation in spec.get("auditAnnotations") or ()
         ),
         mutations=tuple(_mutation(mutation, compiler) for mutation in spec.get("mutations") or ()),
@@ -143,48 +143,25 @@ def compile_policy(policy: Object) -> Policy:
     )
 
 
-def _validation(validation: Object, compiler: "_Compiler") -> Validation:
+def _validation(validation: Object, compiler: PolicyCompiler) -> Validation:
     message_expression = validation.get("messageExpression")
     return Validation(
-        compiler.plain(validation["expression"]),
+        _expression(compiler, validation["expression"]),
         validation.get("message") or "",
-        compiler.plain(message_expression, authorizer=False) if message_expression else None,
+        _expression(compiler, message_expression, authorizer=False) if message_expression else None,
         validation.get("reason") or "Invalid",
     )
 
 
-def _mutation(mutation: Object, compiler: "_Compiler") -> Mutation:
+def _mutation(mutation: Object, compiler: PolicyCompiler) -> Mutation:
     kind = mutation.get("patchType") or ""
     body = mutation.get("applyConfiguration" if kind == "ApplyConfiguration" else "jsonPatch") or {}
-    return Mutation(kind, compiler.mutation(str(body.get("expression") or ""), kind))
+    text = str(body.get("expression") or "")
+    return Mutation(kind, _compile_expression(text, lambda: compiler.mutation(text, kind)))
 
 
-@dataclass(frozen=True, slots=True)
-class _Compiler:
-    params: bool
-    composed: bool
-    variables: admission.Variables = ()
-    """The variables in scope."""
-
-    def with_variable(self, variable: Variable) -> "_Compiler":
-        program = variable.expression.program
-        kind = "dyn" if program is None else admission.declared_type(program.result)
-        return replace(self, variables=(*self.variables, (variable.name, kind)))
-
-    def plain(self, text: str, *, authorizer: bool = True) -> Expression:
-        environment = admission.environment(
-            params=self.params, authorizer=authorizer, variables=self.variables, composed=self.composed
-        )
-        return _compile_expression(text, lambda: environment.compile(text))
-
-    def mutation(self, text: str, kind: str) -> Expression:
-        wanted = "Object" if kind == "ApplyConfiguration" else "list(JSONPatch)"
-        return _compile_expression(
-            text,
-            lambda: admission.compile_mutation(
-                text, wanted, params=self.params, variables=self.variables, composed=self.composed
-            ),
-        )
+def _expression(compiler: PolicyCompiler, text: str, *, authorizer: bool = True) -> Expression:
+    return _compile_expression(text, lambda: compiler.environment(text, authorizer=authorizer).compile(text))
 
 
 def _compile_expression(text: str, compile_text: Callable[[], Program]) -> Expression:
