@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from cluster.machinery.status_errors import Invalid, invalid as invalid_object, shortened
+from cluster.machinery.status_errors import CAUSE_LIMIT, Invalid, invalid as invalid_object, shortened
 
 _GO_ESCAPES = {
     '"': '\\"',
@@ -137,6 +137,11 @@ def too_many(path: str, count: int, limit: int) -> FieldError:
 
 def internal(path: str, detail: str) -> FieldError:
     return FieldError("InternalError", path, _with_detail("Internal error", detail))
+
+
+def exceed_limit(errors: Sequence[FieldError]) -> bool:
+    """Return whether a response would omit further errors, so that a loop with costly errors can stop."""
+    return len(errors) > CAUSE_LIMIT
 
 
 def invalid_from(resource: Named, name: str, errors: Sequence[FieldError]) -> Invalid:

@@ -41,6 +41,7 @@ def _divided(name: str, part: Part, *keywords: str) -> dict[str, Part]:
 PARTS = {
     "properties": Part(("unit",), ("-n2", "--dist=loadfile"), {**LONG, "HANSE_HYPOTHESIS": "searching"}),
     "fuzzing": _soak("fuzzing"),
+    "long-lists": _soak("long_lists"),
     "invalid-manifests": Part(("integration/badinput",), ("--timeout=7200",), {**LONG, "HANSE_CORPUS_SIZE": "1000"}),
     # The integration tests, including those marked long_run.
     "apiserver": _integration("apiserver", "clients", "etcd"),

@@ -12,6 +12,7 @@ from cluster.api.internal_types import shown
 from cluster.api.structural_schema.values import Schema
 from cluster.machinery import field_errors
 from cluster.machinery.field_errors import FieldError
+from cluster.machinery.repetitions import with_repetitions
 
 TYPES = ("array", "boolean", "integer", "number", "object", "string")
 COMBINERS = ("allOf", "oneOf", "anyOf")
@@ -182,16 +183,17 @@ def _check_map_keys(schema: Schema, path: str) -> Iterator[FieldError]:
         detail = "must be object if parent array's x-kubernetes-list-type is map"
         yield field_errors.invalid(f"{path}.items.type", items.get("type") or "", detail)
         return
-    for index, key in enumerate(keys):
+    unknown = field_errors.invalid(f"{path}.{_KEYS}", list(keys), "entries must all be names of item properties")
+    repeated = field_errors.invalid(f"{path}.{_KEYS}", list(keys), "must not contain duplicate entries")
+    for _, key, is_repeated in with_repetitions(keys):
         part = (items.get("properties") or {}).get(key)
         if part is None:
-            detail = "entries must all be names of item properties"
-            yield field_errors.invalid(f"{path}.{_KEYS}", list(keys), detail)
+            yield unknown
         elif part.get("type") in ("array", "object"):
             detail = "must be a scalar type if parent array's x-kubernetes-list-type is map"
             yield field_errors.invalid(f"{path}.items.properties[{key}].type", "object", detail)
-        if key in keys[:index]:
-            yield field_errors.invalid(f"{path}.{_KEYS}", list(keys), "must not contain duplicate entries")
+        if is_repeated:
+            yield repeated
 
 
 def _check_nullable_items(schema: Schema, path: str) -> Iterator[FieldError]:
@@ -203,12 +205,13 @@ def _check_nullable_items(schema: Schema, path: str) -> Iterator[FieldError]:
         yield field_errors.forbidden(f"{path}.items.nullable", f"cannot be nullable when {_LIST_TYPE} is {list_type}")
     if list_type == "set":
         return
+    required = set(items.get("required") or ())
     for key in schema.get(_KEYS) or ():
         part = (items.get("properties") or {}).get(key)
         if part is None:
             continue
         location = f"{path}.items.properties[{key}]"
-        if key not in (items.get("required") or ()) and part.get("default") is None:
+        if key not in required and part.get("default") is None:
             detail = f"this property is in {_KEYS}, so it must have a default or be a required property"
             yield field_errors.required(f"{location}.default", detail)
         if part.get("nullable"):

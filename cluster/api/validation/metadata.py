@@ -130,8 +130,10 @@ def validate_annotations(annotations: Mapping[str, str], path: str) -> Errors:
 
 def _check_owners(owners: Sequence[Object], path: str) -> Errors:
     errors: Errors = []
-    controller = ""
+    controller = shown_owners = ""
     for owner in owners:
+        if field_errors.exceed_limit(errors):
+            break
         group, _, version = text(owner, "apiVersion").rpartition("/")
         if "/" in group:
             group = version = ""
@@ -152,7 +154,8 @@ def _check_owners(owners: Sequence[Object], path: str) -> Errors:
                     'Only one reference can have Controller set to true. Found "true" in references for '
                     f"{controller} and {name}"
                 )
-                errors.append(field_errors.invalid(path, owners, detail))
+                shown_owners = shown_owners or field_errors.Verbatim(field_errors.shown(owners))
+                errors.append(field_errors.invalid(path, shown_owners, detail))
             controller = controller or name
     return errors
 

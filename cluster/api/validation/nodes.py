@@ -12,6 +12,7 @@ from cluster.api.validation.resource_amounts import check_amount
 from cluster.api.validation.rules import Errors, cidr, listed, mapping, named, one_of, parsed_cidr, text
 from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
+from cluster.machinery.repetitions import with_repetitions
 
 _FEATURE = re.compile(r"[A-Z][A-Za-z0-9]*(/[A-Za-z0-9]+)*")
 _FEATURE_ERROR = (
@@ -89,9 +90,9 @@ def validate_node_update(new: Object, old: Object) -> Errors:
     errors = _check_resources(status) + _check_features(listed(status, "declaredFeatures"))
     addresses = listed(status, "addresses")
     errors += [
-        field_errors.duplicate(f"status.addresses[{index}]", shown("core.NodeAddress", address))
-        for index, address in enumerate(addresses)
-        if address in addresses[:index]
+        field_errors.duplicate(f"status.addresses[{index}]", shown("core.NodeAddress", addresses[index]))
+        for index, _, is_repeated in with_repetitions(frozenset(address.items()) for address in addresses)
+        if is_repeated
     ]
     before, after = listed(old_spec, "podCIDRs"), listed(spec, "podCIDRs")
     if before:

@@ -21,6 +21,7 @@ _POD_SCOPES = ("Terminating", "NotTerminating", "BestEffort", "NotBestEffort", "
 _SCOPES = (*_POD_SCOPES, "PriorityClass", "VolumeAttributesClass")
 _COMPUTE = ("pods", "cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory")
 _CONFLICTS = ({"BestEffort", "NotBestEffort"}, {"Terminating", "NotTerminating"})
+_MISAPPLIED = "unsupported scope applied to resource"
 _EXISTS = (
     "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, "
     "ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity"
@@ -34,12 +35,13 @@ def validate_quota(quota: Object) -> Errors:
 def _check_spec(spec: Object) -> Errors:
     hard, scopes = mapping(spec, "hard"), listed(spec, "scopes")
     errors = _check_amounts("spec.hard", hard)
+    unsupported = field_errors.invalid("spec.scopes", scopes, "unsupported scope")
+    misapplied = field_errors.invalid("spec.scopes", scopes, _MISAPPLIED)
+    outside = {scope: len(_outside(scope, hard)) for scope in set(scopes)}
     for scope in scopes:
-        if scope not in _SCOPES:
-            errors.append(field_errors.invalid("spec.scopes", scopes, "unsupported scope"))
-        for _ in _outside(scope, hard):
-            detail = "unsupported scope applied to resource"
-            errors.append(field_errors.invalid("spec.scopes", scopes, detail))
+        if field_errors.exceed_limit(errors):
+            break
+        errors += [misapplied] * outside[scope] if scope in _SCOPES else [unsupported]
     errors += [
         field_errors.invalid("spec.scopes", scopes, "conflicting scopes") for pair in _CONFLICTS if pair <= set(scopes)
     ]
@@ -78,7 +80,11 @@ def _outside(scope: str, hard: Object) -> list[str]:
 def _check_selector(path: str, selector: Object, hard: Object, scopes: list[str]) -> Errors:
     errors: Errors = []
     seen: set[str] = set()
+    misapplied = field_errors.invalid(path, shown("core.ScopeSelector", selector), _MISAPPLIED)
+    outside = {scope: len(_outside(scope, hard)) for scope in _SCOPES}
     for requirement in listed(selector, "matchExpressions"):
+        if field_errors.exceed_limit(errors):
+            break
         scope, operator, values = (
             text(requirement, "scopeName"),
             text(requirement, "operator"),
@@ -86,9 +92,7 @@ def _check_selector(path: str, selector: Object, hard: Object, scopes: list[str]
         )
         if scope not in _SCOPES:
             errors.append(field_errors.invalid(f"{path}.scopeName", scope, "unsupported scope"))
-        for _ in _outside(scope, hard):
-            value = shown("core.ScopeSelector", selector)
-            errors.append(field_errors.invalid(path, value, "unsupported scope applied to resource"))
+        errors += [misapplied] * outside.get(scope, 0)
         if scope in _POD_SCOPES and operator != "Exists":
             errors.append(field_errors.invalid(f"{path}.operator", operator, _EXISTS))
         if operator in ("In", "NotIn"):

@@ -21,12 +21,12 @@ def validate_runtime_class(runtime_class: Object) -> Errors:
     errors += validate_labels(mapping(scheduling, "nodeSelector"), "scheduling.nodeSelector")
     tolerations, path = listed(scheduling, "tolerations"), "scheduling.tolerations"
     errors += validate_tolerations(path, tolerations)
-    seen: list[tuple[str, ...]] = []
+    seen: set[tuple[str, ...]] = set()
     for index, toleration in enumerate(tolerations):
         key = tuple(text(toleration, name) for name in ("key", "operator", "value", "effect"))
         if key in seen:
             errors.append(field_errors.duplicate(f"{path}[{index}]", shown("core.Toleration", toleration)))
-        seen.append(key)
+        seen.add(key)
     return errors
 
 

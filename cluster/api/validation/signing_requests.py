@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from cluster.api.validation.rules import Errors, listed, mapping, text
 from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
+from cluster.machinery.repetitions import with_repetitions
 
 _USAGES = ("any", "cert sign", "client auth", "code signing", "content commitment", "crl sign", "data encipherment",
            "decipher only", "digital signature", "email protection", "encipher only", "ipsec end system",
@@ -38,8 +39,8 @@ def validate_signing_request(request: Object) -> Errors:
     ]
     errors += [
         field_errors.duplicate(f"spec.usages[{index}]", usage)
-        for index, usage in enumerate(usages)
-        if usage in usages[:index]
+        for index, usage, is_repeated in with_repetitions(usages)
+        if is_repeated
     ]
     if signer == _LEGACY:
         detail = "the legacy signerName is not allowed via this API version"
@@ -98,9 +99,9 @@ def _check_labels(path: str, value: str, check: names.NameCheck) -> Errors:
 def _check_conditions(conditions: Sequence[Object]) -> Errors:
     path = "status.conditions"
     errors: Errors = []
-    kinds = [text(condition, "type") for condition in conditions]
+    seen: set[str] = set()
     for index, condition in enumerate(conditions):
-        location, kind, status = f"{path}[{index}]", kinds[index], text(condition, "status")
+        location, kind, status = f"{path}[{index}]", text(condition, "type"), text(condition, "status")
         if not kind:
             errors.append(field_errors.required(f"{location}.type"))
         allowed = ("True",) if kind in (*_DECISIONS, "Failed") else ("False", "True", "Unknown")
@@ -108,11 +109,12 @@ def _check_conditions(conditions: Sequence[Object]) -> Errors:
             errors.append(field_errors.required(f"{location}.status"))
         elif status not in allowed:
             errors.append(field_errors.not_supported(f"{location}.status", status, allowed))
-        if kind in _DECISIONS and any(other in _DECISIONS and other != kind for other in kinds[:index]):
+        if kind in _DECISIONS and any(other != kind and other in seen for other in _DECISIONS):
             detail = "Approved and Denied conditions are mutually exclusive"
             errors.append(field_errors.invalid(path, kind, detail))
-        if kind in kinds[:index]:
+        if kind in seen:
             errors.append(field_errors.duplicate(f"{location}.type", kind))
+        seen.add(kind)
     return errors
 
 

@@ -11,6 +11,7 @@ from cluster.api.validation.rules import Errors, listed, mapping
 from cluster.machinery import field_errors
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import canonical, parse_quantity
+from cluster.machinery.repetitions import with_repetitions
 
 _CHOICES = 10
 
@@ -56,8 +57,8 @@ def _check_values(path: str, values: list[Any], default: Any, maximum: Any) -> E
         ]
         errors += [
             field_errors.duplicate(f"{path}[{index}]", str(int(amount)))
-            for index, amount in enumerate(amounts)
-            if amount in amounts[:index]
+            for index, amount, is_repeated in with_repetitions(amounts)
+            if is_repeated
         ]
     if parse_quantity(default) not in amounts:
         errors.append(_invalid(path, default, "default value is not valid according to the requestPolicy"))

@@ -16,6 +16,7 @@ from cluster.api.validation.rules import Errors, each, listed, named, one_of, re
 from cluster.api.validation.storage.csi import driver_name
 from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
+from cluster.machinery.repetitions import with_repetitions
 
 SELECTORS = 32
 CONFIGURATIONS = 32
@@ -160,11 +161,12 @@ def check_binding(path: str, holder: Object) -> Errors:
         errors += limited(
             location, entries, _BINDING_LIMIT, lambda at, name: required_name(at, name, names.qualified_name)
         )
+    success_names = set(success)
     for location, entries in zip(places, (success, failure), strict=True):
-        for index, name in enumerate(entries):
-            if name in entries[:index]:
+        for index, name, is_repeated in with_repetitions(entries):
+            if is_repeated:
                 errors.append(field_errors.duplicate(f"{location}[{index}]", name))
-            if entries is failure and name in success:
+            if entries is failure and name in success_names:
                 detail = "bindingFailureConditions must not overlap with bindingConditions"
                 errors.append(field_errors.invalid(f"{location}[{index}]", name, detail))
     if failure and not success:

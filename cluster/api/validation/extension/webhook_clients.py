@@ -85,6 +85,8 @@ def _check_path(path: str, wanted: str) -> Errors:
         return [field_errors.invalid(path, wanted, _EMPTY.format(0))]
     errors = [] if wanted.startswith("/") else [field_errors.invalid(path, wanted, "must start with a '/'")]
     for index, segment in enumerate(wanted[1:].removesuffix("/").split("/")):
+        if field_errors.exceed_limit(errors):
+            break
         if not segment:
             errors.append(field_errors.invalid(path, wanted, _EMPTY.format(index)))
             continue

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from cluster.api.validation.rules import Errors, ip_address, listed, one_of, parsed_ip, text
 from cluster.machinery import field_errors
 from cluster.machinery.objects import Object
+from cluster.machinery.repetitions import with_repetitions
 
 _FIXED = "may not change once set"
 _POLICIES = ("PreferDualStack", "RequireDualStack", "SingleStack")
@@ -21,18 +22,19 @@ def check_cluster_addresses(spec: Object, known: Sequence[str], *, headless: boo
         errors.append(field_errors.invalid(path, addresses, "first value must match `clusterIP`"))
     elif addresses and not first:
         errors.append(field_errors.invalid(path, addresses, "must be empty when `clusterIP` is not specified"))
-    for index, family in enumerate(families):
+    for index, family, is_repeated in with_repetitions(families):
         errors += one_of(f"spec.ipFamilies[{index}]", family, ("IPv4", "IPv6"))
-        if family in families[:index]:
+        if is_repeated:
             errors.append(field_errors.duplicate(f"spec.ipFamilies[{index}]", family))
     if (policy := spec.get("ipFamilyPolicy")) is not None:
         errors += one_of("spec.ipFamilyPolicy", policy, _POLICIES)
     faults: Errors = []
+    existing = set(known)
     for index, address in enumerate(addresses):
         if index == 0 and address == "None":
             if len(addresses) > 1:
                 faults.append(field_errors.invalid(path, addresses, "'None' must be the first and only value"))
-        elif address not in known:
+        elif address not in existing:
             faults += ip_address(f"{path}[{index}]", address)
     errors += faults
     if len(addresses) > 2:

@@ -24,6 +24,7 @@ from cluster.api.validation.rules import (
 )
 from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
+from cluster.machinery.repetitions import with_repetitions
 
 _ENDPOINTS, _PORTS, _ADDRESSES, _TOPOLOGY, _HINTS = 1000, 20_000, 100, 16, 8
 
@@ -76,8 +77,8 @@ def _check_endpoint(path: str, endpoint: Object, kind: str) -> Errors:
         if len(entries) > _HINTS:
             return [*errors, field_errors.too_many(location, len(entries), _HINTS)]
         hint_names = [text(entry, "name") for entry in entries]
-        for index, name in enumerate(hint_names):
-            if name in hint_names[:index]:
+        for index, name, is_repeated in with_repetitions(hint_names):
+            if is_repeated:
                 errors.append(field_errors.duplicate(f"{location}[{index}].name", name))
             errors += named(f"{location}[{index}].name", name, check)
     return errors

@@ -157,7 +157,7 @@ def _check_load_balancer(spec: Object, kind: str, annotations: Object, old: Obje
     if ranges:
         if kind != "LoadBalancer":
             errors.append(field_errors.forbidden(path, only))
-        known = [value.strip() for value in listed(mapping(old or {}, "spec"), "loadBalancerSourceRanges")]
+        known = {value.strip() for value in listed(mapping(old or {}, "spec"), "loadBalancerSourceRanges")}
         for index, value in enumerate(ranges):
             errors += [] if value.strip() in known else cidr(f"{path}[{index}]", value.strip())
     elif noted is not None:

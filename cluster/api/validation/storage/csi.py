@@ -22,6 +22,7 @@ from cluster.api.validation.rules import (
 from cluster.api.validation.selectors import validate_selector
 from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
+from cluster.machinery.repetitions import with_repetitions
 
 _TOKEN_SECONDS = 600
 _DRIVER_NAME_LIMIT = 63
@@ -113,10 +114,10 @@ def validate_node(node: Object) -> Errors:
 
 def _check_topology_keys(path: str, keys: list[Any]) -> Errors:
     errors: Errors = []
-    for index, key in enumerate(keys):
+    for _, key, is_repeated in with_repetitions(keys):
         if not key:
             errors.append(field_errors.required(path))
-        if key in keys[:index]:
+        if is_repeated:
             errors.append(field_errors.duplicate(path, key))
         errors += named(path, key, names.qualified_name)
     return errors

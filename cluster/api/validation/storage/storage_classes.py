@@ -4,6 +4,8 @@ Validation of StorageClasses, VolumeAttributesClasses and VolumeAttachments.
 Source: k8s.io/kubernetes, pkg/apis/storage/validation.
 """
 
+from collections import Counter
+
 from cluster.api.internal_types import shown
 from cluster.api.validation.rules import (
     IMMUTABLE,
@@ -20,6 +22,7 @@ from cluster.api.validation.storage.csi import driver_name
 from cluster.api.validation.storage.persistent_volumes import validate_inline_volume
 from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
+from cluster.machinery.repetitions import with_repetitions
 
 _PARAMETER_LIMIT, _PARAMETER_BYTES = 512, 256 << 10
 _METADATA_BYTES, _MESSAGE_BYTES = 256 << 10, 1024
@@ -56,9 +59,9 @@ def check_parameters(parameters: Object) -> Errors:
 def _check_topologies(path: str, topologies: list[Object]) -> Errors:
     errors: Errors = []
     # Upstream compares with as many empty terms as there are terms.
-    seen: list[dict[str, set[str]]] = [{} for _ in topologies]
+    seen: Counter[frozenset[object]] = Counter({frozenset(): len(topologies)})
     for index, term in enumerate(topologies):
-        field_path, values_by_key = f"{path}[{index}].matchLabelExpressions", dict[str, set[str]]()
+        field_path, values_by_key = f"{path}[{index}].matchLabelExpressions", dict[str, frozenset[str]]()
         for number, expression in enumerate(listed(term, "matchLabelExpressions")):
             key, values, location = text(expression, "key"), listed(expression, "values"), f"{field_path}[{number}]"
             if not values:
@@ -67,9 +70,11 @@ def _check_topologies(path: str, topologies: list[Object]) -> Errors:
             errors += named(f"{location}.key", key, names.qualified_name)
             if key in values_by_key:
                 errors.append(field_errors.duplicate(f"{location}.key", key))
-            values_by_key[key] = set(values)
-        errors += [field_errors.duplicate(field_path, "") for earlier in seen if earlier == values_by_key]
-        seen.append(values_by_key)
+            values_by_key[key] = frozenset(values)
+        requirements = frozenset(values_by_key.items())
+        if not field_errors.exceed_limit(errors):  # upstream reports every pair of equal terms
+            errors += [field_errors.duplicate(field_path, "")] * seen[requirements]
+        seen[requirements] += 1
     return errors
 
 
@@ -77,8 +82,8 @@ def duplicates_of_all(path: str, values: list[str]) -> Errors:
     """Like `duplicates`, but also report repeated empty values."""
     return [
         field_errors.duplicate(f"{path}[{index}]", value)
-        for index, value in enumerate(values)
-        if value in values[:index]
+        for index, value, is_repeated in with_repetitions(values)
+        if is_repeated
     ]
 
 

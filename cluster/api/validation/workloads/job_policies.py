@@ -3,6 +3,7 @@
 from cluster.api.validation.rules import Errors, listed, mapping, named, not_negative, one_of, text
 from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
+from cluster.machinery.repetitions import with_repetitions
 
 _ACTIONS = ("Count", "FailIndex", "FailJob", "Ignore")
 _OPERATORS, _STATES = ("In", "NotIn"), ("False", "True", "Unknown")
@@ -66,11 +67,11 @@ def _check_exit_codes(path: str, codes: Object, containers: set[str]) -> Errors:
         errors.append(field_errors.invalid(f"{path}.values", codes.get("values"), "at least one value is required"))
     elif len(values) > _MAX_EXIT_CODES:
         errors.append(field_errors.too_many(f"{path}.values", len(values), _MAX_EXIT_CODES))
-    for index, value in enumerate(values):
+    for index, value, is_repeated in with_repetitions(values):
         if operator == "In" and value == 0:
             detail = "must not be 0 for the In operator"
             errors.append(field_errors.invalid(f"{path}.values[{index}]", value, detail))
-        if value in values[:index]:
+        if is_repeated:
             errors.append(field_errors.duplicate(f"{path}.values[{index}]", value))
     if values != sorted(values):
         errors.append(field_errors.invalid(f"{path}.values", values, "must be ordered"))

@@ -11,10 +11,10 @@ import orjson
 import pytest
 from hypothesis import given, strategies as st
 
-from cluster.api.resources import PODS
+from cluster.api.resources import PODS, named
 from cluster.api.structural_schema import formats, paths
 from cluster.api.structural_schema.cel_rules import evaluate, uses_old
-from cluster.api.validation import rules as field_rules
+from cluster.api.validation import rules as field_rules, validate_create
 from cluster.api.validation.pods.pods import _check_tolerations
 from cluster.api.validation.pods.scheduling import validate_spread
 from cluster.api.warnings import warnings_of
@@ -73,6 +73,10 @@ def mounting(files: tuple[str, ...]) -> dict[str, Any]:
     return {"metadata": {"name": "a"}, "spec": {"volumes": [volume]}}
 
 
+def validating(resource: str, **fields: Any) -> Callable[[], object]:
+    return partial(validate_create, named(resource), fields)
+
+
 KEYED = {"properties": {"list": {"x-kubernetes-list-map-keys": ["name"], "items": {"type": "object"}}}}
 WORK: dict[str, Callable[[int], Callable[[], object]]] = {
     "header": lambda n: partial(heads.read_headers, b"X:" + b" " * n + b"\xc3\r\n\r\n"),
@@ -94,6 +98,13 @@ WORK: dict[str, Callable[[int], Callable[[], object]]] = {
     ),
     "spread constraints": lambda n: partial(validate_spread, "a", [{"topologyKey": key} for key in words("k", n)]),
     "owners": lambda n: partial(drop_repeated_owners, {"ownerReferences": [{"uid": u} for u in words("u", n)]}, []),
+    "controlling owners": lambda n: validating("configmaps", metadata={"ownerReferences": [{"controller": True}] * n}),
+    "equal topologies": lambda n: validating("storageclasses.storage.k8s.io", allowedTopologies=[{}] * n),
+    "quota scopes": lambda n: validating("resourcequotas", spec={"scopes": list(words("s", n))}),
+    "policy variables": lambda n: validating(
+        "mutatingadmissionpolicies.admissionregistration.k8s.io",
+        spec={"variables": [{"name": name, "expression": "1"} for name in words("v", n)]},
+    ),
     "held rules": lambda n: partial(
         missing_rules,
         [PolicyRule(("*",), ("*",), ("*",))],
