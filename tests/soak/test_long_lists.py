@@ -10,6 +10,7 @@ import pytest
 from cluster.api import resources
 from cluster.api.validation import validate_create, validate_update
 from cluster.api.warnings import warnings_of
+from cluster.machinery.memo import all_memos
 from tests.cpu_time import grows_linearly
 
 RECORDINGS = pathlib.Path(__file__).parents[1] / "scenarios/apiserver"
@@ -62,11 +63,25 @@ def lengthened(value, path, variation, length):
     return changed
 
 
+def clear_caches():
+    """Only small inputs fit in a cache, so a hit would exaggerate the growth."""
+    for memo in all_memos():
+        memo.clear()
+
+
 def validation(resource, obj, path, variation, length):
     new, old = (lengthened(obj, path, variation, count) for count in (length, length - 1))
     if path[0] == "status":
         return partial(validate_update, resource, new, old, "status")
-    return lambda: (validate_create(resource, new) or warnings_of(resource, new), validate_update(resource, new, old))
+
+    def validate():
+        clear_caches()
+        if not validate_create(resource, new):
+            warnings_of(resource, new)
+        clear_caches()
+        validate_update(resource, new, old)
+
+    return validate
 
 
 @pytest.mark.timeout(1800)
