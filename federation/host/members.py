@@ -29,8 +29,8 @@ from federation.membership.bootstrap_tokens import LIFETIME
 from federation.membership.corefile import MemberDnsError, MemberDnsSettings
 from federation.membership.health import READY
 from federation.membership.member_dns import configure
-from federation.membership.ownership.claim import NO_CLAIM, Claim, give_up
-from federation.membership.ownership.mark import federation_id, is_behind, read_mark
+from federation.membership.ownership.claim import NO_CLAIM, Claim, release
+from federation.membership.ownership.mark import is_behind, read_mark
 from federation.membership.tokens import wait_for_namespace_deletion
 
 GIVE_UP_SECONDS = 5.0
@@ -244,9 +244,9 @@ async def give_up_all(home: Home) -> None:
     # A member that keeps the mark only needs `join --take-over`, so no failure may stop `destroy`.
     with contextlib.suppress(FederateError, ApiError, TimeoutError):
         async with asyncio.timeout(GIVE_UP_SECONDS), fleet(home) as clients:
-            own = await federation_id(clients.federation)
             await asyncio.gather(
-                *(give_up(member.client, own) for member in clients.members.values()), return_exceptions=True
+                *(release(clients.federation, name, member.client) for name, member in clients.members.items()),
+                return_exceptions=True,
             )
 
 

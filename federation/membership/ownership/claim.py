@@ -3,13 +3,20 @@
 import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import timedelta
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.machinery.status_errors import NotFound
+from cluster.machinery.timestamps import format_time
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.membership.ownership.mark import Mark, federation_id, read_mark, write_mark
+from federation.api.resources import CLUSTERS
+from federation.membership.ownership.mark import RELEASED_UNTIL, Mark, federation_id, read_mark, write_mark
 from federation.membership.tokens import ACCOUNT
+
+RELEASE_PERIOD = timedelta(hours=1)
+"""A federation that still runs after this time was not destroyed, and marks its members again."""
 
 
 class ClaimError(Exception):
@@ -62,6 +69,13 @@ async def revoke_tokens(member: ApiClient) -> None:
     """Invalidate the tokens of the previous federation by deleting their ServiceAccount. Raises ApiError."""
     with contextlib.suppress(NotFound):
         await member.delete(resources.SERVICE_ACCOUNTS, ACCOUNT, namespace=SYSTEM_NAMESPACE)
+
+
+async def release(federation: ApiClient, name: str, member: ApiClient) -> None:
+    """Remove the mark of a federation that is about to be destroyed, but whose services still run. Raises ApiError."""
+    annotations = {RELEASED_UNTIL: format_time(utc_now() + RELEASE_PERIOD)}
+    await federation.patch(CLUSTERS, name, {"metadata": {"annotations": annotations}})
+    await give_up(member, await federation_id(federation))
 
 
 async def give_up(member: ApiClient, federation: str) -> bool:

@@ -5,17 +5,21 @@ It names the federation, so that a second one notices it. It also holds a copy o
 which grows with the writes to the member. A store that is behind that copy has been restored.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from datetime import datetime
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden, NotFound
+from cluster.machinery.timestamps import parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 
 ID, NAME = "federation.hanse.io/federation-id", "federation.hanse.io/federation-name"
 CLUSTER_UID, SEQUENCE = "federation.hanse.io/cluster-uid", "federation.hanse.io/sync-sequence"
+RELEASED_UNTIL = "federation.hanse.io/released-until"
+"""An annotation of a Cluster: the time until which the federation does not mark the member."""
 RESTORED = -1
 """The syncSequence of a member that gets no writes until an operator has reviewed the differences."""
 HOLD_CONDITION = "DeletionsWait"
@@ -34,6 +38,8 @@ class Mark:
     cluster_uid: str = ""
     """UID of the Cluster that `sequence` belongs to."""
     sequence: int = 0
+    resource_version: str = field(default="", compare=False)
+    """The version of the Namespace that the mark was read from."""
 
     @property
     def title(self) -> str:
@@ -66,12 +72,28 @@ async def read_mark(member: ApiClient) -> Mark | None:
     annotations = namespace["metadata"].get("annotations") or {}
     sequence = annotations.get(SEQUENCE) or ""
     number = int(sequence) if sequence.isascii() and sequence.isdecimal() else 0
-    return Mark(annotations.get(ID) or "", annotations.get(NAME) or "", annotations.get(CLUSTER_UID) or "", number)
+    return Mark(
+        annotations.get(ID) or "",
+        annotations.get(NAME) or "",
+        annotations.get(CLUSTER_UID) or "",
+        number,
+        namespace["metadata"]["resourceVersion"],
+    )
 
 
-async def write_mark(member: ApiClient, mark: Mark) -> None:
-    """Raises ApiError."""
-    await member.patch(resources.NAMESPACES, SYSTEM_NAMESPACE, {"metadata": {"annotations": mark.annotations()}})
+async def write_mark(member: ApiClient, mark: Mark, *, replaces: Mark | None = None) -> None:
+    """Raises ApiError, or Conflict if the Namespace has changed since `replaces` was read."""
+    precondition = {"resourceVersion": replaces.resource_version} if replaces else {}
+    change = {"metadata": {"annotations": mark.annotations(), **precondition}}
+    await member.patch(resources.NAMESPACES, SYSTEM_NAMESPACE, change)
+
+
+def is_released(cluster: Object, now: datetime) -> bool:
+    """Return whether the Cluster's annotation RELEASED_UNTIL is a time in the future."""
+    try:
+        return now < parse_time((cluster["metadata"].get("annotations") or {})[RELEASED_UNTIL])
+    except (KeyError, ValueError):
+        return False
 
 
 def sequence_of(cluster: Object) -> int:

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Forbidden
 from federation.api.refs import Ref
@@ -149,7 +149,8 @@ class WriteGuard:
                 self.request_check()
                 return
         self._allow(doubts)
-        if mark is not None and (cluster.get("status") or {}).get("phase") != LEAVING:
+        is_leaving = (cluster.get("status") or {}).get("phase") == LEAVING
+        if mark is not None and not is_leaving and not marks.is_released(cluster, utc_now()):
             await self._advance(cluster, mark)
 
     def _is_new(self, cluster: Object) -> bool:
@@ -189,7 +190,7 @@ class WriteGuard:
             )
             if wanted != mark:
                 async with asyncio.timeout(REQUEST_TIMEOUT):
-                    await marks.write_mark(self._member, wanted)
+                    await marks.write_mark(self._member, wanted, replaces=mark)
                 self._mark = wanted
         except Forbidden as error:
             log.warning("cannot mark cluster %s, so a restored store may go unnoticed: %s", self._context.name, error)
