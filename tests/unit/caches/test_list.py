@@ -23,7 +23,7 @@ BOUNDED_OTHERWISE = {
         Search._left Cacher._applied_keys MergedWatch._named Pods.by_node Shortages._counts Shipper._lost
         PolicyRules._new PullRecords._recently_used Generation._written _Page.samples Versions.contents
         ScaleUp._groups ScaleUp._held_back ScaleUp._upcoming Simulation._slices PoolSizes._sizes
-        PoolSizes._with_new_node TemplatePlanner._kinds TemplatePlanner._placed
+        PoolSizes._with_new_node TemplatePlanner._kinds TemplatePlanner._placed PolicyCompiler._types
     """,
     "it describes objects that exist, and is rebuilt with them": """
         Discovery._documents OpenApi._documents IngressController._targets HaproxyManager._endpoints NodeApi._images
