@@ -17,7 +17,7 @@ import grpc
 
 from cluster.kubelet.csi.driver import NodeCapability
 from cluster.kubelet.generated import csi_pb2 as csi, dra_pb2 as registration
-from cluster.kubelet.volumes.mounts import bind, is_mount_point, unmount
+from cluster.kubelet.volumes.mounts import bind, is_mount_point, read_mounts, unmount
 
 NAME = "directories.csi.test"
 LOOP_BYTES = 1 << 20
@@ -230,9 +230,8 @@ class DirectoryDriver:
 
     def _mounts_of(self, handle: str) -> set[str]:
         """Return the mount points of a volume's directory and of anything in it."""
-        mounts = (line.split() for line in Path("/proc/self/mountinfo").read_text(errors="replace").splitlines())
-        below = (fields for fields in mounts if fields[4].startswith(f"{self.root}/"))
-        return {fields[4] for fields in below if f"/volumes-of-driver/{handle}/" in f"{fields[3]}/"}
+        below = (mount for mount in read_mounts() if mount.point.startswith(f"{self.root}/"))
+        return {mount.point for mount in below if f"/volumes-of-driver/{handle}/" in f"{mount.root}/"}
 
     def _directory(self, handle: str) -> Path:
         """Return the directory that holds a volume's data."""

@@ -401,7 +401,10 @@ def pending_mounts(mounts: dict[str, str]) -> dict[str, str]:
         for target, source in mounts.items()
         if not (os.path.isdir(source) and os.path.isdir(target) and os.path.samefile(source, target))
     }
-    points = {line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()} if pending else set()
+    if not pending:
+        return {}
+    with open("/proc/self/mounts", "rb") as table:  # the paths of other mounts can hold any byte
+        points = {os.fsdecode(line.split(b" ")[1]) for line in table}
     for target, source in pending.items():
         if target in points:
             raise RejectedError(f"cannot mount {source} at {target}, which is already a mount point")

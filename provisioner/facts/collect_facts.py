@@ -64,7 +64,7 @@ def free_space(data_directories: "dict[str, str]") -> "dict[str, int]":
 
 def unit_of(process: str) -> str:
     """Return the name of the systemd service that a process belongs to, or an empty string."""
-    with open(os.path.join("/proc", process, "cgroup")) as file:
+    with open(os.path.join("/proc", process, "cgroup"), errors="replace") as file:
         for line in file:
             for part in reversed(line.strip().split("/")):
                 if part.endswith(".service"):
@@ -88,7 +88,7 @@ def listening() -> "dict[int, list[str]]":
             target = os.readlink(link)
             if target.startswith("socket:[") and target[8:-1] in inodes:
                 process = link.split("/")[2]
-                with open(os.path.join("/proc", process, "comm")) as file:
+                with open(os.path.join("/proc", process, "comm"), errors="replace") as file:
                     ports[inodes[target[8:-1]]] = [file.read().strip(), unit_of(process)]
         except OSError:
             continue  # the process has exited
@@ -120,7 +120,10 @@ def netlink_dump(kind: int, header_size: int) -> "list[tuple[bytes, dict[int, by
 def links() -> "dict[int, tuple[str, int]]":
     """Return the name and the MTU of each interface, by index."""
     return {
-        struct.unpack_from("=i", header, 4)[0]: (attributes[3][:-1].decode(), struct.unpack("=I", attributes[4])[0])
+        struct.unpack_from("=i", header, 4)[0]: (
+            attributes[3][:-1].decode(errors="replace"),
+            struct.unpack("=I", attributes[4])[0],
+        )
         for header, attributes in netlink_dump(18, 16)  # RTM_GETLINK; IFLA_IFNAME is 3 and IFLA_MTU is 4
     }
 
@@ -256,7 +259,7 @@ def units(names: "list[str]") -> "dict[str, dict[str, str]]":
                 wanted = inputs_in(file.read().splitlines())
         if data.get("MainPID", "0") != "0":
             try:
-                with open(f"/proc/{data['MainPID']}/environ") as file:
+                with open(f"/proc/{data['MainPID']}/environ", errors="replace") as file:
                     running = inputs_in(file.read().split("\0"))
             except OSError:
                 running = ""  # the process has exited

@@ -168,7 +168,7 @@ def inits(root: Path) -> list[int]:
             status = os.stat(f"/proc/{process}/root")
             if (status.st_dev, status.st_ino) != (wanted.st_dev, wanted.st_ino):
                 continue
-            lines = Path(f"/proc/{process}/status").read_text().splitlines()
+            lines = Path(f"/proc/{process}/status").read_text(errors="replace").splitlines()
             numbers = next(line for line in lines if line.startswith("NSpid:"))
         except (OSError, StopIteration):
             continue

@@ -12,11 +12,13 @@ import contextlib
 import glob
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
 import sys
 import time
+from collections.abc import Iterable
 
 RECORDS = "/var/lib/hanse/files"
 """Exists from the first file that is installed until the last step of the removal."""
@@ -116,12 +118,22 @@ def kill_containers() -> None:
             os.rmdir(group)
 
 
+def mount_points(prefixes: "Iterable[str]") -> "list[str]":
+    """Return the mount points that start with one of the prefixes, newest first. A path can hold any byte."""
+    resolved = tuple(os.path.join(os.path.realpath(folder), name) for folder, name in map(os.path.split, prefixes))
+    with open("/proc/mounts", "rb") as file:
+        escaped = [os.fsdecode(line.split(b" ")[1]) for line in file]
+    paths = (re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), path) for path in reversed(escaped))
+    return [path for path in paths if path.startswith(resolved)]
+
+
 def unmount() -> None:
-    with open("/proc/mounts") as file:
-        mounted = [line.split()[1] for line in file]
-    for path in reversed(mounted):
-        if path.startswith(MOUNTED):
-            subprocess.run(["umount", "--lazy", path], check=False)
+    for path in mount_points(MOUNTED):
+        # This fails for a mount that went with its parent or its peer. remove_files() reports those that remain.
+        subprocess.run(["umount", "--lazy", path], check=False)
+
+
+def remove_network_namespaces() -> None:
     for path in glob.glob("/run/netns/cni-*"):
         os.unlink(path)
     with contextlib.suppress(OSError):
@@ -153,14 +165,16 @@ def remove_network(address: str) -> None:
 
 
 def remove_files() -> None:
+    data_folders = DATA if os.path.isdir(RECORDS) else ()
+    if mounted := mount_points(f"{folder}/" for folder in (*data_folders, *FOLDERS)):
+        raise SystemExit(f"{mounted[0]!r} is still mounted; unmount it, so that its files are not deleted")
     # The data goes first: once RECORDS is deleted, a repeated run would take it for another program's.
-    if os.path.isdir(RECORDS):
-        for folder in DATA:
-            for entry in os.scandir(folder) if os.path.isdir(folder) else ():
-                if entry.is_dir(follow_symlinks=False):
-                    shutil.rmtree(entry.path)
-                else:
-                    os.unlink(entry.path)
+    for folder in data_folders:
+        for entry in os.scandir(folder) if os.path.isdir(folder) else ():
+            if entry.is_dir(follow_symlinks=False):
+                shutil.rmtree(entry.path)
+            else:
+                os.unlink(entry.path)
     for folder in FOLDERS:
         shutil.rmtree(folder, ignore_errors=not os.path.exists(folder))
     for path in FILES:
@@ -196,6 +210,7 @@ def main() -> None:
     elif os.path.isdir(RECORDS):
         kill_containers()
         unmount()
+        remove_network_namespaces()
         remove_network(sys.argv[2])
 
 

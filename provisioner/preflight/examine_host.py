@@ -10,6 +10,7 @@ import ctypes
 import glob
 import json
 import os
+import re
 import shutil
 import socket
 import struct
@@ -106,10 +107,11 @@ def command(*argv: str) -> str:
 def mounts() -> "dict[str, list[str]]":
     """Return the filesystem type and the options of each mount point."""
     by_path = {}
-    for line in text("/proc/self/mounts").splitlines():
-        parts = line.split()
-        if len(parts) >= 4:
-            by_path[parts[1].replace("\\040", " ")] = [parts[2], parts[3]]
+    with open("/proc/self/mounts", "rb") as file:  # a path can hold any byte
+        for line in file:
+            _, escaped, kind, options = line.split(b" ")[:4]
+            path = re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), os.fsdecode(escaped))
+            by_path[path] = [kind.decode(errors="replace"), options.decode(errors="replace")]
     return by_path
 
 

@@ -67,7 +67,7 @@ def identity(process: int) -> str:
     Return the start time of a process, which distinguishes it from a later one with its ID. Empty if it has exited.
     """
     try:
-        with open(f"/proc/{process}/stat") as file:
+        with open(f"/proc/{process}/stat", errors="replace") as file:
             fields = file.read().rpartition(")")[2].split()
     except OSError:
         return ""

@@ -37,7 +37,9 @@ def processes(folder: Path) -> dict[int, str]:
     by_pid = {}
     for process in Path("/proc").glob("[0-9]*"):
         try:
-            reported = (process / "cmdline").read_text() + (process / "environ").read_text()
+            reported = ((process / "cmdline").read_bytes() + (process / "environ").read_bytes()).decode(
+                errors="replace"
+            )
         except OSError:  # the process exited
             continue
         if str(folder) in reported:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.kubelet.volumes.mounts import mounts_below
 from tests.waiting import TIMEOUT
 
 MOUNTS_AND_WAITS = """
@@ -35,7 +36,7 @@ def test_child_process_and_its_mounts_end_with_a_killed_run(tmp_path: Path) -> N
     while _processes_matching(str(folder)) and time.monotonic() < deadline:
         time.sleep(0.05)
     assert _processes_matching(str(folder)) == set()
-    assert str(folder) not in Path("/proc/mounts").read_text()
+    assert mounts_below(folder) == []
 
 
 def _processes_matching(text: str) -> set[int]:

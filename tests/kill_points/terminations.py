@@ -108,7 +108,7 @@ def _strike(process: int, kind: Kind) -> None:
 def _stat(process: int) -> tuple[str, int]:
     """Return a process's state and parent PID. The state is empty if it has exited."""
     try:
-        rest = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()
+        rest = Path(f"/proc/{process}/stat").read_text(errors="replace").rpartition(")")[2].split()
     except OSError:
         return "", 0
     return rest[0], int(rest[1])

@@ -37,6 +37,7 @@ from typing import Any
 
 import pytest
 
+from cluster.kubelet.volumes.mounts import mounts_below
 from federation.trial import REGIONS, Region, Trial
 from provisioner.bundle.debian.fetch import unpack_packages
 from tests.docs.guides import Terminal, guide
@@ -231,13 +232,12 @@ class Traces:
     def found(self) -> dict[str, list[str]]:
         """Return the cluster's remaining resources by kind."""
         links = [line.split()[0].partition("@")[0] for line in run(["ip", "-br", "link"]).out.splitlines()]
-        mounts = [line.split()[1] for line in pathlib.Path("/proc/mounts").read_text().splitlines()]
         return {
             "links": [link for link in links if link in {self.bridge, *(f"vb-{machine}" for machine in self.machines)}],
             "nft": [
                 line for line in run(["nft", "list", "tables"]).out.splitlines() if line.endswith(self.bridge[-5:])
             ],
-            "mounts": [mount for mount in mounts if mount.startswith(f"{self.folder}/")],
+            "mounts": mounts_below(self.folder),
             "processes": [process for process in pathlib.Path("/proc").glob("[0-9]*") if self._has(process)],
         }
 

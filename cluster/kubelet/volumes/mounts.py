@@ -23,7 +23,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 def _mount(source: str, target: Path, kind: str, flags: int, data: str) -> None:
     """mount(2). Raises OSError."""
-    if _libc.mount(source.encode(), os.fsencode(target), kind.encode(), ctypes.c_ulong(flags), data.encode()):
+    if _libc.mount(os.fsencode(source), os.fsencode(target), kind.encode(), ctypes.c_ulong(flags), data.encode()):
         number = ctypes.get_errno()
         raise OSError(number, f"cannot mount {kind or source} on {target}: {os.strerror(number)}")
 
@@ -84,6 +84,8 @@ def unmount(path: Path) -> None:
 class MountEntry(NamedTuple):
     device: str
     """MAJOR:MINOR."""
+    root: str
+    """The directory of the file system that is mounted."""
     point: str
     kind: str
     options: tuple[str, ...]
@@ -100,8 +102,8 @@ def parse_mounts(table: bytes) -> Iterator[MountEntry]:
     for line in filter(None, table.split(b"\n")):
         fields = os.fsdecode(line).split(" ")
         kind, _, options = fields[fields.index("-", 6) + 1 :][:3]
-        point = _ESCAPE.sub(lambda match: chr(int(match[1], 8)), fields[4])
-        yield MountEntry(fields[2], point, kind, tuple(options.split(",")))
+        root, point = (_ESCAPE.sub(lambda match: chr(int(match[1], 8)), path) for path in fields[3:5])
+        yield MountEntry(fields[2], root, point, kind, tuple(options.split(",")))
 
 
 def read_mounts() -> Iterator[MountEntry]:

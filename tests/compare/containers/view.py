@@ -119,7 +119,7 @@ def _owner_of_namespace(kind: str, task: Task) -> str:
 
 def _mounts(process: Path, paths: set[str], machine_values: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     volumes = tuple(f"{path}/" for path in paths - set(_STANDARD_MOUNTS))
-    for line in (process / "mountinfo").read_text().splitlines():
+    for line in os.fsdecode((process / "mountinfo").read_bytes()).rstrip("\n").split("\n"):
         before, _, after = line.partition(" - ")
         _, _, _, _, point, options, *propagation = before.split(" ")
         kind, _, super_options = after.split(" ")

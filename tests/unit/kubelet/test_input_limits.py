@@ -68,7 +68,8 @@ def test_log_line_keeps_its_text(text: bytes) -> None:
 def test_mount_table_with_any_bytes_in_a_path(name: bytes) -> None:
     escaped = b"".join(b"\\%03o" % byte if byte in b" \t\n\\" else bytes([byte]) for byte in name)
     table = b"36 35 98:0 /v/%s /pods/%s rw shared:1 - ext4 /dev/root rw,prjquota\n" % (escaped, escaped)
-    assert list(parse_mounts(table)) == [("98:0", f"/pods/{os.fsdecode(name)}", "ext4", ("rw", "prjquota"))]
+    decoded = os.fsdecode(name)
+    assert list(parse_mounts(table)) == [("98:0", f"/v/{decoded}", f"/pods/{decoded}", "ext4", ("rw", "prjquota"))]
 
 
 @pytest.mark.parametrize(
