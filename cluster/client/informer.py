@@ -207,8 +207,9 @@ class Informer:
         while True:
             started = monotonic()
             self._opened = 0.0
+            resumes = bool(self.last_version)
             try:
-                if not self.last_version:
+                if not resumes:
                     await self._relist()
                 if await self._watch() or monotonic() - started >= SHORT_WATCH:
                     failures = 0
@@ -218,7 +219,7 @@ class Informer:
                 log.info("%s: version %s is compacted, listing again", self.resource.qualified, self.last_version)
                 self._advance("")
                 failures = 1 if self._watch_was_stable() else failures + 1
-                if failures == 1:
+                if failures == 1 or resumes:  # back off only if a new list expires at once
                     continue
             except ApiError as error:
                 failures = 1 if self._watch_was_stable() or monotonic() - started > LAST_BACKOFF else failures + 1

@@ -280,6 +280,21 @@ async def test_backoff_ends_when_another_request_reaches_server(
         await cancel_and_wait(task)
 
 
+async def test_compaction_during_an_outage_is_followed_by_a_list_without_backoff(monkeypatch) -> None:
+    api = Api()
+    # A backoff after the third watch would last for hours.
+    monkeypatch.setattr(informers, "random", SimpleNamespace(random=lambda: 1e6 if len(api.watched_from) > 2 else 0))
+    monkeypatch.setattr(informers, "FIRST_BACKOFF", 0.01)
+    api.lists = [{"metadata": {"resourceVersion": version}, "items": []} for version in ("5", "9")]
+    errors = [*[status(503, "ServiceUnavailable", "starting")] * 2, status(410, "Expired", "too old resource version")]
+    api.watches = [[{"type": "ERROR", "object": error}] for error in errors]
+
+    async with informing(api):
+        await until(lambda: len(api.watched_from) == 4)
+
+    assert api.watched_from == ["5", "5", "5", "9"]
+
+
 async def test_an_index_follows_adds_changes_and_deletes() -> None:
     api = Api()
     api.lists = [{"metadata": {"resourceVersion": "5"}, "items": [pod("a", 1) | {"spec": {"nodeName": "n1"}}]}]
