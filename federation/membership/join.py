@@ -19,7 +19,7 @@ from cluster.machinery.status_errors import AlreadyExists, ApiError
 from federation.api.kinds import CLUSTER_VERSION, SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.membership.api_endpoints import MAX_SERVERS, all_servers
-from federation.membership.ownership.claim import NO_CLAIM, Claim, ClaimError, check_claim, revoke_tokens
+from federation.membership.ownership.claim import NO_CLAIM, Claim, ClaimError, check_claim, give_up, revoke_tokens
 from federation.membership.ownership.mark import Mark, write_mark
 from federation.membership.tokens import (
     Token,
@@ -81,7 +81,7 @@ async def join(
             return await _register(federation, name, identity, config, kubeconfig, token, labels or {})
         except (ApiError, OSError, JoinError) as error:
             try:
-                await write_mark(user, present)
+                await give_up(user, wanted.federation, previous=present)
                 await remove(user, created)
             except ApiError as left:
                 raise JoinError(f"cluster {name} did not join: {error}; the rollback also failed: {left}") from error

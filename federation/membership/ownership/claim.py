@@ -8,13 +8,14 @@ from datetime import timedelta
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.membership.ownership.mark import RELEASED_UNTIL, Mark, federation_id, read_mark, write_mark
 from federation.membership.tokens import ACCOUNT
 
+CONFLICT_RETRIES = 5
 RELEASE_PERIOD = timedelta(hours=1)
 """A federation that still runs after this time was not destroyed, and marks its members again."""
 
@@ -78,9 +79,20 @@ async def release(federation: ApiClient, name: str, member: ApiClient) -> None:
     await give_up(member, await federation_id(federation))
 
 
-async def give_up(member: ApiClient, federation: str) -> bool:
-    """Remove the federation's mark. Return False, and change nothing, if another one has taken the cluster over."""
-    present = await read_mark(member) or Mark()
-    if present.federation == federation:
-        await write_mark(member, Mark())
-    return not present.is_foreign(federation)
+async def give_up(member: ApiClient, federation: str, *, previous: Mark | None = None) -> bool:
+    """
+    Remove the federation's mark, or restore the previous one. Raises ApiError.
+
+    Return False, and change nothing, if another federation has taken the cluster over.
+    """
+
+    async def attempt() -> bool:
+        present = await read_mark(member) or Mark()
+        if present.federation == federation:
+            await write_mark(member, previous or Mark(), replaces=present)
+        return not present.is_foreign(federation)
+
+    for _ in range(CONFLICT_RETRIES):
+        with contextlib.suppress(Conflict):  # the mark may have changed, so read it again
+            return await attempt()
+    return await attempt()

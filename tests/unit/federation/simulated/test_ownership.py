@@ -50,3 +50,23 @@ async def test_take_over_between_reading_and_writing_the_mark_is_kept(three: Fle
 
     await asyncio.sleep(2 * POLL)
     assert await read_mark(west) == successor
+
+
+@pytest.mark.parametrize(
+    ("concurrent", "expected"),
+    [(Mark("another-id"), (False, Mark("another-id"))), (Mark("own-id", "", "uid", 2), (True, Mark("previous-id")))],
+    ids=["take-over", "new sequence"],
+)
+async def test_giving_up_notices_a_concurrent_write(three: Fleet, monkeypatch, concurrent, expected) -> None:
+    west, writes = three.members["west"].client, [concurrent]
+
+    async def overtaken_read(member):
+        mark = await read_mark(member)
+        if writes:
+            await write_mark(west, writes.pop())
+        return mark
+
+    monkeypatch.setattr(claim, "read_mark", overtaken_read)
+    await write_mark(west, Mark("own-id"))
+
+    assert (await claim.give_up(west, "own-id", previous=Mark("previous-id")), await read_mark(west)) == expected
