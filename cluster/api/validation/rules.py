@@ -98,18 +98,6 @@ def immutable(path: str, new: Any, old: Any) -> Errors:
     return [] if (new or None) == (old or None) else [field_errors.invalid(path, new, IMMUTABLE)]
 
 
-def duplicates(path: str, values: Iterable[tuple[int, Any]]) -> Errors:
-    """Report each repeated non-empty value at `path[i]`."""
-    seen: set[Any] = set()
-    errors = []
-    for index, value in values:
-        if value in seen:
-            errors.append(field_errors.duplicate(f"{path}[{index}]", value))
-        elif value:
-            seen.add(value)
-    return errors
-
-
 def port_name(name: str) -> list[str]:
     """IANA service names: at most 15 characters with a letter among them."""
     errors = ["must be no more than 15 characters"] if len(name) > 15 else []

@@ -11,6 +11,7 @@ from cluster.api.validation.resource_amounts import validate_requirements
 from cluster.api.validation.rules import Errors, immutable, listed, mapping, required_name, text
 from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
+from cluster.machinery.repetitions import with_repetitions
 
 
 def validate_runtime_class(runtime_class: Object) -> Errors:
@@ -21,12 +22,12 @@ def validate_runtime_class(runtime_class: Object) -> Errors:
     errors += validate_labels(mapping(scheduling, "nodeSelector"), "scheduling.nodeSelector")
     tolerations, path = listed(scheduling, "tolerations"), "scheduling.tolerations"
     errors += validate_tolerations(path, tolerations)
-    seen: set[tuple[str, ...]] = set()
-    for index, toleration in enumerate(tolerations):
-        key = tuple(text(toleration, name) for name in ("key", "operator", "value", "effect"))
-        if key in seen:
-            errors.append(field_errors.duplicate(f"{path}[{index}]", shown("core.Toleration", toleration)))
-        seen.add(key)
+    keys = (
+        tuple(text(toleration, name) for name in ("key", "operator", "value", "effect")) for toleration in tolerations
+    )
+    for index, _, is_repeated in with_repetitions(keys):
+        if is_repeated:
+            errors.append(field_errors.duplicate(f"{path}[{index}]", shown("core.Toleration", tolerations[index])))
     return errors
 
 

@@ -79,7 +79,7 @@ def _check_topologies(path: str, topologies: list[Object]) -> Errors:
 
 
 def duplicates_of_all(path: str, values: list[str]) -> Errors:
-    """Like `duplicates`, but also report repeated empty values."""
+    """Report each repeated value, even an empty one, at `path[i]`."""
     return [
         field_errors.duplicate(f"{path}[{index}]", value)
         for index, value, is_repeated in with_repetitions(values)
