@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from cluster.api.resources import Resource
 from cluster.apiserver import rules
 from cluster.apiserver.admission.policies.kinds import VALIDATING
+from cluster.apiserver.limits import threads
 from cluster.apiserver.registry.generic import WriteContext, Writer, now_text
 from cluster.apiserver.registry.registry import Registry
 from cluster.machinery.objects import Object
@@ -61,12 +62,15 @@ class PolicyTypeChecker:
         metadata, generation = policy["metadata"], policy["metadata"].get("generation") or 0
         if (policy.get("status") or {}).get("observedGeneration") == generation:
             return
-        type_warnings = warnings(policy, [kind.resource for kind in self._registry.kinds])
+        # Each variable needs an environment for each kind, which can add up to seconds.
+        type_warnings = await threads.run(MANAGER, warnings, policy, [kind.resource for kind in self._registry.kinds])
         status: Object = {"observedGeneration": generation, "typeChecking": {}}
         if type_warnings:
             status["typeChecking"] = {"expressionWarnings": type_warnings}
 
         async def make(live: Object) -> Object:
+            if live["metadata"]["uid"] != metadata["uid"]:
+                raise NotFound("the policy was replaced during its check")
             config: Object = {
                 "apiVersion": VALIDATING.api_version,
                 "kind": VALIDATING.kind,

@@ -4,14 +4,16 @@ import asyncio
 import json
 import pathlib
 import subprocess
+import threading
 import uuid
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from cluster.apiserver.background import policy_type_checking
 from tests.integration.conftest import TOKEN
 from tests.kubectl import KUBECTL, needs_kubectl
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, until, until_equal
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -276,6 +278,32 @@ async def test_policy_status_reports_type_errors(api: "Api", world: tuple[str, s
     )
     assert second["fieldRef"] == "spec.validations[1].messageExpression"
     assert "undefined field 'nothing'" in second["warning"]
+
+
+async def test_policy_can_be_replaced_during_its_type_check(api: "Api", world: tuple[str, str], monkeypatch) -> None:
+    started, replaced, check = threading.Event(), threading.Event(), policy_type_checking.warnings
+    path = f"{GROUP}/validatingadmissionpolicies"
+
+    def slow_check(*arguments):
+        started.set()
+        assert replaced.wait(TIMEOUT)
+        return check(*arguments)
+
+    async def create(expression: str) -> None:
+        rules, validations = [rule("apps", "deployments", "CREATE")], [{"expression": expression}]
+        await install(api, policy("ValidatingAdmissionPolicy", "replaced", world[0], rules, validations=validations))
+
+    async def status():
+        return (await api.call("GET", f"{path}/replaced"))[1].get("status")
+
+    monkeypatch.setattr(policy_type_checking, "warnings", slow_check)
+    await create("object.spec.nothing > 1")
+    await until(started.is_set)
+    await api.call("DELETE", f"{path}/replaced")
+    await create("object.spec.replicas > 1")
+    replaced.set()
+
+    await until_equal(status, {"observedGeneration": 1, "typeChecking": {}})
 
 
 @needs_kubectl
