@@ -219,7 +219,7 @@ class Informer:
                 log.info("%s: version %s is compacted, listing again", self.resource.qualified, self.last_version)
                 self._advance("")
                 failures = 1 if self._watch_was_stable() else failures + 1
-                if failures == 1 or resumes:  # back off only if a new list expires at once
+                if failures == 1 or resumes:  # back off only if a new list expires immediately
                     continue
             except ApiError as error:
                 failures = 1 if self._watch_was_stable() or monotonic() - started > LAST_BACKOFF else failures + 1
