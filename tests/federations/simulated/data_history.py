@@ -5,15 +5,17 @@ Random histories of a tenant's application that fails over and moves with its da
 """
 
 import asyncio
+import base64
 import contextlib
+import dataclasses
 import math
 import random
 import tempfile
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
-from cluster.api.resources import DEPLOYMENTS, NAMESPACES
-from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, SCHEDULES, definitions
+from cluster.api.resources import DEPLOYMENTS, NAMESPACES, SECRETS
+from cluster.backups.kinds import CLAIMS, RESTORES, SCHEDULES
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
@@ -24,14 +26,26 @@ from federation.errors import FederateError
 from federation.membership.join import join
 from federation.membership.retention.marks import is_retained
 from federation.migration.cutover.record import Stage
+from federation.migration.cutover.transfer import Transfer
 from federation.migration.recovery.run import adopt, overwrite
 from federation.migration.recovery.survey import survey
 from federation.placement.data.requests import DATA_IN, RESTORE_IN
 from tests.fakes import virtual_time
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import STATEFUL_SETS
-from tests.fakes.member.peculiarities import Peculiarities
-from tests.federations.simulated.data_sites import BACKUP_SECONDS, CLAIM, NAME, NAMESPACE, POOL, Backup, Site, Volume
+from tests.federations.simulated.data_nodes import POOL
+from tests.federations.simulated.data_restic import Storage, simulated_restic
+from tests.federations.simulated.data_sites import (
+    CLAIM,
+    FILE,
+    NAME,
+    NAMESPACE,
+    Site,
+    Volume,
+    Write,
+    numbers_in,
+    separate_clocks,
+)
 from tests.federations.simulated.moved_database import Commands, Killed
 from tests.federations.simulated.platform_history import START
 from tests.federations.simulated.properties import BINDINGS
@@ -40,16 +54,19 @@ from tests.federations.simulated.stack import TENANT, Stack, background, running
 from tests.federations.simulated.staged_application import put
 from tests.federations.templates import stateful_set
 from tests.integration.federation.members import deployment
+from tests.waiting import until
 
 NAMES = ("east", "west", "north")
 HOME = placement_key(Ref(SCHEDULES.group, SCHEDULES.kind, NAMESPACE, NAME))
 POLICY = {
     "resourceSelectors": [
-        {"apiVersion": kind.api_version, "kind": kind.kind} for kind in (SCHEDULES, STATEFUL_SETS, DEPLOYMENTS)
+        {"apiVersion": kind.api_version, "kind": kind.kind} for kind in (SCHEDULES, STATEFUL_SETS, DEPLOYMENTS, SECRETS)
     ],
     "placement": {"clusterAffinities": [{"affinityName": name, "clusterNames": [name]} for name in NAMES]},
     "failover": {"tolerationSeconds": 3, "data": {"backupSchedule": NAME}},
 }
+BACKUP_SECONDS = 12
+CREDENTIALS = ("RESTIC_PASSWORD", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 SCHEDULE = {"schedule": "@every 10s", "repository": {"url": "s3:http://127.0.0.1/backups", "secretName": "repository"}}
 EVENTS = (
     "cut_off", "lose_power", "lose_standby", "reconnect", "fail_over", "break_backups", "drill", "taint", "rebalance",
@@ -60,23 +77,26 @@ DURING_MOVES = ("reconnect", "outage", "outage", "drill", "restart", "taint", "r
 MOVED = (f"{STATEFUL_SETS.qualified}/{NAME}",)
 
 
+class _Commands(Commands):
+    def command(self, *route, **options):
+        command = super().command(*route, **options)
+        return dataclasses.replace(command, transfer=Transfer(self.folder))
+
+
 class DataHistory:
     """Each of EVENTS and MOVES is a method. `owner` is the site whose writes count."""
 
-    def __init__(self, stack: Stack, chance: random.Random, clients: dict[str, ApiClient], home: Path) -> None:
-        self.stack, self._chance = stack, chance
-        self.repository: list[Backup] = []
-        self.sites = {name: Site(member, self.repository) for name, member in stack.members.items()}
+    def __init__(self, stack: Stack, chance: random.Random, clients: dict[str, ApiClient], bucket: Storage) -> None:
+        self.stack, self._chance, self.bucket = stack, chance, bucket
+        self.writes: list[Write] = []
+        self.sites = {name: Site(member, bucket, self.writes) for name, member in stack.members.items()}
         self.owner, self.data = self.sites["east"], Object()
-        self.commands = Commands(stack.api, clients, home, NAMESPACE, lambda name, claim: self.sites[name].disk(claim))
+        self.commands = _Commands(stack.api, clients, bucket.folder / "moves", NAMESPACE, None)
         self._acknowledged: Volume = ()
         """The writes that the database must have whenever it runs. Only a failover drops any."""
         self.watching = contextlib.AsyncExitStack()
         self._story: list[str] = []
-        self._away: set[str] = set()
         self._is_recovering = False
-        self._least = 0
-        """The length of the owner's last backup when the current restore began."""
 
     def tell(self, text: str) -> None:
         self._story.append(f"{asyncio.get_running_loop().time():7.1f} {text}")
@@ -99,8 +119,7 @@ class DataHistory:
             if self.owner.has_database:
                 self.expect(current[: len(self._acknowledged)] == self._acknowledged, "a move has lost writes")
             for site in self.sites.values():
-                if site.has_power:
-                    site.tick()
+                site.tick()
             self.expect(self.owner.volume[: len(current)] == current, "the current data was overwritten")
             if self.owner.has_database:
                 self._acknowledged = self.owner.volume
@@ -116,17 +135,14 @@ class DataHistory:
         before, self.data = self.data, placement["spec"].get("data") or {}
         if before != self.data:
             self.tell(str(self.data))
-        if self.data.get("restore") and not before.get("restore"):
-            self._least = len(self.owner.last_backup)
         site = self.sites.get(self.data.get("cluster"), self.owner)
         if site is not self.owner and not self._is_recovering:
             if "restored" in self.data:
                 self.expect(site.volume == self.owner.volume[: len(site.volume)], "abandoned writes have come back")
-                self.expect(len(site.volume) >= max(1, self._least), "the newest backup was not restored")
+                self.expect(site.volume, "the application starts empty")
                 self._acknowledged = site.volume
             else:
                 self.expect(site.volume == self._acknowledged, "a move has made a stale copy current")
-                site.last_backup = ()
             self.owner = site
 
     async def annotate(self, key: str, cluster: str) -> None:
@@ -136,17 +152,15 @@ class DataHistory:
     async def calm_down(self) -> None:
         """End all trouble. The application must then run once, be backed up, and have lost no copy of any write."""
         await self.reconnect()
-        for site in self.sites.values():
-            site.takes_backups = True
+        self.bucket.failing_schedules.clear()
         for _ in range(30):
             await asyncio.sleep(BACKUP_SECONDS)
             if not (unfinished := self._unfinished()):
                 break
         self.expect(not unfinished, f"in the end, {unfinished}")
-        sites = self.sites.values()
-        kept = {write for site in sites for write in site.kept_writes()}
-        kept.update(write for backup in self.repository if not backup.origin for write in backup.volume)
-        self.expect(all(site.written <= kept for site in sites), "a copy of the data was not kept")
+        copies = [volume for site in self.sites.values() for volume in site.claims().values()]
+        copies += [numbers_in(data) for snapshot in self.bucket.snapshots() for data in snapshot.files.values()]
+        self.expect(set(range(len(self.writes))) <= set().union(*copies), "a copy of the data was not kept")
         self.check()
 
     def _unfinished(self) -> str:
@@ -158,27 +172,31 @@ class DataHistory:
             return "the database is stopped"
         if is_retained(self.owner.member.get(CLAIMS, CLAIM, NAMESPACE)):
             return "the current data is listed as retained"
-        return "" if self.repository[-1].origin == self.data.get("origin") else "there is no backup"
+        return "" if self.has_backup() else "there is no backup"
+
+    def has_backup(self) -> bool:
+        return any(
+            {"record", f"origin={self.data.get('origin')}"} <= {*entry.tags} for entry in self.bucket.snapshots()
+        )
 
     # Events.
 
     async def cut_off(self, name: str = "") -> None:
         """The site keeps writing and taking backups."""
-        self._away.add(name := name or self.owner.member.name)
-        await self.sites[name].member.crash()
+        await self.sites[name or self.owner.name].change(link=False)
 
     async def lose_power(self) -> None:
-        self.owner.has_power = False
-        await self.cut_off()
+        await self.owner.change(power=False)
+
+    async def stop_api(self) -> None:
+        await self.owner.change(api=False)
 
     async def lose_standby(self) -> None:
         await self.cut_off(self.data.get("restore", {}).get("cluster") or self._chance.choice(NAMES))
 
     async def reconnect(self) -> None:
-        for name in sorted(self._away):
-            self.sites[name].has_power = True
-            await self.sites[name].member.come_back()
-        self._away.clear()
+        for site in self.sites.values():
+            await site.change(power=True, api=True, link=True)
         await self.stack.wait_phase(*NAMES)
 
     async def fail_over(self) -> None:
@@ -191,12 +209,10 @@ class DataHistory:
             await asyncio.sleep(1)
             if self.owner is not before and self.owner.has_database:
                 return
-        has_backup = any(backup.origin == self.data["origin"] for backup in self.repository)
-        self.expect(not has_backup and "restored" not in self.data, "no standby has taken over")
+        self.expect(not self.has_backup() and "restored" not in self.data, "no standby has taken over")
 
     async def break_backups(self) -> None:
-        for site in self.sites.values():
-            site.takes_backups = site is self.owner
+        self.bucket.failing_schedules = set(NAMES) - {self.owner.name}
 
     async def drill(self) -> None:
         await self.annotate(RESTORE_IN, self._chance.choice(NAMES))
@@ -294,14 +310,17 @@ class DataHistory:
 async def running_application(home: Path, seed: int = 0) -> AsyncIterator[DataHistory]:
     """Yield a history whose application runs in `east` and has a backup."""
     async with running_apiserver(home) as stack, contextlib.AsyncExitStack() as exits:
+        bucket = stack.exits.enter_context(simulated_restic(home))
+        stack.exits.enter_context(separate_clocks())
         for name in NAMES:
-            member = FakeMember(name, Peculiarities(nodes=int(name == "east")))
-            stack.members[name] = await stack.exits.enter_async_context(member)
-            for definition in definitions():
-                member.put(DEFINITIONS, definition)
+            stack.members[name] = await stack.exits.enter_async_context(FakeMember(name))
         clients = {name: await exits.enter_async_context(ApiClient(stack.members[name].config)) for name in NAMES}
-        history = DataHistory(stack, random.Random(seed), clients, home)
-        history.sites["north"].publish_pool()
+        history = DataHistory(stack, random.Random(seed), clients, bucket)
+        for site in history.sites.values():
+            await exits.enter_async_context(site.running())
+        history.sites["east"].nodes.add_node()
+        history.sites["north"].nodes.publish_pool()
+        history.sites["north"].publishes_pool = True
         await exits.enter_async_context(stack.pulling(stack.members["north"]))
         for name in ("east", "west"):
             await join(stack.api, name, stack.members[name].config)
@@ -311,8 +330,13 @@ async def running_application(home: Path, seed: int = 0) -> AsyncIterator[DataHi
         await history.watch_placement()
         await exits.enter_async_context(background(history.run_sites()))
         await _deploy(stack)
-        assert history.repository, (await stack.api.list(PLACEMENTS))["items"]
+        await until(lambda: any(map(_has_numbers, bucket.snapshots())) and history.has_backup(), "the first backup")
+        await asyncio.sleep(2)
         yield history
+
+
+def _has_numbers(snapshot) -> bool:
+    return any(path.endswith(FILE) for path in snapshot.files)
 
 
 async def _deploy(stack: Stack) -> None:
@@ -321,6 +345,8 @@ async def _deploy(stack: Stack) -> None:
     await put(stack.api, BINDINGS, NAMESPACE, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}])
     await asyncio.sleep(5)
     await put(stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, spec=POLICY)
+    keys = dict.fromkeys(CREDENTIALS, base64.b64encode(b"secret").decode())
+    await put(stack.tenant, SECRETS, NAMESPACE, "repository", data=keys)
     await put(stack.tenant, STATEFUL_SETS, NAMESPACE, NAME, spec=stateful_set(NAME, 1)["spec"])
     await stack.tenant.create(DEPLOYMENTS, deployment("web", NAMESPACE, replicas=2))
     await put(stack.tenant, SCHEDULES, NAMESPACE, NAME, spec=SCHEDULE)

@@ -1,145 +1,210 @@
-"""A database, a backup controller and a node autoscaler for a fake member. A volume is the sequence of its writes."""
+"""
+A site: a fake member with the real backup controller, real files, and a database that appends numbers to one of them.
+
+Its power, its API server, its connection to the federation and its clock can fail separately.
+"""
 
 import asyncio
-from dataclasses import dataclass, field
+import contextlib
+import contextvars
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
 
-import msgspec
+import orjson
+from yarl import URL
 
-from cluster.api import resources
-from cluster.api.node_pools import autoscaler_status
-from cluster.api.resources import Resource
-from cluster.backups.kinds import CLAIMS, RESTORES, SCHEDULES
-from cluster.machinery.objects import Object
+from cluster.api.resources import PODS
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, definitions
+from cluster.client.rest import ApiClient
+from cluster.controller_manager.backups.controller import BackupController
+from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
+from cluster.machinery.objects import Object, name_of
+from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from tests.fakes.fake_member import FakeMember
-from tests.fakes.member.controllers import STATEFUL_SETS
-from tests.fakes.virtual_time import stamp
-from tests.federations.templates import STORAGE
+from tests.fakes.member.requests import NoSuchPath
+from tests.federations.simulated.data_nodes import Nodes
+from tests.federations.simulated.data_restic import Storage
 
-NAMESPACE, NAME, CLAIM = "shop", "db", "data-db-0"
-POOL = {"name": "spare", "maxNodes": 1, "labels": {"pool": "spare"}, "allocatable": {"cpu": "4", "memory": "8Gi"}}
-DISK = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/disk"}}
-BACKUP_SECONDS, RESTORE_SECONDS, BOOT_SECONDS = 10, 4, 8
-Volume = tuple[str, ...]
+NAMESPACE, NAME, CLAIM, FILE = "shop", "db", "data-db-0", "numbers"
+Volume = tuple[int, ...]
+_site: contextvars.ContextVar["Site | None"] = contextvars.ContextVar("site", default=None)
+
+
+def numbers_in(content: bytes) -> Volume:
+    """A file that was only partly restored has zero bytes in place of numbers."""
+    return tuple(int(word) for word in content.split() if word.isdigit())
+
+
+def numbers_on(folder: Path) -> Volume:
+    return numbers_in((folder / FILE).read_bytes()) if (folder / FILE).exists() else ()
+
+
+@contextlib.contextmanager
+def separate_clocks() -> Iterator[None]:
+    """Add the error of a site's clock to the wall clock of its programs."""
+    true_time = time.time
+    with mock.patch.multiple(time, time=lambda: true_time() + (site.clock_error if (site := _site.get()) else 0)):
+        yield
 
 
 @dataclass(frozen=True)
-class Backup:
-    origin: str
-    """Empty for the files that a restore replaced."""
-    volume: Volume
-    summary: Object
+class Write:
+    """An acknowledged write."""
+
+    number: int
+    site: str
+    time: float
+    """By a correct clock."""
 
 
-@dataclass
+class _LocalClient(ApiClient):
+    """The client of a program in the site. Only watches use a socket, which saves most of the CPU time."""
+
+    def __init__(self, server: FakeMember, is_connected: Callable[[], bool]) -> None:
+        super().__init__(server.config)
+        self._member, self._is_connected = server, is_connected
+
+    async def request(self, method, path, *, params=None, body=None, headers=None, patient=True) -> bytes:
+        await asyncio.sleep(0)
+        if not self._is_connected():
+            raise ServiceUnavailable(f"{method} {path}: connection refused")
+
+        async def read() -> bytes:
+            return body or b""
+
+        headers = {"Content-Type": "application/json", "User-Agent": "hanse", **(headers or {})}
+        url = SimpleNamespace(path=URL(path).path if "%" in path else path, query=params or {})
+        try:
+            response = await self._member._serve(
+                SimpleNamespace(rel_url=url, method=method, headers=headers, read=read)
+            )
+        except NoSuchPath:
+            raise NotFound("404 page not found") from None
+        return response.body
+
+
 class Site:
-    member: FakeMember
-    repository: list[Backup]
-    has_power: bool = True
-    takes_backups: bool = True
-    publishes_pool: bool = False
-    written: set[str] = field(default_factory=set)
-    last_backup: Volume = ()
-    _disks: dict[str, list[str]] = field(default_factory=dict)
-    _backed_up_at: float = 0
-    _booting: int = 0
-    _restores: dict[str, int] = field(default_factory=dict)
+    """`member` serves the federation, and another listener with the same objects serves the site's own programs."""
+
+    def __init__(self, member: FakeMember, storage: Storage, writes: list[Write]) -> None:
+        self.member, self.name, self._storage, self._writes = member, member.name, storage, writes
+        self.nodes = Nodes(member, storage, lambda pod: pod["metadata"]["uid"] != self._process.get("uid"))
+        self.has_power = self.has_api = self.is_connected = True
+        self.publishes_pool = False
+        self.clock_error = 0.0
+        self._inside = FakeMember(member.name, member.behaves)
+        self._inside.api = member.api
+        self._process: Mapping = {}
+        """The Pod and the directory of the database, as the node last heard of them."""
+        self._programs: dict[str, tuple[asyncio.Task, ApiClient]] = {}
+        for definition in definitions():
+            member.put(DEFINITIONS, definition)
+
+    @contextlib.asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        async with self._inside:
+            self._start_programs()
+            try:
+                yield
+            finally:
+                await self._kill(*self._programs)
+
+    # What the site has.
 
     @property
     def has_database(self) -> bool:
-        database = self.member.get(STATEFUL_SETS, NAME, NAMESPACE)
-        return database is not None and database["spec"]["replicas"] > 0
+        """Whether it accepts writes."""
+        return self.has_power and bool(self._process)
 
     @property
     def volume(self) -> Volume:
-        return tuple(self.disk())
+        return self.claims().get(CLAIM, ())
 
-    def disk(self, name: str = CLAIM) -> list[str]:
-        claim = self.member.get(CLAIMS, name, NAMESPACE)
-        return self._disks.setdefault(claim["spec"].get("volumeName", claim["metadata"]["uid"]), []) if claim else []
+    def claim(self, name: str = CLAIM) -> Object | None:
+        return self.member.get(CLAIMS, name, NAMESPACE)
 
-    def kept_writes(self) -> set[str]:
-        return {write for claim in self.member.objects(CLAIMS) for write in self.disk(claim["metadata"]["name"])}
+    def folder(self, claim: Object) -> Path:
+        return self._storage.volume(claim["spec"]["volumeName"])
+
+    def claims(self) -> dict[str, Volume]:
+        bound = [claim for claim in self.member.objects(CLAIMS, NAMESPACE) if claim["status"].get("phase") == "Bound"]
+        return {name_of(claim): numbers_on(self.folder(claim)) for claim in bound}
 
     def tick(self) -> None:
         """Run for a second."""
-        now = asyncio.get_running_loop().time()
-        if self.publishes_pool and int(now) % 60 == 0:
-            self.publish_pool()
-        self._bind_claims()
-        restores = self.member.objects(RESTORES)
-        unfinished = [restore for restore in restores if restore.get("status", {}).get("phase") != "Completed"]
-        if not self.member.objects(resources.NODES):
-            self._booting += bool(unfinished or self.has_database or self.volume)
-            if self._booting == BOOT_SECONDS:
-                self._add_node()
+        if not self.has_power:
             return
         if self.has_database:
-            self._create_claim()
-            self.disk().append(f"{self.member.name} {now:.0f}")
-            self.written.add(self.volume[-1])
-        for restore in unfinished:
-            self._set_status(RESTORES, restore, self._restore(restore))
-        if self.takes_backups and self.volume and not unfinished:
-            for schedule in self.member.objects(SCHEDULES):
-                origin = schedule["spec"].get("origin", self.member.name)
-                if origin != schedule.get("status", {}).get("origin") or now >= self._backed_up_at + BACKUP_SECONDS:
-                    self._backed_up_at, self.last_backup = now, self.volume
-                    self._set_status(SCHEDULES, schedule, {"origin": origin, "lastBackup": self._back_up(origin)})
+            self._writes.append(write := Write(len(self._writes), self.name, time.time()))
+            with (self._process["folder"] / FILE).open("a") as file:
+                file.write(f"{write.number}\n")
+        if self.has_api:
+            self._follow_pod()
+            self.nodes.reconcile()
+            if self.publishes_pool and int(asyncio.get_running_loop().time()) % 60 == 0:
+                self.nodes.publish_pool()
 
-    def publish_pool(self) -> None:
-        self.publishes_pool = True
-        metadata = {"name": autoscaler_status.NAME, "namespace": autoscaler_status.NAMESPACE}
-        self._put(resources.CONFIG_MAPS, metadata, data={autoscaler_status.POOLS: msgspec.json.encode([POOL]).decode()})
-        self._put(resources.LEASES, metadata, spec={"renewTime": stamp().replace("Z", ".000000Z")})
+    def _follow_pod(self) -> None:
+        pod = self.member.get(PODS, f"{NAME}-0", NAMESPACE)
+        if pod is None or pod["metadata"].get("deletionTimestamp") or not pod["spec"].get("nodeName"):
+            self._process = {}
+        elif pod["metadata"]["uid"] != self._process.get("uid"):
+            self._process = {"uid": pod["metadata"]["uid"], "pod": pod, "folder": self.folder(self.claim())}
 
-    def _back_up(self, origin: str) -> Object:
-        summary = {"name": f"backup-{len(self.repository)}", "time": stamp(), "claims": [CLAIM]}
-        self.repository.append(Backup(origin, self.volume, summary))
-        return summary
+    # Faults.
 
-    def _restore(self, restore: Object) -> Object:
-        spec, uid = restore["spec"], restore["metadata"]["uid"]
-        self._restores[uid] = self._restores.get(uid, 0) + 1
-        if self._restores[uid] < RESTORE_SECONDS:
-            return {"phase": "Running"}
-        matching = [
-            backup
-            for backup in self.repository
-            if backup.origin and spec.get("origin") in (None, backup.origin)
-            if spec.get("backup") in (None, backup.summary["name"])
-        ]
-        if not matching:
-            return {"phase": "Failed", "reason": "NoBackup", "message": "there is no backup"}
-        if self.has_database or (self.volume and spec.get("existingData") != "BackUp"):
-            return {"phase": "Failed", "reason": "ClaimInUse" if self.has_database else "ExistingData"}
-        saved = {"previousData": self._back_up("")["name"]} if self.volume else {}
-        self._create_claim()
-        self.disk()[:] = self.last_backup = matching[-1].volume
-        return {"phase": "Completed", "backup": matching[-1].summary, **saved}
+    async def change(self, *, power: bool | None = None, api: bool | None = None, link: bool | None = None) -> None:
+        """Switch the power, the API server, or the connection to the federation on or off."""
+        had_power = self.has_power
+        self.has_power = self.has_power if power is None else power
+        self.has_api = self.has_api if api is None else api
+        self.is_connected = self.is_connected if link is None else link
+        is_serving = self.has_power and self.has_api
+        await (self._inside.come_back() if is_serving else self._inside.crash())
+        await (self.member.come_back() if is_serving and self.is_connected else self.member.crash())
+        if had_power and not self.has_power:
+            await self._kill(*self._programs)
+        self._start_programs()
 
-    def _create_claim(self) -> None:
-        if self.member.get(CLAIMS, CLAIM, NAMESPACE) is None:
-            self._put(CLAIMS, {"name": CLAIM, "namespace": NAMESPACE, "labels": {"app": NAME}}, spec=dict(STORAGE))
-            self._bind_claims()
+    async def restart_controller(self) -> None:
+        await self._kill("controller")
+        self._start_programs()
 
-    def _bind_claims(self) -> None:
-        for claim in self.member.objects(CLAIMS):
-            name, uid = claim["metadata"]["name"], claim["metadata"]["uid"]
-            if "volumeName" not in claim["spec"]:
-                reference = {"name": name, "namespace": NAMESPACE, "uid": uid}
-                self._put(resources.named("persistentvolumes"), {"name": uid}, spec={**DISK, "claimRef": reference})
-                self.member.put(CLAIMS, {**claim, "spec": {**claim["spec"], "volumeName": uid}})
-            self._set_status(CLAIMS, self.member.get(CLAIMS, name, NAMESPACE), {"phase": "Bound"})
+    def destroy_volume(self) -> None:
+        """Lose the disk of the database, and delete its claim and its Pod as an administrator then would."""
+        if (claim := self.claim()) and claim["spec"].get("volumeName"):
+            (self.folder(claim) / FILE).unlink(missing_ok=True)
+            self._process = {}
+            self.nodes.delete(CLAIMS, claim)
+            for pod in self.member.objects(PODS, NAMESPACE):
+                if CLAIM.encode() in orjson.dumps(pod["spec"].get("volumes")):
+                    self.nodes.delete(PODS, pod)
 
-    def _add_node(self) -> None:
-        self._put(resources.NODES, {"name": "worker", "labels": POOL["labels"]})
-        status = {"allocatable": {**POOL["allocatable"], "pods": "110"}}
-        status["conditions"] = [{"type": "Ready", "status": "True"}]
-        self._set_status(resources.NODES, self.member.get(resources.NODES, "worker"), status)
+    # Programs.
 
-    def _put(self, kind: Resource, metadata: Object, **fields: object) -> None:
-        self.member.put(kind, {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": dict(metadata), **fields})
+    def _start_programs(self) -> None:
+        if self.has_power:
+            self._start("controller", self._control_backups)
 
-    def _set_status(self, kind: Resource, obj: Object, status: Object) -> None:
-        if obj.get("status") != status:
-            self.member.put_status(kind, {**obj, "status": status})
+    async def _control_backups(self, client: ApiClient) -> None:
+        await BackupController(Context(client, SharedInformers(client), ManagerSettings())).run()
+
+    def _start(self, name: str, program: Callable[[ApiClient], Awaitable[None]]) -> None:
+        if name in self._programs:
+            return
+        # A killed program cannot clean up, because its client no longer works.
+        client = _LocalClient(self._inside, lambda: self.has_api and self._programs.get(name, (0, 0))[1] is client)
+        context = contextvars.copy_context()
+        context.run(_site.set, self)
+        self._programs[name] = asyncio.create_task(program(client), context=context), client
+
+    async def _kill(self, *names: str) -> None:
+        for task, client in [self._programs.pop(name) for name in names if name in self._programs]:
+            task.cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                await task
+            await client.close()

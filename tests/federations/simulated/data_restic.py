@@ -1,0 +1,372 @@
+"""
+A stand-in for restic in copy Pods, which copies real files in virtual time.
+
+It replaces the command that the product runs in a Pod, so everything above that is real, in fake and in real members.
+Shell scripts run in a real shell.
+"""
+
+import asyncio
+import contextlib
+import hashlib
+import itertools
+import json
+import shutil
+import subprocess
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from unittest import mock
+
+from cluster.api.resources import PODS
+from cluster.backups import restic
+from cluster.backups.kinds import CLAIMS
+from cluster.client.pod_exec import STDERR
+from cluster.client.rest import ApiClient
+from cluster.clock import monotonic, utc_now
+from cluster.machinery.objects import Key, Object
+from cluster.machinery.status_errors import NotFound
+
+COPY_SECONDS, STALE_LOCK_SECONDS = 1.0, 1800.0
+_SHELL = "exec 3<&0 </dev/null; sync() { :; }; "  # a real sync would wait for the disks of this machine
+_KILLED = 137
+Files = dict[str, bytes]
+
+
+class Exit(Exception):
+    def __init__(self, code: int, message: str) -> None:
+        super().__init__(message)
+        self.code = code
+
+
+@dataclass
+class Snapshot:
+    id: str
+    tags: list[str]
+    files: Files
+    """By absolute path in the Pod."""
+    paths: list[str]
+    hostname: str
+    time: str
+    is_damaged: bool = False
+
+
+@dataclass(eq=False)
+class Lock:
+    is_exclusive: bool
+    hostname: str
+    since: float
+    is_abandoned: bool = False
+
+
+@dataclass
+class Repository:
+    password: str
+    snapshots: dict[str, Snapshot] = field(default_factory=dict)
+    locks: list[Lock] = field(default_factory=list)
+
+
+def read_files(folder: Path) -> Files:
+    return {str(path.relative_to(folder)): path.read_bytes() for path in sorted(folder.rglob("*")) if path.is_file()}
+
+
+class Storage:
+    """The volumes of all clusters, and all repositories. The faults apply to repositories in buckets."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.repositories: dict[str, Repository] = {}
+        self.is_down = self.is_read_only = False
+        self.cut_off_nodes: set[str] = set()
+        self.full_nodes: set[str] = set()
+        """The nodes on which a restore fails after it has written a part of the files."""
+        self.failing_schedules: set[str] = set()
+        """The nodes on which scheduled backups fail."""
+        self.numbers = itertools.count()
+        self._mounts: dict[str, dict[str, Path]] = {}
+
+    def volume(self, name: str) -> Path:
+        """Return the directory of a PersistentVolume."""
+        (path := self.folder / "volumes" / name).mkdir(parents=True, exist_ok=True)
+        return path
+
+    def snapshots(self) -> list[Snapshot]:
+        return [snapshot for repository in self.repositories.values() for snapshot in repository.snapshots.values()]
+
+    def abandon_lock(self) -> None:
+        """Leave the lock of a client that was lost while it pruned."""
+        for repository in self.repositories.values():
+            repository.locks.append(Lock(True, "lost", monotonic(), is_abandoned=True))
+
+    def remove_abandoned_locks(self) -> None:
+        for repository in self.repositories.values():
+            repository.locks = [lock for lock in repository.locks if not lock.is_abandoned]
+
+    async def mounts(self, client: ApiClient, pod: Object) -> dict[str, Path]:
+        """Return the directories of a Pod by their mount paths."""
+        uid, namespace = pod["metadata"]["uid"], pod["metadata"]["namespace"]
+        if uid not in self._mounts:
+            folders = {}
+            for volume in pod["spec"]["volumes"]:
+                if source := volume.get("persistentVolumeClaim"):
+                    claim = await client.get(CLAIMS, source["claimName"], namespace=namespace)
+                    folders[volume["name"]] = self.volume(claim["spec"]["volumeName"])
+                else:
+                    folders[volume["name"]] = self.folder / "pods" / uid / volume["name"]
+                    folders[volume["name"]].mkdir(parents=True)
+            mounts = pod["spec"]["containers"][0]["volumeMounts"]
+            self._mounts[uid] = {mount["mountPath"]: folders[mount["name"]] for mount in mounts}
+        return self._mounts[uid]
+
+
+class Process:
+    """One command in a Pod. Each public method after `run` is a command of restic."""
+
+    def __init__(self, storage: Storage, mounts: dict[str, Path], hostname: str, node: str = "") -> None:
+        self._storage, self._mounts, self._hostname, self._node = storage, mounts, hostname, node
+        self._options: dict[str, list[str]] = defaultdict(list)
+        self._location = self._password = ""
+
+    async def pass_time(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def run(self, argv: Sequence[str], environment: dict[str, str], data: bytes = b"") -> bytes:
+        """Return the output. Raises Exit."""
+        if argv[0] == "sh":
+            return self._system([*argv[:2], _SHELL + argv[2], *argv[3:]], data)
+        words = []
+        for index, word in enumerate(argv[1:], 2):
+            if word == "--":
+                words += argv[index:]
+                break
+            if word.startswith("--"):
+                self._options[word.partition("=")[0]].append(word.partition("=")[2])
+            else:
+                words.append(word)
+        self._location = environment.get("REPOSITORY") or self._options["--repo"][0]
+        self._password = environment["RESTIC_PASSWORD"]
+        await self._reach()
+        return await getattr(self, words[0])(*words[1:]) or b""
+
+    async def init(self) -> None:
+        self._require_writable()
+        if self._location in self._storage.repositories:
+            raise Exit(1, "Fatal: create repository failed: config file already exists")
+        self._storage.repositories[self._location] = Repository(self._password)
+
+    async def unlock(self) -> None:
+        repository = self._repository()
+        for lock in list(repository.locks):
+            is_old = monotonic() - lock.since > STALE_LOCK_SECONDS
+            if "--remove-all" in self._options or (lock.is_abandoned and (is_old or lock.hostname == self._hostname)):
+                self._require_writable()
+                repository.locks.remove(lock)
+
+    async def snapshots(self) -> bytes:
+        async with self._locked() as repository:
+            fields = ("id", "tags", "paths", "hostname", "time")
+            listed = [{name: getattr(entry, name) for name in fields} for entry in repository.snapshots.values()]
+        return json.dumps(listed).encode()
+
+    async def backup(self, *sources: str) -> bytes:
+        async with self._locked() as repository:
+            if "--stdin-from-command" in self._options:
+                paths = [f"/{self._options['--stdin-filename'][0]}"]
+                files = {paths[0]: self._real(sources[1]).read_bytes()}
+            else:
+                paths = list(sources)
+                files = {
+                    f"{path}/{name}": data for path in paths for name, data in read_files(self._real(path)).items()
+                }
+                files = {path: data for path, data in files.items() if not self._is_excluded(path)}
+                await self._work(COPY_SECONDS)
+            self._require_writable()
+            tags = [tag for value in self._options["--tag"] for tag in value.split(",")]
+            if self._node in self._storage.failing_schedules and any(tag.startswith("schedule=") for tag in tags):
+                raise Exit(1, "Fatal: unable to save snapshot: input/output error")
+            identity = hashlib.sha256(str(next(self._storage.numbers)).encode()).hexdigest()
+            if "--dry-run" not in self._options:
+                snapshot = Snapshot(identity, tags, files, paths, self._hostname, utc_now().isoformat())
+                repository.snapshots[identity] = snapshot
+        totals = {"total_bytes_processed": sum(map(len, files.values())), "total_files_processed": len(files)}
+        return json.dumps({"message_type": "summary", "snapshot_id": identity, **totals}).encode()
+
+    async def restore(self, source: str) -> None:
+        identity, _, prefix = source.partition(":")
+        async with self._locked():
+            snapshot, target = self._snapshot(identity), self._options["--target"][0]
+            files = {target + path.removeprefix(prefix): data for path, data in snapshot.files.items()}
+            if "--delete" in self._options:
+                for root in (target + path.removeprefix(prefix) for path in snapshot.paths):
+                    for name in read_files(self._real(root)):
+                        if f"{root}/{name}" not in files and not self._is_excluded(f"{root}/{name}", target):
+                            self._real(f"{root}/{name}").unlink()
+            for path, data in files.items():
+                self._real(path).parent.mkdir(parents=True, exist_ok=True)
+                self._real(path).write_bytes(bytes(len(data)))
+            await self._work(COPY_SECONDS)
+            if self._node in self._storage.full_nodes:
+                raise Exit(1, "ignoring error: no space left on device\nFatal: There were 1 errors")
+            if self._snapshot(identity).is_damaged:
+                raise Exit(1, "ignoring error: load(<data>): does not exist\nFatal: There were 1 errors")
+            for path, data in files.items():
+                self._real(path).write_bytes(data)
+
+    async def dump(self, identity: str, path: str) -> bytes:
+        async with self._locked():
+            return self._snapshot(identity).files[path]
+
+    async def forget(self, *identities: str) -> None:
+        async with self._locked(exclusive=True) as repository:
+            for identity in identities:
+                repository.snapshots.pop(identity, None)
+            if "--prune" in self._options:
+                await self._work(COPY_SECONDS)
+
+    async def prune(self) -> None:
+        async with self._locked(exclusive=True):
+            await self._work(COPY_SECONDS)
+
+    async def check(self) -> None:
+        async with self._locked(exclusive=True) as repository:
+            await self._work(COPY_SECONDS)
+            if any(snapshot.is_damaged for snapshot in repository.snapshots.values()):
+                raise Exit(1, "pack: does not exist\nFatal: repository contains errors")
+
+    def _is_excluded(self, path: str, below: str = "") -> bool:
+        return any(f"{path}/".startswith(f"{below}{pattern}/") for pattern in self._options["--exclude"])
+
+    def _real(self, path: str) -> Path:
+        return Path(self._translated(path))
+
+    def _translated(self, text: str) -> str:
+        for mount, folder in self._mounts.items():
+            text = text.replace(mount, str(folder))
+        return text
+
+    def _system(self, argv: Sequence[str], data: bytes) -> bytes:
+        result = subprocess.run(list(map(self._translated, argv)), input=data, capture_output=True, check=False)
+        if result.returncode:
+            raise Exit(result.returncode, result.stderr.decode())
+        output = result.stdout
+        for mount, folder in self._mounts.items():
+            output = output.replace(bytes(folder), mount.encode())
+        return output
+
+    async def _work(self, seconds: float) -> None:
+        await self.pass_time(seconds)
+        await self._reach()
+
+    async def _reach(self) -> None:
+        for _ in range(6):
+            is_away = self._storage.is_down or self._node in self._storage.cut_off_nodes
+            if not (is_away and self._location.startswith("s3:")):
+                return
+            await self.pass_time(5)
+        raise Exit(1, "Stat(<config/>) returned error, retrying after 24.5s: connection refused")
+
+    def _require_writable(self) -> None:
+        if self._storage.is_read_only and self._location.startswith("s3:"):
+            raise Exit(1, "Fatal: unable to create lock in backend: Access Denied.")
+
+    def _repository(self) -> Repository:
+        if (repository := self._storage.repositories.get(self._location)) is None:
+            raise Exit(10, "Fatal: repository does not exist")
+        if repository.password != self._password:
+            raise Exit(12, "Fatal: wrong password or no key found")
+        return repository
+
+    def _snapshot(self, identity: str) -> Snapshot:
+        if (snapshot := self._repository().snapshots.get(identity)) is None:
+            raise Exit(1, f"Fatal: failed to find snapshot: failed to load snapshot {identity[:8]}")
+        return snapshot
+
+    @contextlib.asynccontextmanager
+    async def _locked(self, *, exclusive: bool = False) -> AsyncIterator[Repository]:
+        repository = self._repository()
+        if "--no-lock" in self._options:
+            yield repository
+            return
+        deadline = monotonic() + float([0, *(value.removesuffix("s") for value in self._options["--retry-lock"])][-1])
+        while any(exclusive or lock.is_exclusive for lock in repository.locks):
+            if monotonic() >= deadline:
+                raise Exit(11, "unable to create lock in backend: repository is already locked")
+            await self._work(5)
+        self._require_writable()
+        repository.locks.append(lock := Lock(exclusive, self._hostname, monotonic()))
+        try:
+            yield repository
+        except Exit as error:
+            lock.is_abandoned = error.code == _KILLED or "retrying" in str(error)
+            raise
+        except BaseException:
+            lock.is_abandoned = True
+            raise
+        finally:
+            if not lock.is_abandoned and lock in repository.locks:
+                repository.locks.remove(lock)
+
+
+class _PodProcess(Process):
+    """A process that ends with its Pod, or with the connection to it."""
+
+    def __init__(self, storage: Storage, mounts: dict[str, Path], client: ApiClient, pod: Object) -> None:
+        super().__init__(storage, mounts, pod["spec"].get("hostname", ""), pod["spec"].get("nodeName", ""))
+        self._client, self._metadata = client, pod["metadata"]
+
+    async def pass_time(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+        try:
+            await self._client.get(PODS, self._metadata["name"], namespace=self._metadata["namespace"])
+        except NotFound:
+            raise Exit(_KILLED, "") from None
+
+
+class _Command:
+    """What `pod_command` yields, with the framing of cluster/backups/restic.py."""
+
+    def __init__(self, process: Process, argv: Sequence[str], directory: str) -> None:
+        self._process, self._argv, self._directory, self._input, self.status = process, argv, directory, b"", b""
+
+    async def write(self, data: bytes) -> None:
+        self._input += data
+
+    async def read(self) -> tuple[int, bytes] | None:
+        if self.status:
+            await asyncio.sleep(0)
+            return None
+        variables, _, data = (b"\n" + self._input).partition(b"\n\n")
+        environment = dict(line.split("=", 1) for line in variables.decode().split("\n") if line)
+        try:
+            output = await self._process.run(self._argv, {**environment, "REPOSITORY": self._directory}, data)
+        except Exit as error:
+            causes = [{"reason": "ExitCode", "message": str(error.code)}]
+            self.status = json.dumps({"status": "Failure", "details": {"causes": causes}}).encode()
+            return STDERR, f"{error}\n".encode() + (b"" if "retrying" in str(error) else b"\0")
+        self.status = b'{"status": "Success"}'
+        return STDERR, b"\0" + output
+
+
+@contextlib.contextmanager
+def simulated_restic(folder: Path) -> Iterator[Storage]:
+    """Run the commands of all copy Pods in this process during the block. The volumes are below the folder."""
+    storage, directories = Storage(folder), {}
+
+    class Server:
+        """Stands for the SFTP server of a repository in a directory, and only tells the next command which it is."""
+
+        def __init__(self, path: Path, *, writable: bool) -> None:
+            directories[asyncio.current_task()] = str(path)
+
+        def close(self) -> None:
+            del directories[asyncio.current_task()]
+
+    @contextlib.asynccontextmanager
+    async def pod_command(client: ApiClient, key: Key, _container: str, argv: Sequence[str], **_: bool):
+        pod = await client.get(PODS, key.name, namespace=key.namespace)
+        process = _PodProcess(storage, await storage.mounts(client, pod), client, pod)
+        yield _Command(process, argv[4:], directories.get(asyncio.current_task(), ""))
+
+    with mock.patch.multiple(restic, pod_command=pod_command, DirectoryServer=Server):
+        yield storage
+    shutil.rmtree(folder / "pods", ignore_errors=True)
