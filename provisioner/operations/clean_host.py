@@ -5,7 +5,10 @@ Clean a host whose cluster is being removed, in two steps: before and after the 
     remove  Delete the services' data, the releases and the users.
 
 This script runs on the host and needs only the standard library of Python 3.9. It can be repeated after an interruption
-at any point. On a host where nothing was installed, it leaves containers and data alone: they belong to other software.
+at any point. It leaves containers and data alone if nothing was installed, or if the host lacks their role: they
+belong to other software.
+
+The arguments are the step, the API's virtual address, the roles separated by commas, and the bind mounts.
 """
 
 import contextlib
@@ -18,7 +21,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 RECORDS = "/var/lib/hanse/files"
 """Exists from the first file that is installed until the last step of the removal."""
@@ -47,22 +50,24 @@ FOLDERS = (
     "/var/log/hanse",
 )
 """Directories that only Hanse uses."""
-DATA = (
-    "/run/containerd",
-    "/run/nri",
-    "/var/lib/cni/results",
-    "/var/lib/containerd",
-    "/var/lib/etcd",
-    "/var/lib/kubelet",
-    "/var/log/containers",
-    "/var/log/pods",
-)
-"""Directories that other software also uses. They are emptied, and removed unless they are mount points."""
-SHARED = (
+DATA = {
+    "etcd": ("/var/lib/etcd",),
+    "node": (
+        "/run/containerd",
+        "/run/nri",
+        "/var/lib/cni/results",
+        "/var/lib/containerd",
+        "/var/lib/kubelet",
+        "/var/log/containers",
+        "/var/log/pods",
+    ),
+}
+"""By role, the directories that other software also uses. They are emptied, and removed unless they are mounted."""
+SHARED = ("/etc/kubernetes",)
+SHARED_ON_NODES = (
     "/etc/cni/net.d",
     "/etc/cni",
     "/etc/containerd",
-    "/etc/kubernetes",
     "/opt/containerd/bin",
     "/opt/containerd/lib",
     "/opt/containerd",
@@ -140,8 +145,8 @@ def remove_network_namespaces() -> None:
         os.rmdir("/run/netns")
 
 
-def remove_network(address: str) -> None:
-    """Remove nftables rules, interfaces and the API's virtual address, with the programs of the release."""
+def remove_network(address: str, *, is_node: bool) -> None:
+    """Remove the API's virtual address, and a node's nftables rules and interfaces, with the release's programs."""
     proxy = f"{RELEASE}/bin/kube-proxy"
     if not os.path.exists(proxy):
         return  # no service has run, or an earlier run has already removed the release
@@ -155,17 +160,19 @@ def remove_network(address: str) -> None:
             raise SystemExit(f"`{' '.join(argv)}` failed: {done.stderr.strip()[-300:]}")
         return done.stdout
 
-    run(proxy, "--cleanup")
-    for device in DEVICES:
-        if os.path.exists(f"/sys/class/net/{device}"):
-            run("ip", "link", "delete", device)
+    if is_node:
+        run(proxy, "--cleanup")
+        for device in DEVICES:
+            if os.path.exists(f"/sys/class/net/{device}"):
+                run("ip", "link", "delete", device)
     for link in json.loads(run("ip", "-json", "address")):
         if address and any(known.get("local") == address for known in link["addr_info"]):
             run("ip", "address", "delete", address, "dev", link["ifname"])
 
 
-def remove_files() -> None:
-    data_folders = DATA if os.path.isdir(RECORDS) else ()
+def remove_files(roles: "Collection[str]") -> None:
+    own = [folder for role in roles for folder in DATA.get(role, ())]
+    data_folders = own if os.path.isdir(RECORDS) else []
     if mounted := mount_points(f"{folder}/" for folder in (*data_folders, *FOLDERS)):
         raise SystemExit(f"{mounted[0]!r} is still mounted; unmount it, so that its files are not deleted")
     # The data goes first: once RECORDS is deleted, a repeated run would take it for another program's.
@@ -180,7 +187,7 @@ def remove_files() -> None:
     for path in FILES:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(path)
-    for folder in (*DATA, *SHARED):
+    for folder in (*own, *SHARED, *(SHARED_ON_NODES if "node" in roles else ())):
         with contextlib.suppress(OSError):  # it contains other files, is a mount point, or does not exist
             os.rmdir(folder)
 
@@ -203,15 +210,17 @@ def remove_users() -> None:
 
 def main() -> None:
     os.environ["PATH"] = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
-    if sys.argv[1] == "remove":
-        remove_files()
-        unmount_data_directories(sys.argv[3:])
+    step, address, roles = sys.argv[1], sys.argv[2], sys.argv[3].split(",")
+    if step == "remove":
+        remove_files(roles)
+        unmount_data_directories(sys.argv[4:])
         remove_users()
     elif os.path.isdir(RECORDS):
-        kill_containers()
-        unmount()
-        remove_network_namespaces()
-        remove_network(sys.argv[2])
+        if "node" in roles:
+            kill_containers()
+            unmount()
+            remove_network_namespaces()
+        remove_network(address, is_node="node" in roles)
 
 
 if __name__ == "__main__":

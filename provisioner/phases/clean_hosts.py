@@ -51,7 +51,7 @@ async def clean_hosts(run: Run, wanted: Sequence[HostSpec]) -> list[ProvisionErr
 
 
 async def _clean(run: Run, host: HostSpec, step: str) -> None:
-    argv = ["python3", "-I", "-", step, run.spec.control_plane.virtual_address]
+    argv = ["python3", "-I", "-", step, run.spec.control_plane.virtual_address, ",".join(sorted(host.roles))]
     argv += [f"{target}={source}" for target, source in bind_mounts(host).items()]
     result = await run.transport(host).run(argv, stdin=inspect.getsource(clean_host).encode())
     if result.exit_code != 0:

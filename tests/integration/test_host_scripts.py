@@ -18,8 +18,9 @@ from pathlib import Path
 from cluster.kubelet.volumes.mounts import bind, mounts_below
 from provisioner.operations import clean_host
 root = Path(sys.argv[1])
-for constant in ("FOLDERS", "DATA", "SHARED", "FILES", "MOUNTED"):
+for constant in ("FOLDERS", "SHARED", "SHARED_ON_NODES", "FILES", "MOUNTED"):
     setattr(clean_host, constant, tuple(f"{root}{path}" for path in getattr(clean_host, constant)))
+clean_host.DATA = {role: [f"{root}{path}" for path in paths] for role, paths in clean_host.DATA.items()}
 clean_host.RECORDS = f"{root}{clean_host.RECORDS}"
 os.makedirs(clean_host.RECORDS)
 points = [root / sys.argv[2] / volume.name for volume in (root / "volumes").iterdir()]
@@ -42,20 +43,20 @@ def run_beside_mounts(root: Path, script: str, parent: str = "var/lib/kubelet/po
 
 
 def test_cleaning_unmounts_every_volume(tmp_path: Path) -> None:
-    script = "clean_host.unmount(); clean_host.remove_files(); print(mounts_below(root))"
+    script = "clean_host.unmount(); clean_host.remove_files(['node']); print(mounts_below(root))"
     assert run_beside_mounts(tmp_path, script) == "[]"
     assert not (tmp_path / "var/lib/kubelet").exists()
 
 
 @pytest.mark.parametrize("parent", ["var/lib/kubelet/pods", "var/lib/hanse/backups"])
 def test_cleaning_does_not_delete_through_a_mount(tmp_path: Path, parent: str) -> None:
-    assert "is still mounted" in run_beside_mounts(tmp_path, "clean_host.remove_files()", parent)
+    assert "is still mounted" in run_beside_mounts(tmp_path, "clean_host.remove_files(['node'])", parent)
 
 
 def test_cleaning_unmounts_volumes_below_a_linked_directory(tmp_path: Path) -> None:
     (tmp_path / "var/lib").mkdir(parents=True)
     (tmp_path / "var/lib/kubelet").symlink_to(tmp_path / "disk")
-    script = "clean_host.unmount(); clean_host.remove_files(); print(mounts_below(root))"
+    script = "clean_host.unmount(); clean_host.remove_files(['node']); print(mounts_below(root))"
     assert run_beside_mounts(tmp_path, script, "disk/pods") == "[]"
 
 

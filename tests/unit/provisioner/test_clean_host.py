@@ -6,12 +6,16 @@ import pytest
 
 from provisioner.operations import clean_host
 
+MASTER = ("control_plane", "etcd", "node")
+
 
 @pytest.fixture
 def host(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> pathlib.Path:
-    for name in ("FOLDERS", "DATA", "SHARED", "FILES"):
+    for name in ("FOLDERS", "SHARED", "SHARED_ON_NODES", "FILES"):
         below = tuple(f"{tmp_path}{path}" for path in getattr(clean_host, name))
         monkeypatch.setattr(clean_host, name, below)
+    data = {role: [f"{tmp_path}{path}" for path in paths] for role, paths in clean_host.DATA.items()}
+    monkeypatch.setattr(clean_host, "DATA", data)
     monkeypatch.setattr(clean_host, "RECORDS", f"{tmp_path}{clean_host.RECORDS}")
     (tmp_path / "var/lib/hanse/files").mkdir(parents=True)
     return tmp_path
@@ -29,7 +33,7 @@ def test_data_of_the_services_is_removed_and_other_files_are_kept(host: pathlib.
     ]
     other = write(host / "etc/cni/net.d/99-loopback.conf")
 
-    clean_host.remove_files()
+    clean_host.remove_files(MASTER)
 
     assert [path for path in installed if path.exists()] == []
     assert not (host / "opt/hanse").exists()
@@ -38,8 +42,8 @@ def test_data_of_the_services_is_removed_and_other_files_are_kept(host: pathlib.
 
 
 def test_the_removal_can_be_repeated(host: pathlib.Path) -> None:
-    clean_host.remove_files()
-    clean_host.remove_files()
+    clean_host.remove_files(MASTER)
+    clean_host.remove_files(MASTER)
 
     assert sorted(host.rglob("*")) == [host / "var", host / "var/lib"]
 
@@ -49,7 +53,7 @@ def test_a_link_in_a_data_folder_is_removed_and_not_followed(host: pathlib.Path)
     (host / "var/lib/kubelet").mkdir(parents=True)
     (host / "var/lib/kubelet/link").symlink_to(elsewhere.parent)
 
-    clean_host.remove_files()
+    clean_host.remove_files(MASTER)
 
     assert elsewhere.exists()
 
@@ -59,7 +63,34 @@ def test_data_of_other_software_is_kept_on_a_host_where_nothing_was_installed(ho
     data = [write(host / name) for name in ("var/lib/etcd/member/wal", "var/lib/containerd/db", "run/containerd/s")]
     release = write(host / "opt/hanse/releases/a.partial/bin/etcd")
 
-    clean_host.remove_files()
+    clean_host.remove_files(MASTER)
 
     assert [path for path in data if not path.exists()] == []
     assert not release.exists()
+
+
+@pytest.mark.parametrize(
+    ("roles", "kept"),
+    [(("etcd", "federation"), "var/lib/containerd/db"), (("node",), "var/lib/etcd/member/wal")],
+)
+def test_data_of_a_role_that_the_host_lacks_is_kept(host: pathlib.Path, roles: tuple[str, ...], kept: str) -> None:
+    data = [write(host / name) for name in ("var/lib/etcd/member/wal", "var/lib/containerd/db")]
+
+    clean_host.remove_files(roles)
+
+    assert [path for path in data if path.exists()] == [host / kept]
+
+
+@pytest.mark.parametrize(("roles", "ends_containers"), [("etcd,federation", False), ("node", True)])
+def test_containers_are_ended_only_on_a_node(host, monkeypatch, roles, ends_containers):
+    called = []
+    steps = ["kill_containers", "unmount", "remove_network_namespaces"]
+    for step in steps:  # they would act on this machine
+        monkeypatch.setattr(clean_host, step, lambda step=step: called.append(step))
+    monkeypatch.setattr(clean_host, "RELEASE", f"{host}{clean_host.RELEASE}")
+    monkeypatch.setattr("sys.argv", ["-", "end", "", roles])
+    monkeypatch.setenv("PATH", "")
+
+    clean_host.main()
+
+    assert called == (steps if ends_containers else [])
