@@ -17,6 +17,7 @@ from provisioner.actions.etcd.repair import plan_etcd_repair, repair_etcd
 from provisioner.actions.etcd.replace import plan_member_replacement, replace_member
 from provisioner.actions.etcd.restore import restore_etcd, resume_or_start_restore
 from provisioner.actions.etcd.restore_release import find_release
+from provisioner.actions.etcd.restored_nodes import reconcile_in_place
 from provisioner.actions.etcd.salvage import salvage
 from provisioner.actions.etcd.status import as_json as status_as_json, lines, read_members, snapshots_of
 from provisioner.cli.frame import (
@@ -162,10 +163,11 @@ def restore(
             file = work.finish(run, salvage(run, source, others)).path
         begun = resume_or_start_restore(run, file, without=without, salvaged=survivor)
         work.finish(run, restore_etcd(run, file, begun, bundle))
+        gone_nodes = work.finish(run, reconcile_in_place(run, work.cluster.spec))
         message = f"{work.home.kind.capitalize()} {name} was restored from {file.name}."
         if without:
             message += f" Replace the lost hosts with `provision nodes replace {name} {' '.join(without)} --dead`."
-        work.print_result(message, snapshot=str(file), without=list(without))
+        work.print_result(message, snapshot=str(file), without=list(without), deleted_nodes=gone_nodes)
 
 
 def _surviving_member(run: Run, survivor: str, without: tuple[str, ...]) -> HostSpec:

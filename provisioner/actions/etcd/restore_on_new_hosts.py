@@ -14,15 +14,13 @@ import hashlib
 from collections.abc import Sequence
 from pathlib import Path
 
-from cluster.api import resources
-from cluster.machinery.status_errors import NotFound
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
-from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.apply import apply_cluster, check_hosts, install_hosts
 from provisioner.actions.cluster.cloud import record_with_endpoints
 from provisioner.actions.describe import describe_record, free_subnet, with_inventory
 from provisioner.actions.etcd.plan_restore import plan_restore
 from provisioner.actions.etcd.restore import check_snapshot, restore_etcd, resume_or_start_restore
+from provisioner.actions.etcd.restored_nodes import reconcile_on_new_hosts
 from provisioner.actions.immutable_fields import reject_immutable_changes
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
 from provisioner.actions.kubernetes_version import require_same_version
@@ -251,7 +249,7 @@ async def restore_on_new_hosts(run: Run, move: Move, snapshot: Path) -> Sequence
 
     The caller holds the cluster lock. The same command resumes an interrupted run.
     """
-    gone = [] if move.is_restored else await _restore(run, snapshot)
+    gone = [] if move.is_restored else await _restore(run, move, snapshot)
     restored = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
     record = dataclasses.replace(move.after, quorum_formed=True)
     run.home.write_record(record)
@@ -261,13 +259,13 @@ async def restore_on_new_hosts(run: Run, move: Move, snapshot: Path) -> Sequence
     return gone
 
 
-async def _restore(run: Run, snapshot: Path) -> list[str]:
+async def _restore(run: Run, move: Move, snapshot: Path) -> list[str]:
     store_new_files(run.home, run.spec, run.spec.hosts)
     end_upgrade(run.home)  # it could be neither resumed nor rolled back without the old masters
     await install_hosts(run)
     await restore_etcd(run, snapshot, resume_or_start_restore(run, snapshot))
     with run.progress.phase("Reconcile Nodes"):
-        gone = await _delete_vanished(run)
+        gone = await reconcile_on_new_hosts(run, [host.name for host in kept_workers(run.home, move)])
         await find_releases(run)
         # Services that are already running may have registered with another API server, or be backing off.
         running = [host for host in run.spec.with_role(Role.NODE) if run.facts_of(host).unit("kubelet").active]
@@ -275,18 +273,6 @@ async def _restore(run: Run, snapshot: Path) -> list[str]:
     end_operation(run.home, MasterChange)  # its masters are lost
     if run.spec.etcd.offsite:
         start_series(run.home)  # the old cluster's copy stays as it is
-    return gone
-
-
-async def _delete_vanished(run: Run) -> list[str]:
-    names = {host.name for host in run.spec.hosts}
-    async with admin_client(run) as client:
-        listed = await client.list(resources.NODES)
-        gone = [node["metadata"]["name"] for node in listed["items"] if node["metadata"]["name"] not in names]
-        for name in gone:
-            run.progress.line("deleting the Node, because the host is no longer part of the cluster", name)
-            with contextlib.suppress(NotFound):
-                await client.delete(resources.NODES, name)
     return gone
 
 

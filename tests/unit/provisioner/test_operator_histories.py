@@ -9,7 +9,7 @@ import pytest
 from cluster.clock import utc_now
 from provisioner.errors import InventoryError
 from tests.machines.short_lived import renewed
-from tests.operators.commands import COMMANDS
+from tests.operators.commands import COMMANDS, take_snapshot
 from tests.operators.history import Fault, Step, run_history, run_simulated
 from tests.operators.properties import (
     BadAdviceError,
@@ -24,8 +24,13 @@ from tests.operators.properties import (
 from tests.operators.simulated import shell
 from tests.operators.simulated.seams import replaced
 from tests.operators.simulated.site import simulated_site
-from tests.operators.simulated.world import NotSimulatedError, World
+from tests.operators.simulated.world import NODES, NotSimulatedError, World
 from tests.operators.site import KILLED
+
+
+def nodes_of(site):
+    objects = site._world.storage_of(site._world.named("sim-1")).objects
+    return {obj["metadata"]["name"]: obj for path, obj in objects.items() if path.startswith(NODES)}
 
 
 @pytest.mark.parametrize("seed", [1, 3, 4])
@@ -124,8 +129,19 @@ def test_the_advice_brings_back_a_host_that_lost_power(makes_machines, size, ste
 def test_a_node_that_is_newer_than_the_snapshot_gets_its_labels_back(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=True) as site:
         team = run_history(site, 1, [Step("add_worker"), Step("restore")], size=(1, 0))
+        assert "hanse-address" in str(nodes_of(site)["sim-2"]["metadata"]["labels"])
 
-    assert "-- The Node labels or taints of sim-2 are outdated." in team.log
+    assert "-- The Node labels or taints of sim-2 are outdated." not in team.log
+
+
+def test_a_restore_deletes_the_node_of_a_host_that_was_removed_after_the_snapshot(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [], size=(1, 1))
+        take_snapshot(team)
+        team.succeed("nodes", "remove", "sim", "sim-2", "--yes")
+        team.succeed("etcd", "restore", "sim", team.snapshot.path, "--yes")
+
+        assert list(nodes_of(site)) == ["sim-1"]
 
 
 def test_a_colleague_without_the_inventory_file_is_advised_to_apply_the_stored_one(tmp_path):

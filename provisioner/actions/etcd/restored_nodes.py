@@ -1,0 +1,74 @@
+"""Make the Nodes of a restored snapshot match the hosts that the cluster has now."""
+
+import contextlib
+from collections.abc import Collection
+
+from cluster.api import resources
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import labels_of, name_of
+from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.pki import vouching
+from inventory.model import ClusterSpec, Role
+from provisioner.actions.action_log import admin_client
+from provisioner.errors import ProvisionError
+from provisioner.phases.join_nodes import label_nodes
+from provisioner.polling import still_pending
+from provisioner.run import Run
+from provisioner.state import RECONCILE
+
+REGISTER_TIMEOUT = 30.0  # seconds for a kubelet to notice that its Node is missing
+
+
+async def reconcile_on_new_hosts(run: Run, kept: Collection[str]) -> list[str]:
+    """Return the names of the deleted Nodes. Call it before the kubelets start on the hosts that are not `kept`."""
+    if not run.spec.with_role(Role.NODE):
+        return []
+    async with admin_client(run) as client:
+        return await _delete_vanished(run, client, run.spec, only_own=False)
+
+
+async def reconcile_in_place(run: Run, whole: ClusterSpec) -> list[str]:
+    """Return the names of the deleted Nodes. `whole` includes the hosts that the restore left out."""
+    if not whole.with_role(Role.NODE):
+        return []
+    try:
+        with run.progress.phase("Reconcile Nodes"):
+            async with admin_client(run) as client:
+                gone = await _delete_vanished(run, client, whole, only_own=True)
+                await _label_registered(run, client)
+    except ApiError as error:
+        raise ProvisionError(
+            "the snapshot was restored, but its Nodes could not be compared with the hosts",
+            why=str(error),
+            next_step=f"Follow the advice of `{run.home.command('status')}`. Do not restore the snapshot again.",
+        ) from error
+    return gone
+
+
+async def _delete_vanished(run: Run, client: ApiClient, spec: ClusterSpec, *, only_own: bool) -> list[str]:
+    """With `only_own`, Nodes that joined by other means stay."""
+    names = {host.name for host in spec.hosts}
+    gone = [
+        name_of(node)
+        for node in (await client.list(resources.NODES))["items"]
+        if name_of(node) not in names and (not only_own or vouching.LABEL in labels_of(node))
+    ]
+    for name in gone:
+        run.progress.line("deleting the Node, because the host is no longer part of the cluster", name)
+        with contextlib.suppress(NotFound):
+            await client.delete(resources.NODES, name)
+    return gone
+
+
+async def _label_registered(run: Run, client: ApiClient) -> None:
+    """Hosts that joined after the snapshot register again, but without the labels that only `provision` may set."""
+    hosts = run.spec.with_role(Role.NODE)
+    missing = {host.name for host in hosts}
+
+    async def unregistered() -> str:
+        missing.difference_update(map(name_of, (await client.list(resources.NODES))["items"]))
+        return f"{', '.join(sorted(missing))} must register again" if missing else ""
+
+    if why := await still_pending(unregistered, REGISTER_TIMEOUT, again=1):
+        run.progress.line(f"warning: {why}; then run `{run.home.command(RECONCILE)}`")
+    await label_nodes(client, run.narrowed(host for host in hosts if host.name not in missing).spec)
