@@ -27,6 +27,7 @@ def _resource_by_plural(plural: str) -> Resource:
 CLUSTERS = _resource_by_plural("clusters")
 SCALING_SCHEDULES = _resource_by_plural("scalingschedules")
 CLUSTER_REMEDIES = _resource_by_plural("clusterremedies")
+DATA_OPERATIONS = _resource_by_plural("dataoperations")
 KIND_RULES = _resource_by_plural("kindrules")
 PLACEMENTS = _resource_by_plural("placements")
 CLUSTER_PLACEMENTS = _resource_by_plural("clusterplacements")

@@ -59,6 +59,7 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         help="embedded name server or secondary that must have the records of ACME challenges; may be repeated",
     )
     add_bool(parser, "--multicluster-services", True, "enable the Multi-Cluster Services API (ServiceExport)")
+    parser.add_argument("--move-directory", type=Path, help="directory for the temporary repositories of moves")
     sign = parser.add_argument_group("agent certificate signing")
     sign.add_argument("--cluster-signing-cert-file", type=Path, help="client CA certificate of the API server")
     sign.add_argument("--cluster-signing-key-file", type=Path, help="CA key; both are required to admit agents")
@@ -86,6 +87,7 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
     # Imported late because only the leader needs these modules.
     from federation.controller_manager.collect_dependents import DependentCollector
     from federation.controller_manager.default_roles import DefaultRoles
+    from federation.controller_manager.operate_on_data import run_operations
     from federation.controller_manager.publish_profiles import ClusterProfileController
     from federation.controller_manager.share_quotas import QuotaShareController
     from federation.controllers.admit_agents import AgentCertificateController, Signer
@@ -104,6 +106,7 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
             members,
             lambda sources: DependentCollector(client, sources.templates).run(),
             lambda sources: QuotaShareController(client, sources).run(),
+            operate=lambda data, operations: run_operations(client, members, data, operations, options.move_directory),
         )
         tasks.create_task(propagation, name="propagation")
         tasks.create_task(DefaultRoles(client).run(), name="default roles")

@@ -6,13 +6,20 @@ from collections.abc import Callable, Coroutine
 from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, KIND_RULES, PROPAGATION_POLICIES, SCALING_SCHEDULES
+from federation.api.resources import (
+    CLUSTER_PROPAGATION_POLICIES,
+    DATA_OPERATIONS,
+    KIND_RULES,
+    PROPAGATION_POLICIES,
+    SCALING_SCHEDULES,
+)
 from federation.controllers.end_namespaces import NamespaceDeletionController
 from federation.controllers.expire_jobs import JobTtlController
 from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.member_sync.controller import MemberSyncController
 from federation.controllers.member_sync.sources import Sources, informers
 from federation.controllers.member_sync.status_reporter import StatusReporter
+from federation.controllers.placement.application_data import ApplicationData
 from federation.controllers.placement.controller import PlacementController, PlacerSources
 from federation.controllers.placement.policy_index import PolicyInformers
 from federation.controllers.scale_on_schedule import ScalingScheduleController
@@ -23,9 +30,12 @@ from federation.controllers.templates import MAX_BACKOFF, Templates
 from federation.controllers.watch_members import ClusterStatusController
 
 TemplateController = Callable[[Sources], Coroutine[None, None, None]]
+DataController = Callable[[ApplicationData, Informer], Coroutine[None, None, None]]
 
 
-async def run_propagation(client: ApiClient, members: ClusterStatusController, *more: TemplateController) -> None:
+async def run_propagation(
+    client: ApiClient, members: ClusterStatusController, *more: TemplateController, operate: DataController
+) -> None:
     """Run until cancelled, with `more` controllers on the same template cache. The caller runs `members`."""
     # One watch per kind would exhaust the shared connection pool, so use a separate client.
     async with ApiClient(client.config, user_agent="hanse-federation-propagation", connections=0) as reading:
@@ -41,9 +51,12 @@ async def run_propagation(client: ApiClient, members: ClusterStatusController, *
         rules = KindRuleIndex(kind_rules)
         sources = Sources(templates, clusters=members.clusters, **read)
         reporter = StatusReporter(client, sources.placements, sources.cluster_placements)
+        operations = Informer(reading, DATA_OPERATIONS, last_backoff=MAX_BACKOFF)
         placer = PlacementController(
             client,
-            PlacerSources(templates, sources.placements, sources.cluster_placements, members.clusters, policies, rules),
+            PlacerSources(
+                templates, sources.placements, sources.cluster_placements, members.clusters, policies, rules, operations
+            ),
             isolated=lambda: members.isolated,
         )
         statuses = StatusController(
@@ -65,6 +78,8 @@ async def run_propagation(client: ApiClient, members: ClusterStatusController, *
             for informer in (*read.values(), policies.propagation, policies.cluster_propagation, kind_rules):
                 tasks.create_task(informer.run(), name=informer.resource.qualified)
             tasks.create_task(placer.run(), name="placer")
+            tasks.create_task(operations.run(), name="data operations")
+            tasks.create_task(operate(placer.data, operations), name="operate on data")
             tasks.create_task(KindRuleStatuses(client, kind_rules, rules).run(), name="kind rules")
             tasks.create_task(schedules.run(), name="scaling schedules")
             tasks.create_task(ScalingScheduleController(client, templates, schedules).run(), name="scale on schedule")

@@ -266,6 +266,14 @@ spec:
                   cluster: {type: string, maxLength: 253, description: The cluster that has the current data.}
                   origin: {type: string, maxLength: 253, description: Marks the backups of the current data.}
                   serial: {type: integer, description: Counts the origins.}
+                  operation:
+                    type: object
+                    description: The unfinished DataOperation that may act on the data.
+                    required: [name, uid]
+                    properties:
+                      name: {type: string, maxLength: 253}
+                      uid: {type: string, maxLength: 253}
+                      switches: {type: integer, description: Counts the times that it has changed the origin.}
                   restore:
                     type: object
                     description: An unfinished failover.

@@ -1,18 +1,20 @@
 """Gathers the inputs for failover with data from the caches, and replans an application when its data moves."""
 
+import asyncio
 import datetime as dt
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from msgspec import structs
 
 from cluster.api.acme.names import is_managed_secret
 from cluster.backups.kinds import CLAIMS, SCHEDULES
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Key, Object
 from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.placement.effective_policy import EffectivePolicies, rebalance_request
 from federation.controllers.placement.fleet import Fleet
+from federation.controllers.placement.operation_index import OperationIndex
 from federation.controllers.placement.reports import NO_REPORT
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
@@ -47,9 +49,17 @@ class ApplicationData:
     fleet: Fleet
     policies: EffectivePolicies
     rules: KindRuleIndex
+    operations: OperationIndex
     now: Callable[[], dt.datetime]
+    started: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def state_of(self, schedule: Key) -> DataState | None:
+        record = self._record(self.templates.get(Ref(SCHEDULES.group, SCHEDULES.kind, *schedule)))
+        return record.data if record else None
 
     def start(self, enqueue: Callable[[Ref], None]) -> None:
+        self.started.set()
+
         def changed(old: Object | None, new: Object | None) -> None:
             before, after = (placement["spec"].get("data") if placement else None for placement in (old, new))
             if (placement := new or old) is None or not (before or after):
@@ -110,6 +120,7 @@ class ApplicationData:
             data_in=annotation(info.template, DATA_IN)[:MAX_REASON],
             restore_in=annotation(info.template, RESTORE_IN)[:MAX_REASON],
             moving=annotation(info.template, MOVING)[:MAX_REASON],
+            operations=self.operations.on(info.ref),
         )
         return inputs, reasons
 

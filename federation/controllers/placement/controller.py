@@ -33,6 +33,7 @@ from federation.controllers.placement.decide import merge_tombstones
 from federation.controllers.placement.dependencies import Dependencies
 from federation.controllers.placement.effective_policy import EffectivePolicies
 from federation.controllers.placement.fleet import Fleet
+from federation.controllers.placement.operation_index import OperationIndex
 from federation.controllers.placement.planning import Planning
 from federation.controllers.placement.policy_index import PolicyIndex, PolicyInformers
 from federation.controllers.placement.recovery.requests import TEMPLATE_RETRY, RecoveryRequests
@@ -80,6 +81,7 @@ class PlacerSources:
     clusters: Informer
     policies: PolicyInformers
     rules: KindRuleIndex
+    operations: Informer | None = None
 
 
 class PlacementController:
@@ -117,6 +119,7 @@ class PlacementController:
             fleet=self.fleet,
             policies=self.policies,
             rules=sources.rules,
+            operations=OperationIndex(sources.operations),
             now=now,
         )
         self._planning = Planning(
@@ -178,6 +181,7 @@ class PlacementController:
         for informer in (self._sources.clusters, *self._sources.policies.all()):
             await informer.wait_synced()
         await self._sources.rules.wait_synced()
+        await self.data.operations.start(self.queue.add)
         self._restore_state()
         self.triggers.start(self.fleet, self.index)
         self.data.start(self.queue.add)

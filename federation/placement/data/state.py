@@ -30,6 +30,15 @@ class Restored(Stored, frozen=True):
     """The backup that has the files that the restore replaced."""
 
 
+class Holder(Stored, frozen=True):
+    """The only DataOperation that may act on the data."""
+
+    name: str
+    uid: str
+    switches: int = 0
+    """The number of its last Switch that has taken effect."""
+
+
 class DataState(Stored, frozen=True):
     """`spec.data` of a BackupSchedule's Placement."""
 
@@ -39,6 +48,7 @@ class DataState(Stored, frozen=True):
     """Marks that cluster's backups. It is never reused, so that a former cluster's backups are never the newest."""
     serial: int = 0
     """Counts the origins."""
+    operation: Holder | None = None
     restore: Restore | None = None
     restored: Restored | None = None
     data_in: str = ""

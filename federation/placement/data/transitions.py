@@ -13,8 +13,9 @@ from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.placement.data.claims import missing_claims
+from federation.placement.data.operation import Operation
 from federation.placement.data.requests import DATA_IN, RESTORE_IN, paused_message, requested_cluster
-from federation.placement.data.state import DataState, Restore, Restored, RestoreReport
+from federation.placement.data.state import DataState, Holder, Restore, Restored, RestoreReport
 
 COMPLETED, NO_BACKUP = "Completed", "NoBackup"
 """A phase and a reason of a VolumeRestore."""
@@ -39,12 +40,20 @@ class DataInput:
     data_in: str
     restore_in: str
     moving: str = ""
+    operations: Sequence[Operation] = ()
 
 
 def next_state(before: DataState | None, inputs: DataInput) -> DataState:
     # Annotations that a new schedule already has come from an exported manifest, and are no requests.
     state = replace(before or DataState(data_in=inputs.data_in, restore_in=inputs.restore_in), message="")
-    state = _with_requests(state, inputs)
+    holding = [operation for operation in inputs.operations if operation.status.order.schedules]
+    held = state.operation
+    if own := next((op for op in holding if held and op.uid == held.uid), next(iter(holding), None)):
+        held = held if held and held.uid == own.uid else Holder(own.key.name, own.uid)
+        if (switch := own.status.order.switch) and switch.number > held.switches:
+            state, held = _declared(state, switch.cluster, inputs.now), replace(held, switches=switch.number)
+        return replace(state, operation=held, restore=None)
+    state = _with_requests(replace(state, operation=None), inputs)
     if not state.cluster:
         return _first_cluster(state, inputs)
     restore = state.restore

@@ -1,0 +1,149 @@
+# One move, failover, restore or declaration of an application's data.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: dataoperations.federation.hanse.io}
+spec:
+  group: federation.hanse.io
+  scope: Namespaced
+  names:
+    plural: dataoperations
+    singular: dataoperation
+    kind: DataOperation
+    listKind: DataOperationList
+    shortNames: [dataop]
+    categories: [federation]
+  versions:
+  - name: v1beta1
+    served: true
+    storage: true
+    subresources: {status: {}}
+    additionalPrinterColumns:
+    - {name: Type, type: string, jsonPath: .spec.type}
+    - {name: From, type: string, jsonPath: .status.from}
+    - {name: To, type: string, jsonPath: .status.to}
+    - {name: Stage, type: string, jsonPath: .status.stage}
+    - {name: Result, type: string, jsonPath: .status.result}
+    - {name: Message, type: string, jsonPath: .status.message, priority: 1}
+    - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+    schema:
+      openAPIV3Schema:
+        type: object
+        description: Changes where an application and its data are. It ends with a result, and then never acts again.
+        required: [spec]
+        properties:
+          spec:
+            type: object
+            description: The request. Only `cancel` and `force` can be changed.
+            required: [type]
+            x-kubernetes-validations:
+            - rule: self.type == 'Move' || has(self.schedule)
+              message: schedule is required
+            - rule: (self.type == 'Move') == has(self.move)
+              message: move is required for a Move, and not allowed otherwise
+            - rule: has(self.to) || self.type in ['Failover', 'Restore']
+              message: to is required
+            - rule: self.type == 'Restore' || !has(self.backup)
+              message: only a Restore can name a backup
+            properties:
+              type:
+                type: string
+                enum: [Move, Failover, Restore, Declare]
+                description: >-
+                  A Move copies the files to another cluster. A Failover restores the newest backup after a loss, and a
+                  Restore does so on request. Declare starts the application on the claims that a cluster has.
+              schedule: {type: string, minLength: 1, maxLength: 253, description: The BackupSchedule that the application's policy names.}
+              replaces:
+                type: array
+                maxItems: 100
+                items: {type: string, maxLength: 253}
+                description: >-
+                  The origin of the current data, as `federate status --json` shows it. A Move lists one for each
+                  BackupSchedule. The operation is rejected if the data has another origin.
+              from: {type: string, maxLength: 253, description: The cluster that a Move leaves.}
+              to: {type: string, minLength: 1, maxLength: 253, description: 'The cluster that gets the application. For a restore, the default is the best one.'}
+              backup: {type: string, maxLength: 512, description: The backup to restore. The default is the newest of the current data.}
+              force:
+                type: boolean
+                description: Go on although writes will be lost, and although the application may still run in its cluster.
+              cancel:
+                type: string
+                enum: [Rollback, RollbackLeavingData]
+                description: >-
+                  Stop the operation and start the application where it was. Deleting the operation is the same as
+                  Rollback. With RollbackLeavingData, a Move does not copy the target's changes back.
+              move:
+                type: object
+                description: What a Move moves, and how.
+                properties:
+                  namespace:
+                    type: string
+                    maxLength: 63
+                    description: The application's namespace. Only an operation in `federation-system` can name another than its own.
+                  objects:
+                    type: array
+                    maxItems: 1000
+                    items: {type: string, maxLength: 600}
+                    description: >-
+                      Federated objects as RESOURCE/NAME, such as `statefulsets.apps/db`. If empty, the whole namespace moves with the
+                      member's own objects, which only an operation in `federation-system` can request.
+                  withData: {type: boolean, description: Stop the application and copy the files of its claims.}
+                  leaveData: {type: boolean, description: Start the application without the files of its claims.}
+                  excluded:
+                    type: array
+                    maxItems: 1000
+                    items: {type: string, maxLength: 600}
+                    description: Objects of a namespace that stay, as KIND.GROUP or KIND.GROUP/NAME.
+                  storageClasses:
+                    type: object
+                    additionalProperties: {type: string}
+                    description: The StorageClass in the target for each class in the source.
+                  privileged: {type: boolean, description: Also move objects that reach beyond the rights of a namespace's administrator.}
+                  repository:
+                    type: object
+                    description: The restic repository that the files pass through. By default, a temporary one on a host of the federation.
+                    required: [url, secretName]
+                    properties:
+                      url: {type: string, description: "`s3:https://HOST/BUCKET/PREFIX`, or in `federation-system` a directory of the federation's host."}
+                      secretName: {type: string, description: A Secret in the operation's namespace with `RESTIC_PASSWORD` and the S3 keys.}
+                  image: {type: string, description: The image with restic.}
+                  timeoutSeconds: {type: integer, minimum: 0, description: The limit of each wait. Copies have none. The default is 300.}
+                  resumes: {type: string, description: The ID of an earlier release's unfinished move that this operation continues.}
+          status:
+            type: object
+            description: The progress and the result. Written only by the federation.
+            properties:
+              stage:
+                type: string
+                enum: [Planning, Waiting, Clearing, Preparing, Copying, Stopping, BackingUp, Restoring, Switching, Starting,
+                       Finishing, Returning, Undoing]
+                description: The current stage. Not set after the end.
+              result:
+                type: string
+                enum: [Succeeded, Rejected, Canceled, Failed, RolledBack]
+                description: Set at the end. A rejected operation has changed nothing.
+              message: {type: string, description: 'The progress, the last error, or the result.'}
+              failure: {type: string, description: The first reason why the operation cannot succeed.}
+              attempts: {type: integer, description: The errors in this stage.}
+              startTime: {type: string, format: date-time}
+              completionTime: {type: string, format: date-time}
+              from: {type: string, description: The cluster that had the data.}
+              to: {type: string, description: The cluster that gets it.}
+              holds:
+                type: array
+                description: What the operation waits for.
+                items:
+                  type: object
+                  required: [reason, message]
+                  properties:
+                    reason: {type: string}
+                    message: {type: string}
+                    command: {type: string, description: The command that releases the hold.}
+              restored:
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                description: The restored backup and the loss, with the fields of `spec.data.restored` in a Placement.
+              order:
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+                description: What the operation asks of the placement controller now.
+              move: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The plan and the progress of a Move.}

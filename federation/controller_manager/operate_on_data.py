@@ -1,0 +1,47 @@
+"""Assembles the controller of DataOperations with the steps of each type."""
+
+import asyncio
+from pathlib import Path
+
+from cluster.client.informer import Informer
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Key
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.controllers.placement.application_data import ApplicationData
+from federation.controllers.watch_members import ClusterStatusController
+from federation.membership.member_clients import MemberClients, MemberError, secret_name
+from federation.operations.context import Environment, OpenSteps
+from federation.operations.controller import OperationController
+from federation.placement.data.operation import Type
+
+CLOSE_SECONDS = 60.0
+"""Seconds between the closing of clients whose member has left or has new credentials."""
+
+
+async def run_operations(
+    client: ApiClient,
+    members: ClusterStatusController,
+    data: ApplicationData,
+    operations: Informer,
+    directory: Path | None,
+) -> None:
+    """Run until cancelled. The caller runs the informers."""
+    clients = MemberClients("hanse-federation-operations", client.config)
+
+    def member(name: str) -> ApiClient:
+        if (cluster := members.clusters.get(Key("", name))) is None:
+            raise MemberError(f"cluster {name} is not a member")
+        return clients.member(cluster, members.secrets.get(Key(SYSTEM_NAMESPACE, secret_name(cluster)))).client
+
+    environment = Environment(federation=client, member=member, data=data.state_of, directory=directory)
+    steps: dict[Type, OpenSteps] = {}
+    await members.secrets.wait_synced()
+    await data.started.wait()
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(OperationController(environment, operations, steps).run(), name="data operations")
+            while True:
+                await asyncio.sleep(CLOSE_SECONDS)
+                await clients.close_unused([cluster["metadata"]["name"] for cluster in members.clusters.list()])
+    finally:
+        await clients.close()

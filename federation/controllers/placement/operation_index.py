@@ -1,0 +1,58 @@
+"""The unfinished DataOperations, by the namespace of their application."""
+
+from collections.abc import Callable, Iterable
+
+from cluster.backups.kinds import SCHEDULES
+from cluster.client.informer import Informer
+from cluster.machinery.objects import Object
+from federation.api.refs import Ref
+from federation.placement.data.operation import Operation, operation_of
+from federation.placement.data.orders import EVERYWHERE
+
+
+class OperationIndex:
+    def __init__(self, operations: Informer | None) -> None:
+        self._informer = operations
+        self._unfinished: dict[str, dict[str, Operation]] = {}
+
+    async def start(self, enqueue: Callable[[Ref], None]) -> None:
+        """Wait for the informer, and then enqueue every object that an operation names or has named."""
+
+        def changed(old: Object | None, new: Object | None) -> None:
+            before, after = (operation_of(stored) if stored else None for stored in (old, new))
+            if before is not None:
+                self._unfinished.get(before.namespace, {}).pop(before.uid, None)
+                if not self._unfinished.get(before.namespace):
+                    self._unfinished.pop(before.namespace, None)
+            if after is not None and after.status.result is None:
+                self._unfinished.setdefault(after.namespace, {})[after.uid] = after
+            for ref in {ref for operation in (before, after) if operation for ref in _named(operation)}:
+                enqueue(ref)
+
+        if self._informer is not None:
+            await self._informer.wait_synced()
+            self._informer.add_handler(lambda new: changed(None, new), changed, lambda old: changed(old, None))
+
+    def on(self, schedule: Ref) -> list[Operation]:
+        """Return the operations that name the BackupSchedule, the oldest first."""
+        named = (op for op in self._unfinished.get(schedule.namespace, {}).values() if schedule in _named(op))
+        return sorted(named, key=lambda operation: (operation.status.start_time, operation.uid))
+
+    def stopped_clusters(self, ref: Ref, assigned: Iterable[str]) -> set[str]:
+        names = {
+            cluster
+            for operation in self._unfinished.get(ref.namespace, {}).values()
+            for stop in operation.status.order.stopped
+            if (stop.group, stop.kind, stop.name) == (ref.group, ref.kind, ref.name)
+            for cluster in stop.clusters
+        }
+        return {name for name in assigned if name in names or EVERYWHERE in names}
+
+
+def _named(operation: Operation) -> list[Ref]:
+    order, namespace = operation.status.order, operation.namespace
+    schedules = filter(None, (operation.spec.schedule, *order.schedules))
+    return [
+        *(Ref(SCHEDULES.group, SCHEDULES.kind, namespace, name) for name in schedules),
+        *(Ref(stop.group, stop.kind, namespace, stop.name) for stop in order.stopped),
+    ]
