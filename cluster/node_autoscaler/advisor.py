@@ -17,6 +17,7 @@ from cluster.node_autoscaler.history import History
 from cluster.node_autoscaler.model import Decision, Notice, Policy, Pool
 from cluster.node_autoscaler.pods import is_unschedulable
 from cluster.node_autoscaler.snapshot import Snapshot, is_ready
+from cluster.node_autoscaler.volume_snapshots import list_contents
 from cluster.scheduler.watches import Watches
 
 BATCH_SECONDS = 1.0
@@ -34,7 +35,8 @@ class Advisor:
         self._client = client
         watches = Watches(client)
         available = {**vars(watches), "daemon_sets": Informer(client, resources.named("daemonsets.apps"))}
-        self._informers: dict[str, Informer] = {f.name: available[f.name] for f in dataclasses.fields(Snapshot)}
+        watched = [field.name for field in dataclasses.fields(Snapshot) if field.name != "snapshot_contents"]
+        self._informers: dict[str, Informer] = {name: available[name] for name in watched}
         self._events = EventRecorder(client, "node-autoscaler")
         self._recorded: dict[tuple[str, str], float] = {}
         """When each current notice was recorded, by the UID of its subject and its message."""
@@ -65,11 +67,13 @@ class Advisor:
         """Return the changes that are due. Raises ApiError if the cluster's current state is not known."""
         try:
             await self._check_connection()
+            # A claim outlives the creation of its snapshot's content, so reading the claims first misses neither.
+            cached = {name: informer.list() for name, informer in self._informers.items()}
+            snapshot = Snapshot(**cached, snapshot_contents=await list_contents(self._client))
         except ApiError:
             self.history.not_ready_since.clear()
             self.history.unneeded_since.clear()
             raise
-        snapshot = Snapshot(**{name: informer.list() for name, informer in self._informers.items()})
         decision = decide(snapshot, pools, self.history, policy, unix_time())
         self._record(decision.notices)
         return decision

@@ -1,18 +1,25 @@
 """
 Find the data that exists only on Nodes that are being removed. Pure.
 
-A volume's data is lost if a removed Node can access it and no remaining Node can.
+A volume with node affinity loses its data if a removed Node can access it and no remaining Node can. A `hostPath`
+volume has separate files on each Node where a Pod used it. A snapshot of a local volume is on that volume's Node.
 """
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cluster.api import resources
 from cluster.api.resources import Resource
+from cluster.api.storage import annotations, snapshots
+from cluster.api.storage.claims import annotation, nodes_used
+from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.cloud_volumes import as_csi
 from cluster.api.storage.matching import volume_reaches_node
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
+from cluster.node_autoscaler.snapshot import autoscaler_annotation
+from cluster.scheduler.node_info import HOSTNAME_LABEL
+from cluster.scheduler.volumes.pod_claims import claim_keys
 
 CLAIMS = resources.named("persistentvolumeclaims")
 VOLUMES = resources.named("persistentvolumes")
@@ -20,13 +27,19 @@ VOLUMES = resources.named("persistentvolumes")
 
 @dataclass(frozen=True, slots=True)
 class DataHolder:
-    """An object that holds data: a claim, or a retained volume whose claim was deleted."""
+    """An object that holds data: a claim, a volume without a claim, or a VolumeSnapshotContent."""
 
     resource: Resource
     key: Key
     uid: str
+    snapshot: "DataHolder | None" = None
+    """The VolumeSnapshot of a content."""
+    stays: bool = False
+    """Whether the object also has files on a remaining Node, so that it must not be deleted."""
 
     def __str__(self) -> str:
+        if self.resource is snapshots.CONTENTS:
+            return f"snapshot {(self.snapshot or self).key}"
         return str(self.key) if self.resource is CLAIMS else f"volume {self.key.name}"
 
 
@@ -34,40 +47,81 @@ class LocalData:
     def __init__(
         self,
         labels: Mapping[str, Mapping[str, str]],
-        volumes: Iterable[Object],
+        volumes: Collection[Object],
         claims: Iterable[Object],
         cloud_drivers: Collection[str],
+        *,
+        contents: Iterable[Object] = (),
+        pods: Iterable[Object] = (),
     ) -> None:
         """`labels` are those of each Node. The volumes of `cloud_drivers` outlive the last node of their zone."""
         known = {claim["metadata"]["uid"]: claim for claim in claims}
-        by_affinity: dict[str, tuple[Object, list[DataHolder]]] = {}
-        for volume in volumes:
-            affinity, driver = (
-                volume["spec"].get("nodeAffinity"),
-                (as_csi(volume)["spec"].get("csi") or {}).get("driver"),
-            )
-            if affinity and driver not in cloud_drivers and (holder := _data_holder(volume, known)):
-                by_affinity.setdefault(repr((driver, affinity)), (volume, []))[1].append(holder)
-        by_value: defaultdict[str, set[str]] = defaultdict(set)
+        self._labels, self._by_value = labels, defaultdict[str, set[str]](set)
         for name, node_labels in labels.items():
             for value in node_labels.values():
-                by_value[value].add(name)
-        self._on: defaultdict[str, list[tuple[set[str], list[DataHolder]]]] = defaultdict(list)
-        for volume, holders in by_affinity.values():
+                self._by_value[value].add(name)
+        self._reaching: dict[str, set[str]] = {}
+        self._on: defaultdict[str, list[tuple[set[str], DataHolder, bool]]] = defaultdict(list)
+        """For each Node: the Nodes that have the data, its holder, and whether each Node has separate files."""
+        used = host_path_nodes(volumes, pods)
+        for volume in volumes:
+            driver = (as_csi(volume)["spec"].get("csi") or {}).get("driver")
+            if driver in cloud_drivers or not (holder := _data_holder(volume, known)):
+                continue
+            if nodes := used.get(name_of(volume), set()) & labels.keys():
+                if autoscaler_annotation(volume, "safe-to-evict") != "true":
+                    self._add(nodes, holder, is_separate=True)
+            elif volume["spec"].get("nodeAffinity"):
+                self._add(self.reaching(volume), holder)
+        by_name = {name_of(volume): volume for volume in volumes}
+        for content in contents:
+            if not _is_terminating(content):
+                self._add(self._nodes_of_snapshot(content, by_name), _snapshot_holder(content))
+
+    def reaching(self, volume: Object) -> set[str]:
+        """Return the Nodes that a volume's node affinity selects."""
+        affinity = repr(volume["spec"]["nodeAffinity"])
+        if affinity not in self._reaching:
             values = selected_values(volume)
-            candidates = {name for value in values for name in by_value[value]} if values else labels
-            reaching = {name for name in candidates if volume_reaches_node(volume, labels[name])}
-            for name in reaching:
-                self._on[name].append((reaching, holders))
+            candidates = {name for value in values for name in self._by_value[value]} if values else self._labels
+            self._reaching[affinity] = {name for name in candidates if volume_reaches_node(volume, self._labels[name])}
+        return self._reaching[affinity]
+
+    def _nodes_of_snapshot(self, content: Object, volumes: Mapping[str, Object]) -> set[str]:
+        if content["spec"]["driver"] != LOCAL_PROVISIONER:
+            return {labels_of(content).get(snapshots.MANAGED_BY, "")} & self._labels.keys()
+        if host := snapshots.local_host(content):
+            return {name for name, labels in self._labels.items() if labels.get(HOSTNAME_LABEL, name) == host}
+        source = volumes.get(content["spec"]["source"].get("volumeHandle") or "")  # it is still being taken
+        return self.reaching(source) if source and source["spec"].get("nodeAffinity") else set()
+
+    def _add(self, nodes: set[str], holder: DataHolder, *, is_separate: bool = False) -> None:
+        for name in nodes:
+            self._on[name].append((nodes, holder, is_separate))
 
     def lost_with(self, name: str, removed: Collection[str]) -> list[DataHolder]:
-        """Return the objects that lose their data if this Node goes after the `removed` ones."""
-        return [
-            holder
-            for reaching, holders in self._on.get(name, ())
-            if all(other == name or other in removed for other in reaching)
-            for holder in holders
-        ]
+        """Return the objects that lose data if this Node goes after the `removed` ones."""
+        lost = []
+        for nodes, holder, is_separate in self._on.get(name, ()):
+            if all(other == name or other in removed for other in nodes):
+                lost.append(holder)
+            elif is_separate:
+                lost.append(replace(holder, stays=True))
+        return lost
+
+
+def host_path_nodes(volumes: Iterable[Object], pods: Iterable[Object]) -> dict[str, set[str]]:
+    """Return the Nodes that have files of each hostPath volume. The volume's annotation may lag behind the Pods."""
+    used, by_claim = {}, {}
+    for volume in volumes:
+        if volume["spec"].get("hostPath"):
+            claim = volume["spec"].get("claimRef") or {}
+            used[name_of(volume)] = nodes_used(volume)
+            by_claim[Key(claim.get("namespace") or "", claim.get("name") or "")] = used[name_of(volume)]
+    for pod in pods if used else ():
+        for key in claim_keys(pod) & by_claim.keys() if pod["spec"].get("nodeName") else ():
+            by_claim[key].add(pod["spec"]["nodeName"])
+    return used
 
 
 def selected_values(volume: Object) -> set[str]:
@@ -83,13 +137,24 @@ def selected_values(volume: Object) -> set[str]:
 
 def _data_holder(volume: Object, claims: Mapping[str, Object]) -> DataHolder | None:
     """Return the object that holds a volume's data, or None if it has no data or is already being deleted."""
-    holder, policy = volume["spec"].get("claimRef") or {}, volume["spec"].get("persistentVolumeReclaimPolicy")
-    claim = claims.get(holder.get("uid") or "")
-    if claim is not None:
-        return None if _is_terminating(claim) else DataHolder(CLAIMS, key_of(claim), claim["metadata"]["uid"])
-    if not holder.get("uid") or policy == "Delete" or _is_terminating(volume):
+    uid, policy = (volume["spec"].get("claimRef") or {}).get("uid"), volume["spec"].get("persistentVolumeReclaimPolicy")
+    claim = claims.get(uid or "")
+    if claim is not None and not _is_terminating(claim):
+        return DataHolder(CLAIMS, key_of(claim), claim["metadata"]["uid"])
+    if uid:
+        has_data = policy == "Retain" or (claim is None and policy != "Delete")
+    else:  # a provisioned volume has had a claim, and is about to be bound again
+        has_data = policy == "Retain" or annotation(volume, annotations.PROVISIONED_BY) == LOCAL_PROVISIONER
+    if not has_data or _is_terminating(volume):
         return None
-    return DataHolder(VOLUMES, key_of(volume), volume["metadata"]["uid"])
+    return DataHolder(VOLUMES, key_of(volume), volume["metadata"].get("uid", ""))
+
+
+def _snapshot_holder(content: Object) -> DataHolder:
+    ref, snapshot = content["spec"]["volumeSnapshotRef"], None
+    if ref.get("uid") and annotation(content, snapshots.BEING_DELETED) is None:
+        snapshot = DataHolder(snapshots.SNAPSHOTS, Key(ref["namespace"], ref["name"]), ref["uid"])
+    return DataHolder(snapshots.CONTENTS, key_of(content), content["metadata"]["uid"], snapshot)
 
 
 def _is_terminating(obj: Object) -> bool:

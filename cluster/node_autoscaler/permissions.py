@@ -11,5 +11,6 @@ _WATCHED = {
 }
 RULES: list[Object] = [
     *({"apiGroups": [group], "resources": names, "verbs": ["list", "watch"]} for group, names in _WATCHED.items()),
+    {"apiGroups": ["snapshot.storage.k8s.io"], "resources": ["volumesnapshotcontents"], "verbs": ["list"]},
     {"apiGroups": [""], "resources": ["events"], "verbs": ["create", "patch"]},
 ]

@@ -145,7 +145,8 @@ class ScaleUp:
                 refusals.setdefault(pool_name, ", ".join(rejected.reasons))
             else:
                 suitable.append(group)
-        for group in sorted(suitable, key=lambda group: _rank(group, pod, replicas)):
+        has_data = self._simulation.storage.creates_local_volume(pod.pod)
+        for group in sorted(suitable, key=lambda group: _rank(group, pod, replicas, has_data=has_data)):
             pool, zone = group.template.pool, group.template.zone
             limit = "" if group.ordered else self._limit(group)
             if limit and pool.name in limits:
@@ -198,13 +199,14 @@ def _packing_order(pod: PodInfo) -> tuple[object, ...]:
     return -pod.priority, bool(pod.shape.affinity), -requests.get("cpu", 0), -requests.get("memory", 0), pod.key
 
 
-def _rank(group: _Group, pod: PodInfo, replicas: int) -> tuple[float, ...]:
-    """Order the groups that a Pod fits. The lowest is the best."""
+def _rank(group: _Group, pod: PodInfo, replicas: int, *, has_data: bool) -> tuple[float, ...]:
+    """Order the groups that a Pod fits. The lowest is the best. A reclaimed spot machine loses local data."""
     template, node = group.template, group.empty_node
     has_unused_devices = bool(template.devices - pod.shape.requests.keys()) or (
         bool(template.slices) and not pod.pod["spec"].get("resourceClaims")
     )
     return (
+        has_data and template.pool.spot,
         *min(group.ordered, default=(math.inf, True)),
         -template.pool.priority,
         has_unused_devices,

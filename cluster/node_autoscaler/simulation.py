@@ -45,7 +45,7 @@ class Simulation:
         self._devices.classes_changed(snapshot.device_classes)
         for claim in snapshot.resource_claims:
             self._devices.claim_changed(claim)
-        self._capacities, self._storage = Capacities(), NodeStorage(snapshot)
+        self._capacities, self.storage = Capacities(), NodeStorage(snapshot)
         self._volumes = self._volumes_of(snapshot)
         rng = random.Random(0)  # noqa: S311  (the same cluster gives the same decision)
         self._cycle = Cycle(self.state, claims=self._claims, rng=rng, devices=self._devices, volumes=self._volumes)
@@ -118,7 +118,7 @@ class Simulation:
 
     def expect_storage(self, template: Template, name: str) -> None:
         """Give a Node the storage capacity that has not been published for it yet."""
-        for storage_class in template.storage.keys() - self._storage.free[name].keys():
+        for storage_class in template.storage.keys() - self.storage.free[name].keys():
             capacity = {
                 "metadata": {"name": f"{name}/{storage_class}"},
                 "storageClassName": storage_class,

@@ -23,7 +23,14 @@ class Situation:
         """The members that this decision or an earlier one removes."""
         labels = {member.name: {HOSTNAME_LABEL: member.name} for member in members}  # a Node may have been deleted
         labels |= {name: labels_of(node) for name, node in self.nodes.items()}
-        self._data = LocalData(labels, snapshot.volumes, snapshot.volume_claims, CLOUD_DISK_ZONES)
+        self._data = LocalData(
+            labels,
+            snapshot.volumes,
+            snapshot.volume_claims,
+            CLOUD_DISK_ZONES,
+            contents=snapshot.snapshot_contents,
+            pods=snapshot.pods,
+        )
 
     def staying(self, pool: Pool) -> list[Member]:
         return [member for member in pool.members if member.name not in self.leaving]

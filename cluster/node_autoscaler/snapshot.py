@@ -23,6 +23,7 @@ class Snapshot:
     resource_claims: Sequence[Object] = ()
     device_classes: Sequence[Object] = ()
     resource_slices: Sequence[Object] = ()
+    snapshot_contents: Sequence[Object] = ()
 
 
 def by_name(objects: Sequence[Object]) -> dict[str, Object]:

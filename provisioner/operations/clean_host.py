@@ -47,6 +47,7 @@ FOLDERS = (
     "/var/lib/hanse",
     "/var/lib/hanse-federation",
     "/var/lib/hanse-federation-dns",
+    "/var/lib/hanse-federation-moves",
     "/var/log/hanse",
 )
 """Directories that only Hanse uses."""

@@ -1,4 +1,4 @@
-"""Find and delete the claims whose data exists only on Nodes that are being removed."""
+"""Find and delete the claims, volumes and snapshots whose data exists only on Nodes that are being removed."""
 
 import asyncio
 import contextlib
@@ -10,6 +10,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.node_autoscaler.local_data import CLAIMS, VOLUMES, DataHolder, LocalData
+from cluster.node_autoscaler.volume_snapshots import list_contents
 from provisioner.errors import ProvisionError
 from provisioner.machines.registry import CLOUDS
 
@@ -19,28 +20,37 @@ _CLOUD_DISKS = [cloud.csi_driver for cloud in CLOUDS if cloud.csi_driver]
 
 
 def data_on(
-    leaving: Collection[str], nodes: Iterable[Object], volumes: Iterable[Object], claims: Iterable[Object]
+    leaving: Collection[str],
+    nodes: Iterable[Object],
+    volumes: Collection[Object],
+    claims: Iterable[Object],
+    contents: Iterable[Object] = (),
+    pods: Iterable[Object] = (),
 ) -> dict[str, list[DataHolder]]:
     """Return the objects that lose their data with each removed host, by host name. Pure."""
     labels = {name: {HOSTNAME: name} for name in leaving}  # a Node may be deleted already
     labels |= {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
-    data, names = LocalData(labels, volumes, claims, _CLOUD_DISKS), sorted(leaving)
+    data, names = LocalData(labels, volumes, claims, _CLOUD_DISKS, contents=contents, pods=pods), sorted(leaving)
     return {name: lost for index, name in enumerate(names) if (lost := data.lost_with(name, names[index:]))}
 
 
 async def find_data(client: ApiClient, leaving: Collection[str]) -> dict[str, list[DataHolder]]:
     """Apply `data_on` to the current cluster. Raises ApiError."""
     volumes = (await client.list(VOLUMES)).get("items") or ()
-    bound = [volume for volume in volumes if volume["spec"].get("nodeAffinity") and volume["spec"].get("claimRef")]
-    if not bound:
+    local = [volume for volume in volumes if volume["spec"].get("nodeAffinity") or volume["spec"].get("hostPath")]
+    contents = await list_contents(client)
+    if not local and not contents:
         return {}
+    pods = await client.list(resources.PODS) if any(volume["spec"].get("hostPath") for volume in local) else {}
     nodes, claims = await client.list(resources.NODES), await client.list(CLAIMS)
-    return data_on(leaving, nodes.get("items") or (), bound, claims.get("items") or ())
+    return data_on(
+        leaving, nodes.get("items") or (), local, claims.get("items") or (), contents, pods.get("items") or ()
+    )
 
 
 async def delete_data(client: ApiClient, kept: Sequence[DataHolder]) -> None:
     """Delete the objects. Each is removed once no Pod uses it."""
-    for holder in kept:
+    for holder in (*(content.snapshot for content in kept if content.snapshot), *kept):
         with contextlib.suppress(NotFound, Conflict):  # already deleted, or replaced by an object with the same name
             options = {"preconditions": {"uid": holder.uid}}
             await client.delete(holder.resource, holder.key.name, namespace=holder.key.namespace, options=options)

@@ -26,3 +26,6 @@ STORAGE_CLASS = "volume.beta.kubernetes.io/storage-class"
 DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 BETA_DEFAULT_CLASS = "storageclass.beta.kubernetes.io/is-default-class"
 """Both on a StorageClass: "true" marks the default class."""
+
+USED_ON = "hanse.io/used-on-nodes"
+"""On a hostPath volume: the Nodes on which Pods have used it, separated by commas."""

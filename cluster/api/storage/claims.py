@@ -10,6 +10,11 @@ def annotation(obj: Object, name: str) -> str | None:
     return None if value is None else str(value)
 
 
+def nodes_used(volume: Object) -> set[str]:
+    """Return the Nodes on which Pods have used a hostPath volume."""
+    return set((annotation(volume, annotations.USED_ON) or "").split(",")) - {""}
+
+
 def class_of_claim(claim: Object) -> str:
     """Return the claim's StorageClass name, which is empty if unset or explicitly empty."""
     return _class_of(claim)

@@ -5,6 +5,8 @@ Source: kubernetes-csi/external-snapshotter, pkg/utils. An unmodified csi-snapsh
 """
 
 from cluster.api.resources import Resource
+from cluster.api.storage.classes import LOCAL_PROVISIONER
+from cluster.machinery.objects import Object
 
 GROUP = "snapshot.storage.k8s.io"
 SNAPSHOTS = Resource(GROUP, "v1", "volumesnapshots", "VolumeSnapshot", namespaced=True)
@@ -26,3 +28,13 @@ SOURCE_SNAPSHOT = f"{_PREFIX}/volumesnapshot-as-source-protection"
 """VolumeSnapshot finalizers, kept until its content is deleted and until no claim is being restored from it."""
 SOURCE_CLAIM = f"{_PREFIX}/pvc-as-source-protection"
 """The finalizer of a claim while it is being snapshotted."""
+MANAGED_BY = f"{_PREFIX}/managed-by"
+"""Label of a VolumeSnapshotContent whose driver keeps it on one Node: that Node's name."""
+FILES_LOST = "hanse.io/files-lost"
+"""On the VolumeSnapshotContent of a local volume: why its Node no longer has the files."""
+
+
+def local_host(content: Object) -> str:
+    """Return the hostname of the Node that has a local volume's snapshot, or "" if it has not been taken."""
+    handle = (content.get("status") or {}).get("snapshotHandle") or content["spec"]["source"].get("snapshotHandle")
+    return str(handle or "").partition("/")[0] if content["spec"]["driver"] == LOCAL_PROVISIONER else ""

@@ -27,6 +27,8 @@ class SnapshotController:
         self._definition = context.informers.of(DEFINITIONS, field_selector=selector)
         self._changed = asyncio.Event()
         self._snapshots: Snapshots | None = None
+        self._local: LocalContents | None = None
+        self._nodes.add_handler(self._node_changed, None, self._node_changed)
         self._definition.add_handler(
             self._definition_changed, lambda _, new: self._definition_changed(new), self._definition_changed
         )
@@ -61,13 +63,17 @@ class SnapshotController:
         if self._snapshots is not None:
             self._snapshots.claim_changed(claim)
 
+    def _node_changed(self, node: Object) -> None:
+        if self._local is not None:
+            self._local.node_changed(node)
+
     async def _work(self) -> None:
         snapshots = Snapshots(self._client, self._events, self._claims, self._volumes)
         local = LocalContents(
             self._client, self._events, snapshots.contents, snapshots.classes, self._volumes, self._nodes
         )
         informers: tuple[Informer, ...] = (snapshots.snapshots, snapshots.contents, snapshots.classes)
-        self._snapshots = snapshots
+        self._snapshots, self._local = snapshots, local
         try:
             async with asyncio.TaskGroup() as tasks:
                 for informer in informers:
@@ -77,4 +83,4 @@ class SnapshotController:
                 tasks.create_task(snapshots.controller.run())
                 tasks.create_task(local.controller.run())
         finally:
-            self._snapshots = None
+            self._snapshots = self._local = None

@@ -3,6 +3,7 @@
 import time
 
 from cluster.api.storage import snapshots as kinds
+from cluster.api.storage.claims import annotation
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.client.controller import Controller, Requeue
 from cluster.client.events import EventRecorder
@@ -37,6 +38,12 @@ class LocalContents:
         self.controller = Controller("local-snapshots", self.reconcile, workers=5)
         contents.add_handler(self.controller.enqueue, lambda _, new: self.controller.enqueue(new))
 
+    def node_changed(self, node: Object) -> None:
+        """Call it when a Node is added or deleted."""
+        for content in self._contents.list():
+            if kinds.local_host(content) == hostname_of(node):
+                self.controller.enqueue(content)
+
     async def reconcile(self, key: Key) -> Requeue | None:
         content = self._contents.get(key)
         if content is None or content["spec"]["driver"] != LOCAL_PROVISIONER:
@@ -44,13 +51,26 @@ class LocalContents:
         if is_being_deleted(content):
             await self._finalize(content)
             return None
-        if (content.get("status") or {}).get("readyToUse"):
+        if (content.get("status") or {}).get("snapshotHandle"):
+            await self._follow_node(content)
             return None
         try:
             return await self._take_snapshot(content)
         except (NoSource, ApiError) as error:
-            await self._report_error(content, str(error))
+            await self._report_error(content, str(error), "SnapshotCreationFailed", "Failed to create snapshot")
             return Requeue(RETRY_DELAY)
+
+    async def _follow_node(self, content: Object) -> None:
+        """A snapshot is ready only while its node is in the cluster. The node may join again."""
+        host, status = kinds.local_host(content), content["status"]
+        problem = annotation(content, kinds.FILES_LOST)
+        if not problem and self._node(host) is None:
+            problem = f"the snapshot is on node {host}, which is no longer in the cluster"
+        if problem:
+            await self._report_error(content, problem, "SnapshotUnavailable", "Cannot use the snapshot")
+        elif not status.get("readyToUse"):
+            ready = {key: value for key, value in status.items() if key != "error"} | {"readyToUse": True}
+            await self._client.update(kinds.CONTENTS, {**content, "status": ready}, subresource="status")
 
     async def _take_snapshot(self, content: Object) -> Requeue | None:
         """Take the snapshot, or poll its progress. Raises NoSource or ApiError."""
@@ -78,14 +98,14 @@ class LocalContents:
         size = {"restoreSize": taken.size} if taken.size else {}
         await self._client.update(kinds.CONTENTS, {**content, "status": status | size}, subresource="status")
 
-    async def _report_error(self, content: Object, message: str) -> None:
+    async def _report_error(self, content: Object, message: str, reason: str, summary: str) -> None:
         """Record an error in the status and as an Event, unless it is unchanged."""
         status = content.get("status") or {}
         if (status.get("error") or {}).get("message") == message:
             return
         updated = {**status, "readyToUse": False, "error": {"message": message, "time": format_time(utc_now())}}
         written = await self._client.update(kinds.CONTENTS, {**content, "status": updated}, subresource="status")
-        self._events.record(written, "Warning", "SnapshotCreationFailed", f"Failed to create snapshot: {message}")
+        self._events.record(written, "Warning", reason, f"{summary}: {message}")
 
     async def _finalize(self, content: Object) -> None:
         """Finalize a deleted VolumeSnapshotContent, but only once its VolumeSnapshot is also being deleted."""

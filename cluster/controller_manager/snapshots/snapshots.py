@@ -181,7 +181,9 @@ class Snapshots:
 
     def _is_being_taken(self, snapshot: Object) -> bool:
         content = self.contents.get(Key("", content_name(snapshot)))
-        return content is not None and not (content.get("status") or {}).get("readyToUse")
+        if content is None or kinds.local_host(content):
+            return False
+        return not (content.get("status") or {}).get("readyToUse")
 
     # --- deletion ---
 

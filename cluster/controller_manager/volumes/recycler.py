@@ -2,13 +2,15 @@
 Empty released hostPath and NFS volumes whose reclaim policy is Recycle, and make them available again.
 
 Upstream empties a hostPath volume on whichever Node the scheduler selects. This controller records the Nodes on which
-Pods use the volume, and empties it on those.
+Pods use the volume, and empties it on those. It records them for every reclaim policy, because they also have data
+that removing a Node would lose.
 """
 
 import asyncio
 
 from cluster.api import resources
-from cluster.api.storage.claims import is_bound_to
+from cluster.api.storage.annotations import USED_ON
+from cluster.api.storage.claims import is_bound_to, nodes_used
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.ownership import is_being_deleted
@@ -59,7 +61,7 @@ class Recycler:
         for name in claims_of_pod(pod):
             claim = self._claims.get(Key(key_of(pod).namespace, name))
             volume = self._volumes.get(Key("", claim["spec"].get("volumeName") or "")) if claim else None
-            if volume is not None and recycling.is_recyclable(volume):
+            if volume is not None and (recycling.is_recyclable(volume) or volume["spec"].get("hostPath")):
                 self._controller.enqueue(volume)
 
     async def reconcile(self, key: Key) -> Requeue | None:
@@ -70,7 +72,7 @@ class Recycler:
             return await self._recycle(key.name)
         for pod in self._pods.by_index(_BY_RECYCLED, volume["metadata"]["uid"]):
             await self._delete(pod)
-        if recycling.is_recyclable(volume) and volume["spec"].get("hostPath"):
+        if volume["spec"].get("hostPath"):
             await self._record_nodes(volume)
         return None
 
@@ -80,10 +82,10 @@ class Recycler:
         if claim is None or not is_bound_to(volume, claim):
             return
         nodes = {pod["spec"].get("nodeName") or "" for pod in self._pods.by_index(PODS_BY_CLAIM, str(holder))} - {""}
-        known = recycling.nodes_used(volume)
+        known = nodes_used(volume)
         if not nodes <= known:
             changed = copy_object(volume)
-            changed["metadata"].setdefault("annotations", {})[recycling.USED_ON] = ",".join(sorted(nodes | known))
+            changed["metadata"].setdefault("annotations", {})[USED_ON] = ",".join(sorted(nodes | known))
             await self._client.update(VOLUMES, changed)
 
     async def _recycle(self, name: str) -> Requeue | None:
@@ -92,7 +94,7 @@ class Recycler:
             return None
         if await self._is_used(volume):
             return Requeue(RECHECK_INTERVAL)
-        used_on = recycling.nodes_used(volume)
+        used_on = nodes_used(volume)
         nodes = sorted(node for node in used_on if self._nodes.get(Key("", node)) is not None) if used_on else [""]
         pods = [await self._ensure(recycling.recycler_pod(volume, node)) for node in nodes]
         phases = [(pod.get("status") or {}).get("phase") for pod in pods]
@@ -100,7 +102,7 @@ class Recycler:
             return await self._fail(volume, pods[phases.index("Failed")])
         if all(phase == "Succeeded" for phase in phases):
             emptied = bound_objects.unclaimed_volume(volume)
-            (emptied["metadata"].get("annotations") or {}).pop(recycling.USED_ON, None)
+            (emptied["metadata"].get("annotations") or {}).pop(USED_ON, None)
             await self._client.update(VOLUMES, emptied)
             self._events.record(volume, "Normal", "VolumeRecycled", "Volume recycled")
         return None

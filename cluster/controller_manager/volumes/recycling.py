@@ -6,15 +6,13 @@ Source: upstream pkg/volume/plugins.go and pkg/volume/util/recyclerclient.
 
 import hashlib
 
-from cluster.api.storage.claims import annotation, capacity_bytes
+from cluster.api.storage.claims import capacity_bytes
 from cluster.machinery.objects import Object
 from cluster.settings import WEB_DEMO_IMAGE
 
 NAMESPACE = "kube-system"
 LABEL = "hanse.io/recycles"
 """The label of a recycler Pod, with the UID of its volume."""
-USED_ON = "hanse.io/used-on-nodes"
-"""Annotation of a hostPath volume: the Nodes on which Pods have used it, separated by commas."""
 NO_RECYCLER = "No recycler plugin found for the volume!"
 _LEAST_SECONDS = {"hostPath": 60, "nfs": 300}
 _SECONDS_PER_GIB = 30
@@ -38,10 +36,6 @@ def is_due(volume: Object) -> bool:
         # A release that could not recycle kept this data, and an upgrade must not delete it.
         and status.get("message") != NO_RECYCLER
     )
-
-
-def nodes_used(volume: Object) -> set[str]:
-    return set((annotation(volume, USED_ON) or "").split(",")) - {""}
 
 
 def recycler_pod(volume: Object, node: str) -> Object:

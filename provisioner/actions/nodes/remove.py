@@ -101,10 +101,14 @@ class Leaving:
         return (await node_volumes.find_data(self._client, self._going)).get(self._host.name, ())
 
     async def _give_up_data(self) -> None:
-        await node_volumes.delete_data(self._client, await self._data())
+        await node_volumes.delete_data(self._client, await self._data_to_delete())
+        await node_volumes.delete_data(self._client, await self._data_to_delete())  # the volumes that were retained
+
+    async def _data_to_delete(self) -> Sequence[DataHolder]:
+        return [holder for holder in await self._data() if not holder.stays]
 
     async def _has_no_data(self) -> bool:
-        return not await self._data()
+        return not await self._data_to_delete()
 
     async def _drain(self) -> None:
         await drain.drain(self._client, self._host.name, self._drain_timeout)

@@ -65,3 +65,13 @@ def test_claims_are_deleted_before_pods_are_evicted() -> None:
     [changes] = [action.changes for action in plan if action.id == "n1/volumes"]
     assert str(changes[0]) == "claims: shop/db -> (none)"
     assert "n1/volumes" not in [action.id for action in plan_removal(spec, hosts[:1], dead=False)]
+
+
+def test_a_host_path_volume_needs_consent_for_each_node_and_is_deleted_with_the_last() -> None:
+    shared = volume("files", HOST, "", hostPath={"path": "/mnt"}, nodeAffinity=None)
+    shared["metadata"]["annotations"] = {"hanse.io/used-on-nodes": "n1,n2"}
+    nodes = [node("n1"), node("n2"), node("n3")]
+
+    assert data_on({"n3"}, nodes, [shared], [claim("files")]) == {}
+    assert [holder.stays for holder in data_on({"n1"}, nodes, [shared], [claim("files")])["n1"]] == [True]
+    assert [holder.stays for holder in data_on({"n2"}, nodes[1:], [shared], [claim("files")])["n2"]] == [False]

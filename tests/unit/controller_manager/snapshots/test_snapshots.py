@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
+from cluster.api.resources import NODES
 from cluster.api.storage import snapshots as kinds
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
@@ -280,5 +281,37 @@ def test_claim_that_names_the_volume_of_another_cannot_copy_or_expand_it() -> No
         assert "volumeName" not in claim(api, "cloned")["spec"]
         assert (api.list(kinds.CONTENTS), list(api.disks.volumes["n1"])) == ([], [name])
         assert volume_of(api, "data")["spec"]["capacity"] == {"storage": "1Gi"}
+
+    virtual_time.run(play())
+
+
+def test_a_snapshot_is_ready_only_while_its_node_has_it() -> None:
+    async def play() -> None:
+        api = MemoryApi()
+        await add_node(api, "n1")
+        await install(api)
+        async with managed(api, CONTROLLERS):
+            await ask(api, "data", "n1")
+            await settle(api)
+            await take(api, "before", "data")
+            await settle(api)
+            taken = snapshot(api, "before")["status"]
+
+            await api.delete(NODES, "", "n1")
+            await settle(api)
+            status = snapshot(api, "before")["status"]
+            assert status["readyToUse"] is False
+            assert "node host-n1, which is no longer in the cluster" in status["error"]["message"]
+            assert kinds.SOURCE_CLAIM not in claim(api, "data")["metadata"]["finalizers"]
+
+            await add_node(api, "n1")
+            await settle(api)
+            assert snapshot(api, "before")["status"] == taken
+
+            lost = {"metadata": {"annotations": {kinds.FILES_LOST: "n1 was rebuilt"}}}
+            await MemoryClient(api).patch(kinds.CONTENTS, taken["boundVolumeSnapshotContentName"], lost)
+            await settle(api)
+            status = snapshot(api, "before")["status"]
+            assert (status["readyToUse"], status["error"]["message"]) == (False, "n1 was rebuilt")
 
     virtual_time.run(play())

@@ -129,3 +129,22 @@ def test_volumes_and_claims_are_counted():
         'pv_collector_bound_pvc_count{namespace="default",storage_class="",volume_attributes_class=""} 1',
         'pv_collector_unbound_pvc_count{namespace="default",storage_class="",volume_attributes_class=""} 1',
     ]
+
+
+def test_the_nodes_of_a_retained_host_path_volume_are_recorded():
+    async def play():
+        api = MemoryApi()
+        async with managed(api, BINDER):
+            await api.create(VOLUMES, volume("pv", nfs=None, hostPath={"path": "/srv/data"}))
+            await api.create(CLAIMS, claim())
+            await settle(api)
+            spec = {
+                "nodeName": "n1",
+                "containers": [{"name": "c", "image": "db:1"}],
+                "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}],
+            }
+            await api.create(PODS, {"metadata": {"name": "db", "namespace": "default"}, "spec": spec})
+            await settle(api)
+        assert api.get(VOLUMES, "", "pv")["metadata"]["annotations"]["hanse.io/used-on-nodes"] == "n1"
+
+    virtual_time.run(play())
