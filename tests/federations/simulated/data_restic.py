@@ -2,7 +2,7 @@
 A stand-in for restic in copy Pods, which copies real files in virtual time.
 
 It replaces the command that the product runs in a Pod, so everything above that is real, in fake and in real members.
-Shell scripts run in a real shell.
+Shell scripts run in a real shell. tests/integration/test_simulated_restic.py compares the rest with restic.
 """
 
 import asyncio
