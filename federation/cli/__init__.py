@@ -33,6 +33,9 @@ COMMANDS = {
     "cordon": LazyCommand(f"{_MEMBERS}:cordon", "Mark a member cluster as unschedulable."),
     "uncordon": LazyCommand(f"{_MEMBERS}:uncordon", "Mark a member cluster as schedulable."),
     "taint": LazyCommand(f"{_MEMBERS}:taint", "Add or remove taints on a member cluster."),
+    "confirm-lost": LazyCommand(
+        "federation.cli.confirm_lost:confirm_lost", "Confirm that unreachable members are down, so that they fail over."
+    ),
     "leave": LazyCommand(f"{_MEMBERS}:leave", "Unregister a member cluster."),
     "get": LazyCommand(f"{_OBJECTS}:get", "List objects of a KIND across member clusters."),
     "migrate": LazyCommand(f"{_OBJECTS}:migrate", "Promote objects to the federation, or move them between clusters."),

@@ -325,6 +325,8 @@ def format_status(report: dict[str, Any], now: dt.datetime) -> Iterator[str]:
     for row in rows:
         yield "  ".join(str(cell).ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
     yield from (f"Warning: {entry['blocked']}." for entry in report["clusters"] if entry.get("blocked"))
+    for hold in report.get("holds") or ():
+        yield f"The failover of {hold['cluster']} is held: {hold['message']}. To release it, run `{hold['command']}`."
     placed = report["placements"]
     yield (
         f"Placements: {pluralize(placed['total'], 'object')}; {placed['applied']} applied, "
@@ -344,6 +346,7 @@ def format_status(report: dict[str, Any], now: dt.datetime) -> Iterator[str]:
         f"DNS: {pluralize(dns['records'], 'record')} of {pluralize(dns['recordSets'], 'Service')}; "
         f"{dns['stale']} stale, {dns['failing']} failed to publish"
     )
+    yield from (f"Warning: {warning}." for warning in report.get("dnsWarnings") or ())
 
 
 @click.command()

@@ -69,7 +69,7 @@ class ServiceImportController:
         self._clusters = clusters
         self._secrets = secrets
         self._federation = ApiClient(federation)
-        self._isolated = isolated
+        self._isolated, self._was_isolated = isolated, False
         self._watched: dict[str, _Watched] = {}
         self._phases: dict[str, str] = {}
         self._held: set[str] = set()
@@ -116,8 +116,8 @@ class ServiceImportController:
                 await self._sync_watch(name, cluster, clients, tasks)
         await clients.close_unused(present)
         held = {name for name, cluster in present.items() if hold_of(cluster) or sequence_of(cluster) == RESTORED}
-        if (phases, held) != (self._phases, self._held):
-            self._phases, self._held = phases, held
+        if (phases, held, self._isolated()) != (self._phases, self._held, self._was_isolated):
+            self._phases, self._held, self._was_isolated = phases, held, self._isolated()
             self._enqueue_all()
         views = {name: watched.view for name, watched in self._watched.items()}
         self._gateways.follow(views, {view.name for view in self._writable()}, tasks)

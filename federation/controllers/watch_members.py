@@ -25,6 +25,8 @@ from federation.membership.agents import HEARTBEAT, is_pull, lease_name
 from federation.membership.cluster_status import status_of
 from federation.membership.health import PROBE_INTERVAL, Health, Isolation, isolation_of
 from federation.membership.heartbeats import Heartbeats, is_late
+from federation.membership.isolation.evidence import Evidence
+from federation.membership.isolation.holds import is_confirmed_lost, is_isolated_from
 from federation.membership.join import follow_masters, renew
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
 from federation.membership.peer_probes import peer_votes
@@ -60,6 +62,8 @@ class ClusterStatusController:
         """When each member's facts are next collected."""
         self._renewed: dict[str, float] = {}
         self._isolation = Isolation()
+        self._has_judged = False
+        self._evidence = Evidence(client, clock=clock)
         self._returning: frozenset[str] = frozenset()
         """The members that were suspect when isolation last ended."""
         self._collectors: dict[str, asyncio.Task[None]] = {}
@@ -79,6 +83,8 @@ class ClusterStatusController:
         Stays true until all recovered Clusters show Ready. They are updated separately, and other controllers must
         not act on a partial update.
         """
+        if not self._has_judged:  # the previous leader's judgment stands
+            return any(map(is_isolated_from, self.clusters.list()))
         return self._isolation.isolated or any(self._status_lags(name) for name in self._returning)
 
     def _status_lags(self, name: str) -> bool:
@@ -98,6 +104,7 @@ class ClusterStatusController:
                     await informer.wait_synced()
                 self._arrived.clear()  # existing members are covered by the first round
                 tasks.create_task(self._probe_new_members(tasks), name="members that join")
+                tasks.create_task(self._collect_evidence(), name="evidence against isolation")
                 while True:
                     until = self._clock() + PROBE_INTERVAL
                     await self._round(tasks)
@@ -150,15 +157,10 @@ class ClusterStatusController:
                 del known[name]
         self._heartbeats.forget_others(present.keys() - push)
         for name, cluster in present.items():
-            phase = (cluster.get("status") or {}).get("phase")
-            if name not in self._health and phase in (health.READY, health.SUSPECT):
-                # Start from the stored phase, so that one missed probe after a restart does not change it in either
-                # direction.
-                self._health[name] = Health(phase=phase)
+            if name not in self._health and (stored := self._stored_health(cluster)):
+                self._health[name] = stored
         await self._check_health(present)
-        before, self._isolation = self._isolation, isolation_of(self._isolation, self._health, self._clock())
-        if before.isolated and not self._isolation.isolated:
-            self._returning = frozenset(before.doubtful)
+        self._judge_isolation()
         remaining = iter(present.items())
 
         async def update_statuses() -> None:
@@ -168,6 +170,34 @@ class ClusterStatusController:
 
         await asyncio.gather(*(update_statuses() for _ in range(min(STATUS_WRITERS, len(present)))))
         await self._clients.close_unused(push)
+
+    def _stored_health(self, cluster: Object) -> Health | None:
+        """Continue where the previous leader stopped, so that a restart neither starts nor ends an outage."""
+        phase = (cluster.get("status") or {}).get("phase")
+        if phase not in (health.READY, health.SUSPECT, health.UNREACHABLE):
+            return None
+        if is_isolated_from(cluster):
+            return Health(phase=phase, doubted=self._clock())
+        return health.lost_alone(Health(phase=phase))
+
+    def _judge_isolation(self) -> None:
+        for name, cluster in self._present().items():
+            is_proven = self._evidence.is_conclusive and name in self._isolation.doubtful
+            if name in self._health and (is_proven or is_confirmed_lost(cluster)):
+                self._health[name] = health.lost_alone(self._health[name])
+        before, self._isolation = self._isolation, isolation_of(self._isolation, self._health, self._clock())
+        if before.isolated and not self._isolation.isolated:
+            self._returning = frozenset(before.doubtful)
+        self._has_judged = True
+
+    async def _collect_evidence(self) -> None:
+        while True:
+            await asyncio.sleep(PROBE_INTERVAL / 2)
+            if self._isolation.isolated:
+                responding = (known.phase == health.READY and not known.misses for known in self._health.values())
+                await self._evidence.collect(reaches_a_member=any(responding))
+            else:
+                self._evidence.forget()
 
     def _collect_if_due(self, name: str, cluster: Object, tasks: asyncio.TaskGroup) -> None:
         if is_pull(cluster):
@@ -285,6 +315,7 @@ class ClusterStatusController:
             self._facts.get(name),
             now,
             isolated=name in self._isolation.doubtful,
+            missing_evidence=self._evidence.missing,
             more=self._agent_conditions(before) if is_pull(cluster) else self.more_conditions(name),
         )
         if wanted == before or {**before, "lastProbeTime": None} == {**wanted, "lastProbeTime": None}:

@@ -64,9 +64,7 @@ def facts_of(
         local = {name for _, name in ready if name} if spec.get("externalTrafficPolicy") == "Local" else None
         addresses = node_addresses(nodes, local, spec.get("ipFamilies") or ())
     count = len({address for address, _ in ready})
-    return ServiceFacts(
-        tuple(dict.fromkeys(address for address in addresses if _is_address(address))), hostnames, count
-    )
+    return ServiceFacts(tuple(dict.fromkeys(address for address in addresses if is_address(address))), hostnames, count)
 
 
 def node_addresses(
@@ -96,7 +94,7 @@ def external_ips(node: Mapping[str, Any]) -> list[str]:
 
 
 def _in_families(candidates: Iterable[str], families: Sequence[str]) -> list[str]:
-    addresses = filter(_is_address, candidates)
+    addresses = filter(is_address, candidates)
     return [address for address in addresses if not families or f"IPv{ip_address(address).version}" in families]
 
 
@@ -132,7 +130,7 @@ def _ready(obj: Object) -> Iterable[tuple[str, str]]:
             yield str(entry["ip"]), str(entry.get("nodeName") or "")
 
 
-def _is_address(text: str) -> bool:
+def is_address(text: str) -> bool:
     try:
         address = ip_address(text)
     except ValueError:

@@ -10,6 +10,7 @@ and the local names point to it. A policy's hosts are aliases for the global nam
 Source: names and fallback of Kubernetes Federation v1 (federation/pkg/federation-controller/service/dns).
 """
 
+import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
@@ -22,6 +23,8 @@ FIRST_FAILBACK_SECONDS = 15.0
 """Seconds a cluster must stay healthy after its first outage. Doubles with each outage, up to the policy's limit."""
 LOSS_WINDOW_SECONDS, MAX_LOSSES = 600.0, 8
 """Seconds for which an outage counts, and the maximum number remembered."""
+RELEASED_ADDRESS_SECONDS = 300.0
+"""How long a name keeps an address that no member has any more. Someone else may get that address."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,11 +53,11 @@ class MemberFacts:
     @property
     def serves(self) -> bool:
         # A Suspect member's last report still counts. An Unreachable or leaving member does not serve.
-        return self.phase in (READY, SUSPECT) and bool(self.ready) and bool(self.addresses or self.hostnames)
+        return self.phase in (READY, SUSPECT) and bool(self.ready) and self.is_exposed
 
     @property
-    def surely_empty(self) -> bool:
-        return self.phase == READY and self.ready == 0
+    def is_exposed(self) -> bool:
+        return bool(self.addresses or self.hostnames)
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,13 +152,13 @@ def decide(
     serving = [member for member in placed if member.serves]
     healthy = {member.cluster: memory.healthy_since.get(member.cluster, now) for member in serving}
     losses = _track_lost_members(memory, placed, healthy, now)
+    ttl = default_ttl if policy.ttl is None else policy.ttl
     if not serving:
-        return _without_serving_members(placed, policy, memory, losses, now)
+        return _without_serving_members(service, placed, policy, replace(memory, losses=losses), ttl, now)
     serving = [member for member in serving if not member.drained] or serving
     due: list[float] = []
     steady = _steady(serving, policy, memory, healthy, losses, now, due)
     chosen = _choose(serving, policy, memory, healthy, now, due) if policy.strategy == FAILOVER else ""
-    ttl = default_ttl if policy.ttl is None else policy.ttl
     records = _records(service, placed, serving if chosen else steady, policy, chosen, ttl)
     return DnsState(records, healthy, losses, None, chosen, min(due, default=None))
 
@@ -201,19 +204,34 @@ def _steady(
 
 
 def _without_serving_members(
-    placed: Sequence[MemberFacts],
-    policy: DnsPolicy,
-    memory: DnsState,
-    losses: Mapping[str, tuple[float, ...]],
-    now: float,
+    service: FederatedService, placed: Sequence[MemberFacts], policy: DnsPolicy, memory: DnsState, ttl: int, now: float
 ) -> DnsState:
-    """Keep the last records for a while, unless every member is known to have no endpoints."""
+    """Keep the last addresses until there are new ones, because clients remember for long that a name is missing."""
     since = now if memory.unhealthy_since is None else memory.unhealthy_since
-    until = since + policy.stale_seconds
-    if not memory.records or now >= until or all(member.surely_empty for member in placed):
-        return DnsState(losses=losses, unhealthy_since=since if placed else None)
-    kept = tuple(record._replace(stale=True) for record in memory.records)
-    return DnsState(kept, {}, losses, since, memory.chosen, until)
+    until = math.inf if policy.stale_seconds is None else since + policy.stale_seconds
+    if not memory.records or not placed or now >= until:
+        return DnsState(losses=memory.losses, unhealthy_since=since if placed else None)
+    last = [member for member in (_as_last_published(member, memory) for member in placed) if member is not None]
+    if not last and now < since + RELEASED_ADDRESS_SECONDS:
+        last = [MemberFacts(name, "", (), READY, *memory.published_for(name)) for name in sorted(memory.clusters)]
+        until = min(until, since + RELEASED_ADDRESS_SECONDS)
+    last = last or [member for member in placed if member.phase == READY and member.is_exposed]
+    chosen = _fallback_members(last, policy, "")[0].cluster if last and policy.strategy == FAILOVER else ""
+    records = _records(service, placed, last, policy, chosen, ttl) if last else ()
+    kept = tuple(record._replace(stale=True) for record in records)
+    return DnsState(kept, {}, memory.losses, since, chosen, until if kept and until < math.inf else None)
+
+
+def _as_last_published(member: MemberFacts, memory: DnsState) -> MemberFacts | None:
+    """Return a published member with its addresses, unless it reports that it has none any more."""
+    if member.cluster not in memory.clusters:
+        return None
+    if member.is_exposed:
+        return member
+    if member.phase == READY and member.ready is not None:
+        return None
+    addresses, hostnames = memory.published_for(member.cluster)
+    return replace(member, addresses=addresses, hostnames=hostnames)
 
 
 def _choose(

@@ -29,7 +29,8 @@ class DnsPolicy:
     order: tuple[str, ...] = ()
     failback_seconds: int = 60
     geo: Mapping[str, Geo] = field(default_factory=dict)
-    stale_seconds: int = 300
+    stale_seconds: int | None = None
+    """None keeps the last addresses until there are new ones."""
     addresses: str = AUTO
     """The address source; see federation.dns.addresses."""
     probe: Probe | None = None
@@ -56,7 +57,7 @@ def read_policy(spec: Object) -> DnsPolicy:
             )
             for entry in spec.get("geo") or ()
         },
-        stale_seconds=spec.get("staleSeconds", 300),
+        stale_seconds=spec.get("staleSeconds"),
         addresses=spec.get("addresses") or AUTO,
         probe=_probe(spec["healthCheck"]) if "healthCheck" in spec else None,
         check=_health_check(spec.get("healthCheck")),

@@ -1,16 +1,17 @@
-"""Cordons and taints member clusters for the command line."""
+"""Cordons and taints member clusters for the command line, and confirms their loss."""
 
 from collections.abc import Callable, Sequence
 
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import ApiError, Conflict, Invalid, NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import CLUSTERS
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.host.control_plane import client
 from federation.host.home import Home
+from federation.membership.isolation.holds import CONFIRMED_LOST, outage_start
 from federation.membership.taints import Change, apply_taint_changes, as_text, read_change
 
 TRIES = 5
@@ -61,8 +62,40 @@ async def taint(home: Home, name: str, changes: Sequence[Change]) -> list[str]:
     return [as_text(entry) for entry in after.get("taints") or ()]
 
 
+async def confirm_lost(home: Home, names: Sequence[str]) -> None:
+    """Confirm the current outage of each cluster, or of none if one responds. Raises FederateError."""
+
+    def confirmation(cluster: Object) -> Object:
+        if start := outage_start(cluster):
+            return {"metadata": {"annotations": {CONFIRMED_LOST: start}}}
+        raise WrongInputError(
+            f"cluster {name_of(cluster)} is not lost",
+            why=f"it is {(cluster.get('status') or {}).get('phase') or 'Pending'}, not Unreachable",
+            next_step="To move workloads out of a cluster that responds, use `federate taint`.",
+        )
+
+    def check(cluster: Object) -> Object:
+        confirmation(cluster)
+        return {}
+
+    for change in (check, confirmation):
+        for name in names:
+            await _change_cluster(home, name, change)
+
+
 async def patch_spec(home: Home, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:
-    """Patch the Cluster, retrying on conflict, and return its spec before and after."""
+    """Patch the Cluster's spec, and return it before and after."""
+
+    def change_spec(cluster: Object) -> Object:
+        patch = change(cluster["spec"])
+        return {"spec": patch} if patch else {}
+
+    before, after = await _change_cluster(home, name, change_spec)
+    return before["spec"], after["spec"]
+
+
+async def _change_cluster(home: Home, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:
+    """Apply the merge patch that `change` returns, retrying on conflict. Return the Cluster before and after."""
     home.require()
     async with client(home) as federation:
         try:
@@ -90,14 +123,12 @@ async def patch_spec(home: Home, name: str, change: Callable[[Object], Object]) 
 async def _patch_cluster(federation: ApiClient, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:
     for left in reversed(range(TRIES)):
         cluster = await federation.get(CLUSTERS, name)
-        before: Object = cluster.get("spec") or {}
-        patch = change(before)
+        patch = change(cluster)
         if not patch:
-            return before, before
-        version = {"resourceVersion": cluster["metadata"]["resourceVersion"]}
+            return cluster, cluster
+        metadata = {**patch.get("metadata", {}), "resourceVersion": cluster["metadata"]["resourceVersion"]}
         try:
-            response = await federation.patch(CLUSTERS, name, {"metadata": version, "spec": patch}, patch_type="merge")
-            return before, response["spec"]
+            return cluster, await federation.patch(CLUSTERS, name, {**patch, "metadata": metadata}, patch_type="merge")
         except Conflict:
             if not left:
                 raise

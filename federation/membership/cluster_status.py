@@ -24,7 +24,14 @@ ISOLATED = (
 
 
 def status_of(
-    before: Object, health: Health, facts: Object | None, now: str, *, isolated: bool, more: Iterable[Object] = ()
+    before: Object,
+    health: Health,
+    facts: Object | None,
+    now: str,
+    *,
+    isolated: bool,
+    missing_evidence: str = "",
+    more: Iterable[Object] = (),
 ) -> Object:
     """
     Return the desired status.
@@ -34,6 +41,7 @@ def status_of(
         facts: newly collected facts; None keeps the previous ones.
         now: RFC 3339.
         isolated: the federation considers itself cut off from this member and others.
+        missing_evidence: why it cannot rule that out.
         more: additional conditions, without times.
     """
     status, reason = _READY.get(health.phase, _UNREACHABLE)
@@ -42,14 +50,15 @@ def status_of(
     offline = _condition("Offline", "True" if gone else "False", reason, health.message or "the member is reachable")
     wanted = [ready, offline]
     if isolated:
-        wanted.append(_condition("Isolated", "True", "MembersLostAtOnce", ISOLATED))
+        message = f"{ISOLATED}, because {missing_evidence}" if missing_evidence else ISOLATED
+        wanted.append(_condition("Isolated", "True", "MembersLostAtOnce", message))
     wanted += [dict(entry) for entry in more]
     known = {entry["type"]: entry for entry in before.get("conditions") or ()}
     for condition in wanted:
         old = known.get(condition["type"], {})
         same = old.get("status") == condition["status"]
         condition["lastTransitionTime"] = old.get("lastTransitionTime", now) if same else now
-        if same and old.get("reason") == condition["reason"]:
+        if same and old.get("reason") == condition["reason"] and condition["type"] != "Isolated":
             # Keep the first message. Later probe failures add nothing and would cause a write every two seconds.
             condition["message"] = old.get("message", condition["message"])
     managed = OWN_CONDITIONS | {entry["type"] for entry in wanted}

@@ -4,9 +4,10 @@ Derives member phases (Ready, Suspect, Unreachable) from probe results. Pure; th
 Eviction and DNS use the same phases. Two missed probes make a member Suspect, eight seconds without a response
 Unreachable, and one response Ready again. If at least half of the members (and more than one), or the last reachable
 one, fail within one window, the federation considers itself isolated. Isolation ends when fewer are failing and the
-rest have had the usual time to respond.
+rest have had the usual time to respond. Evidence or an administrator can also end it; see `lost_alone`.
 """
 
+import math
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
@@ -64,6 +65,11 @@ def after_miss(health: Health, now: float, message: str, *, vouched: bool = Fals
         return missed
     doubted = health.doubted if health.doubted is not None else now
     return replace(missed, phase=phase, since=now, doubted=doubted)
+
+
+def lost_alone(health: Health) -> Health:
+    """Record that an Unreachable member's outage is its own, and no sign of isolation. That lasts until it responds."""
+    return replace(health, doubted=-math.inf) if health.phase == UNREACHABLE else health
 
 
 @dataclass(frozen=True, slots=True)

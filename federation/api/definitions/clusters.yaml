@@ -55,6 +55,21 @@ spec:
               provider: {type: string, maxLength: 63}
               region: {type: string, maxLength: 63, description: "Overrides the region from the node labels."}
               zones: {type: array, maxItems: 64, items: {type: string, maxLength: 63}}
+              publicAddresses:
+                type: array
+                maxItems: 8
+                x-kubernetes-list-type: set
+                description: >-
+                  The IP addresses or DNS names at which clients reach this cluster, for example those of a router that forwards
+                  ports. DNS records and probes use them instead of the addresses that the cluster reports.
+                items:
+                  type: string
+                  maxLength: 253
+                  x-kubernetes-validations:
+                  - rule: >-
+                      isIP(self) ? ip(self).isGlobalUnicast() || ip(self).isLoopback()
+                      : self.matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?[.])+[a-z]([-a-z0-9]{0,61}[a-z0-9])?$')
+                    message: must be the IP address of a host or a DNS name in lower case, without a port
               nodePools:
                 type: array
                 maxItems: 32

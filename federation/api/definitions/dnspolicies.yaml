@@ -141,5 +141,7 @@ spec:
                     description: The default is 2. Route 53 uses 10 for a value below 30, and otherwise 30.
                   timeoutSeconds: {type: integer, minimum: 1, maximum: 10, description: The default is 2.}
                   failures: {type: integer, minimum: 1, maximum: 10, default: 3, description: Consecutive failures that remove an address.}
-              staleSeconds: {type: integer, description: How long the last records are kept when every cluster appears unhealthy.,
-                minimum: 0, default: 300}
+              staleSeconds:
+                type: integer
+                minimum: 0
+                description: How long the last records are kept while no cluster serves. By default, until one serves again.

@@ -1,5 +1,7 @@
 """Writes the conditions of DNSRecordSets."""
 
+from collections.abc import Mapping
+
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object, key_of
@@ -9,14 +11,15 @@ from federation.api.resources import DNS_RECORD_SETS
 MAX_MESSAGE = 4000
 
 
-async def set_condition(client: ApiClient, stored: Object, kind: str, wanted: tuple[str, str, str] | None) -> None:
-    """Set a condition to a status, reason and message, or remove it. Raises Conflict if `stored` is outdated."""
+async def set_conditions(client: ApiClient, stored: Object, wanted: Mapping[str, tuple[str, str, str] | None]) -> None:
+    """Set conditions to a status, reason and message, or remove them. Raises Conflict if `stored` is outdated."""
     before = {condition["type"]: condition for condition in (stored.get("status") or {}).get("conditions") or ()}
     after = dict(before)
-    if wanted is None:
-        after.pop(kind, None)
-    else:
-        (status, reason, message), present = wanted, before.get(kind, {})
+    for kind, values in wanted.items():
+        if values is None:
+            after.pop(kind, None)
+            continue
+        (status, reason, message), present = values, before.get(kind, {})
         since = present.get("lastTransitionTime") if present.get("status") == status else None
         after[kind] = {
             "type": kind,

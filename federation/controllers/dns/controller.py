@@ -6,6 +6,7 @@ Shares the Cluster and Secret informers and the isolation state with the cluster
 
 import asyncio
 import logging
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from cluster.api import resources
@@ -20,8 +21,10 @@ from federation.controllers.dns.member_services import MemberServices
 from federation.controllers.dns.member_view import INGRESSES
 from federation.controllers.dns.record_set_publisher import PublishSettings, RecordSetPublisher, Sources
 from federation.controllers.watch_members import ClusterStatusController
-from federation.dns.providers.choose import EMBEDDED, PLAIN_PROVIDERS, ProviderOptions, provider_of
+from federation.dns.providers.choose import EMBEDDED, PLAIN_PROVIDERS, SDKS, ProviderOptions, provider_of, split_server
 from federation.dns.providers.provider import Provider, ProviderError
+from federation.dns.public_addresses import is_public
+from federation.dns.secondaries import Secondary
 
 log = logging.getLogger(__name__)
 
@@ -38,6 +41,15 @@ class DnsOptions:
     """Leadership epoch, or None without leader election."""
     name_servers: tuple[str, ...] | None = None
     """The names of the embedded name servers. None stands for ns1, ns2 and so on."""
+    zone_servers: Sequence[Secondary] = ()
+    """The embedded name servers and their secondaries."""
+
+    @property
+    def is_public_zone(self) -> bool:
+        """Whether the zone is known to be served to the Internet."""
+        servers = [split_server(server)[0] for server in self.provider.name_servers]
+        addresses = [*servers, *(server.address for server in self.zone_servers)]
+        return (self.provider.kind in SDKS and not self.provider.private) or any(map(is_public, addresses))
 
 
 async def run_dns_controller(client: ApiClient, watching: ClusterStatusController, options: DnsOptions) -> None:
@@ -56,6 +68,7 @@ async def run_dns_controller(client: ApiClient, watching: ClusterStatusControlle
         options.zone,
         name_servers=servers,
         is_plain_zone=options.provider.kind in PLAIN_PROVIDERS,
+        is_public_zone=options.is_public_zone,
     )
     provider = provider_of(options.provider, settings.uid, options.epoch)
     hostnames = Hostnames()

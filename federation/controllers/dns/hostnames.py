@@ -1,5 +1,5 @@
 """
-Resolves the hostnames of cloud load balancers, and refreshes them when their TTL expires.
+Resolves the hostnames of load balancers and of members with dynamic DNS, and refreshes them when their TTL expires.
 
 A name can have only one CNAME, so a record that targets several clusters needs IP addresses. The last result is kept
 while lookups fail.
@@ -64,7 +64,10 @@ class Hostnames:
                 del self._known[name]
             due = [name for name, known in self._known.items() if known.due <= now]
             slots = asyncio.Semaphore(CONCURRENCY)
-            if any(await asyncio.gather(*(self._resolve(name, slots) for name in due))):
+            has_changed = any(await asyncio.gather(*(self._resolve(name, slots) for name in due)))
+            # Nobody asks while nothing changes. Make those who still use a name ask before it expires.
+            idle = [known for known in self._known.values() if now - known.wanted > UNUSED_EXPIRY / 2]
+            if has_changed or (due and idle):
                 self.changed()
             waits = [known.due - self.clock() for known in self._known.values()]
             try:
@@ -85,7 +88,7 @@ class Hostnames:
                 except (dns.resolver.NoAnswer, dns.resolver.NXDOMAIN):
                     continue
                 except (OSError, dns.exception.DNSException) as error:
-                    log.warning("cannot resolve load balancer %s: %s", name, error)
+                    log.warning("cannot resolve %s: %s", name, error)
                     failed = True
                 else:
                     addresses += sorted(rdata.to_text() for rdata in answer)
@@ -96,6 +99,6 @@ class Hostnames:
         if failed and not addresses:
             known.due = self.clock() + RETRY_SECONDS
             return False
-        known.due = self.clock() + max(ttl, MIN_REFRESH)
+        known.due = self.clock() + (max(ttl, MIN_REFRESH) if addresses else RETRY_SECONDS)
         changed, known.addresses = known.addresses != tuple(addresses), tuple(addresses)
         return changed

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of
-from federation.controllers.dns.conditions import set_condition
+from federation.controllers.dns.conditions import set_conditions
 from federation.dns.host_claims import HostClaims
 from federation.dns.policies import DEFAULT, policy_for
 from federation.dns.recordsets import RecordSet
@@ -64,4 +64,5 @@ class NameOwners:
         """Record the result of `permitted` in the DNSRecordSet. Raises Conflict if `stored` is outdated."""
         message = self._refused.pop(key, "")
         if stored is not None:
-            await set_condition(self._client, stored, OWNED, ("False", "OwnedByAnother", message) if message else None)
+            condition = ("False", "OwnedByAnother", message) if message else None
+            await set_conditions(self._client, stored, {OWNED: condition})

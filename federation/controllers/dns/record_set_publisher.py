@@ -22,7 +22,7 @@ from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.timestamps import parse_time
 from federation.api.resources import DNS_RECORD_SETS
-from federation.controllers.dns.conditions import set_condition
+from federation.controllers.dns.conditions import set_conditions
 from federation.controllers.dns.name_owners import NameOwners
 from federation.controllers.dns.probe_results import ProbeResults
 from federation.controllers.dns.record_sets import RecordSets
@@ -35,10 +35,18 @@ from federation.dns.policies import DnsPolicy, policy_for
 from federation.dns.probes.reachability import REACHABLE, Reachability, assess
 from federation.dns.probes.targets import Exposure, Probe, listed_networks, probes_of
 from federation.dns.providers.provider import Provider
+from federation.dns.public_addresses import (
+    PUBLIC,
+    forwarded,
+    private_address_warning,
+    public_addresses,
+    seen_from_outside,
+)
 from federation.dns.recordsets import RecordSet, checked_host, flattened, from_spec
 from federation.dns.routes import KINDS, hosts_in, is_challenge, record_key, route_of
 from federation.dns.traffic_shares import with_shares
 from federation.membership.health import UNREACHABLE
+from federation.membership.isolation.holds import is_isolated_from
 from federation.membership.remedies import is_drained, is_without_traffic
 from federation.placement.rollout.traffic import limits_for, traffic_of
 
@@ -82,6 +90,7 @@ class PublishSettings:
     """Names that are never published; see HostClaims."""
     is_plain_zone: bool = False
     """The provider batches concurrent changes, and would leave a name empty while it swaps addresses and a CNAME."""
+    is_public_zone: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,7 +198,8 @@ class RecordSetPublisher:
             self.enqueue_all()
 
         def cluster_changed(old: Object, new: Object) -> None:
-            if any(read(old) != read(new) for read in (_location_and_phase, is_drained, listed_networks)):
+            inputs = (_location_and_phase, is_drained, is_isolated_from, listed_networks, public_addresses)
+            if any(read(old) != read(new) for read in inputs):
                 everything(new)
 
         def service_deleted(obj: Object) -> None:
@@ -284,7 +294,8 @@ class RecordSetPublisher:
         later = await self._publish(key, old, with_shares(records, limits), stored, reachability.probes)
         await self._owners.report(key, s.record_sets.get(key) if records else None)
         if records and (current := s.record_sets.get(key)):
-            await set_condition(self._client, current, REACHABLE, reachability.condition)
+            warning = private_address_warning(records, is_public_zone=self._settings.is_public_zone)
+            await set_conditions(self._client, current, {REACHABLE: reachability.condition, PUBLIC: warning})
         times = [later.after] if later else []
         if decided.again is not None:
             times.append(max(decided.again - self._clock(), MIN_REQUEUE))
@@ -303,10 +314,16 @@ class RecordSetPublisher:
             policy.probe._replace(host="" if policy.probe.protocol == "TCP" else host),
             [member for member in members if member.cluster in networks],
             probes_of(self._sources.record_sets.get(key)),
-            exposure_in=lambda cluster: self._members.exposure(cluster, key, policy.addresses),
+            exposure_in=lambda cluster: self._exposure(cluster, key, policy),
             networks_of=networks.__getitem__,
             error_of=lambda probe: self._results.error(key, probe),
         )
+
+    def _exposure(self, cluster: str, key: Key, policy: DnsPolicy) -> Exposure | None:
+        exposure = self._members.exposure(cluster, key, policy.addresses)
+        if not (public := public_addresses(self._sources.clusters.get(Key("", cluster)) or {})):
+            return exposure
+        return forwarded(exposure, public, self._resolve)
 
     def _is_drained(self, name: str, limits: Mapping[str, int]) -> bool:
         return limits.get(name) == 0 or is_drained(self._sources.clusters.get(Key("", name)) or {})
@@ -358,6 +375,7 @@ class RecordSetPublisher:
             return MemberFacts(name, region, zones, phase, *memory.published_for(name), ready=1)
         if facts is None or not (facts.current or answered or phase not in (READY, SUSPECT)):
             return MemberFacts(name, region, zones, phase)
+        facts = seen_from_outside(facts, public_addresses(cluster))
         resolved = tuple(address for hostname in facts.hostnames for address in self._resolve(hostname))
         if self._settings.is_plain_zone and facts.hostnames:
             addresses = (*facts.addresses, *(resolved or memory.published_for(name)[0]))

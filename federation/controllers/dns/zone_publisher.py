@@ -11,7 +11,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import NotFound
 from federation.api.resources import DNS_RECORD_SETS
-from federation.controllers.dns.conditions import set_condition
+from federation.controllers.dns.conditions import set_conditions
 from federation.dns.plan import Desired, Observed, plan_changes
 from federation.dns.providers.provider import Provider, ProviderError
 from federation.dns.recordsets import RecordSet, by_name
@@ -75,7 +75,7 @@ class ZonePublisher:
         try:
             stored = await self._client.get(DNS_RECORD_SETS, key.name, namespace=key.namespace)
             failure = ("False", reason or "Held", message) if reason or message else None
-            await set_condition(self._client, stored, PUBLISHED, failure or ("True", "InZone", success_message))
+            await set_conditions(self._client, stored, {PUBLISHED: failure or ("True", "InZone", success_message)})
         except NotFound:
             pass  # the DNSRecordSet was deleted
 

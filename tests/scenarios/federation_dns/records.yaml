@@ -26,8 +26,15 @@
   - svc.r2 A 192.0.2.2
   - svc.z2.r2 A 192.0.2.2
   - svc.z3.r2 A 192.0.2.2
-- name: no records remain when no member has endpoints
+- name: the last records stay when no member has endpoints
   before: [{cluster: a, addresses: [192.0.2.1], ready: 1}]
+  members: [{cluster: a, addresses: [192.0.2.1], ready: 0}]
+  records: [svc A 192.0.2.1 stale]
+- name: the last records stay until the new member is ready
+  before: [{cluster: a, addresses: [192.0.2.1], ready: 1}]
+  members: [{cluster: b, addresses: [192.0.2.2], ready: 0}]
+  records: [svc A 192.0.2.1 stale]
+- name: a Service that never served has no records
   members: [{cluster: a, addresses: [192.0.2.1], ready: 0}]
   records: []
 - name: a suspect member keeps its records

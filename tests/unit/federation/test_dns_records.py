@@ -142,3 +142,19 @@ def test_namespaced_policy_takes_precedence_over_the_cluster_wide_one() -> None:
     assert policy_for(service, [near, other], [everywhere]).strategy == "Geo"
     assert policy_for(service, [other], [everywhere]).strategy == "Weighted"
     assert policy_for(service, [other], []).strategy == "Locality"
+
+
+def test_name_keeps_an_address_for_as_long_as_its_member_may_have_it() -> None:
+    def a_day_later(*members: MemberFacts, service: FederatedService = SERVICE) -> list[str]:
+        memory = decide(SERVICE, [member("a")], now=0.0)
+        for now in (1.0, 86400.0, 86401.0):
+            memory = decide(service, members, memory=memory, now=now)
+        assert memory.again is None
+        return list(map(line, memory.records))
+
+    assert a_day_later(member("a", ready=0)) == ["svc A 192.0.2.1 stale"]
+    assert a_day_later(MemberFacts("a", phase="Unreachable"), member("b", ready=0)) == ["svc A 192.0.2.1 stale"]
+    assert a_day_later(MemberFacts("a", ready=0), member("b", ready=0)) == ["svc A 192.0.2.2 stale"]
+    assert a_day_later(MemberFacts("a", ready=1)) == []
+    renamed = FederatedService("shop", "web", "fed", "example.com", ("new.example.com",))
+    assert a_day_later(member("a", ready=0), service=renamed) == ["new A 192.0.2.1 stale"]

@@ -1,5 +1,7 @@
 """DNS names and Service imports follow the endpoints of two real members. `one` is in pull mode."""
 
+import asyncio
+
 import pytest
 import pytest_asyncio
 
@@ -58,7 +60,7 @@ async def shop(tmp_path_factory):
             yield Shop(Names(stack, dns.port), api, members)
 
 
-async def test_service_resolves_to_both_clusters_until_its_endpoints_are_removed(shop):
+async def test_service_resolves_to_both_clusters_and_keeps_its_last_address(shop):
     await shop.create_service("web", "LoadBalancer")
     for member, address in (("one", "192.0.2.1"), ("two", "192.0.2.2")):
         await shop.balance(member, "web", address)
@@ -67,9 +69,10 @@ async def test_service_resolves_to_both_clusters_until_its_endpoints_are_removed
     await shop.serve("one", "web", ready=False)
     await shop.resolves("web", "192.0.2.2")
     await shop.serve("two", "web", ready=False)
-    await shop.resolves("web", "NXDOMAIN")
-    await shop.serve("two", "web")
+    await asyncio.sleep(10)
     await shop.resolves("web", "192.0.2.2")
+    await shop.serve("one", "web")
+    await shop.resolves("web", "192.0.2.1")
     await shop.api.delete(SERVICES, "web")
     await shop.resolves("web", "NXDOMAIN")
 
