@@ -208,7 +208,7 @@ class Process:
             if self._node in self._storage.full_nodes:
                 raise Exit(1, "ignoring error: no space left on device\nFatal: There were 1 errors")
             if self._snapshot(identity).is_damaged:
-                raise Exit(1, "ignoring error: load(<data>): does not exist\nFatal: There were 1 errors")
+                raise Exit(1, "ignoring error: id 0 not found in repository\nFatal: There were 1 errors")
             for path, data in files.items():
                 self._real(path).write_bytes(data)
 
@@ -226,6 +226,10 @@ class Process:
     async def prune(self) -> None:
         async with self._locked(exclusive=True):
             await self._work(COPY_SECONDS)
+
+    async def repair(self, _part: str) -> None:
+        """The index then lacks the lost data, so that later backups upload it again. Damaged snapshots stay so."""
+        await self.prune()
 
     async def check(self) -> None:
         async with self._locked(exclusive=True) as repository:
