@@ -5,10 +5,10 @@ from collections.abc import Iterator, Sequence
 from cluster.machinery.objects import labels_of
 from cluster.machinery.timestamps import format_time, from_unix
 from cluster.node_autoscaler.history import History
-from cluster.node_autoscaler.local_data import LocalData
+from cluster.node_autoscaler.local_data import CLOUD_DISK_ZONES, LocalData
 from cluster.node_autoscaler.model import Cause, Decision, Member, MemberPhase, Notice, Policy, Pool, Removal
 from cluster.node_autoscaler.snapshot import Snapshot, by_name, is_ready
-from cluster.node_autoscaler.templates import CLOUD_DISK_ZONES, Templates
+from cluster.node_autoscaler.templates import Templates
 from cluster.scheduler.node_info import HOSTNAME_LABEL
 
 

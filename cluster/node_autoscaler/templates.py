@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from cluster.machinery.objects import Object, labels_of
 from cluster.node_autoscaler.history import History, Observed
+from cluster.node_autoscaler.local_data import CLOUD_DISK_ZONES
 from cluster.node_autoscaler.model import MemberPhase, Pool
 from cluster.node_autoscaler.node_storage import NodeStorage
 from cluster.node_autoscaler.snapshot import Snapshot, by_name, is_ready
@@ -14,11 +15,6 @@ from cluster.scheduler.node_info import HOSTNAME_LABEL, REGION_LABEL, ZONE_LABEL
 from cluster.scheduler.requests import amount
 from cluster.scheduler.volumes.limits import limits_of
 
-CLOUD_DISK_ZONES = {
-    "ebs.csi.aws.com": "topology.ebs.csi.aws.com/zone",
-    "csi.hetzner.cloud": "csi.hetzner.cloud/location",
-}
-"""The CSI drivers whose volumes outlive the nodes of their zone, each with its label for that zone."""
 _INSTANCE_TYPE = "node.kubernetes.io/instance-type"
 _MACHINE_LABELS = (
     "kubernetes.io/arch", "beta.kubernetes.io/", REGION_LABEL, _INSTANCE_TYPE, "feature.node.kubernetes.io/",

@@ -9,14 +9,11 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
-from cluster.node_autoscaler.local_data import CLAIMS, VOLUMES, DataHolder, LocalData
+from cluster.node_autoscaler.local_data import CLAIMS, CLOUD_DISK_ZONES, VOLUMES, DataHolder, LocalData
 from cluster.node_autoscaler.volume_snapshots import list_contents
 from provisioner.errors import ProvisionError
-from provisioner.machines.registry import CLOUDS
 
 HOSTNAME = "kubernetes.io/hostname"
-_CLOUD_DISKS = [cloud.csi_driver for cloud in CLOUDS if cloud.csi_driver]
-"""CSI drivers whose volumes outlive the last node of their zone."""
 
 
 def data_on(
@@ -30,7 +27,7 @@ def data_on(
     """Return the objects that lose their data with each removed host, by host name. Pure."""
     labels = {name: {HOSTNAME: name} for name in leaving}  # a Node may be deleted already
     labels |= {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
-    data, names = LocalData(labels, volumes, claims, _CLOUD_DISKS, contents=contents, pods=pods), sorted(leaving)
+    data, names = LocalData(labels, volumes, claims, CLOUD_DISK_ZONES, contents=contents, pods=pods), sorted(leaving)
     return {name: lost for index, name in enumerate(names) if (lost := data.lost_with(name, names[index:]))}
 
 

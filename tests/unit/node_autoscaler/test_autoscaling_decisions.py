@@ -7,10 +7,10 @@ import pytest
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.controller_manager.volumes.local_capacity import capacity_of
 from cluster.node_autoscaler.history import History
+from cluster.node_autoscaler.local_data import CLOUD_DISK_ZONES
 from cluster.node_autoscaler.model import Cause, Policy
-from cluster.node_autoscaler.templates import CLOUD_DISK_ZONES
 from cluster.scheduler.node_info import HOSTNAME_LABEL, ZONE_LABEL
-from provisioner.machines.registry import CLOUDS
+from provisioner.machines.registry import clouds
 from tests.unit.node_autoscaler.simulated_cluster import GPU, SIZE, SimulatedCluster, apart, pool, spread
 
 PREFIX = "cluster-autoscaler.kubernetes.io/"
@@ -130,7 +130,7 @@ def test_a_new_local_claim_adds_a_node_if_an_empty_disk_has_room():
 
 
 def test_every_cloud_disk_driver_has_a_zone_label():
-    assert CLOUD_DISK_ZONES.keys() == {cloud.csi_driver for cloud in CLOUDS if cloud.csi_driver}
+    assert CLOUD_DISK_ZONES.keys() == {cloud.csi_driver for cloud in clouds() if cloud.csi_driver}
 
 
 def test_new_nodes_have_the_volume_limit_of_the_others():

@@ -10,11 +10,12 @@ from cluster.cli_support.options import PROVIDER
 from inventory.model import Provider
 from provisioner.errors import InventoryError
 from provisioner.machines.aws.session import Session
-from provisioner.machines.registry import CLOUDS, DESCRIPTORS, cloud_of, descriptor_of
+from provisioner.machines.registry import cloud_of, clouds, descriptor_of
 
 ROOT = Path(__file__).parents[3]
 FOLDERS = ("provisioner", "inventory", "federation/cli", "federation/host", "cluster/cli_support")
 REGISTRY = ROOT / "provisioner/machines/registry.py"
+CLOUDS = clouds()
 PACKAGES = [f"provisioner.machines.{cloud.provider}" for cloud in CLOUDS]
 AMBIGUOUS = ("local", "static")
 """Also the names of a volume type and a CPU policy, for example."""
@@ -54,6 +55,7 @@ def branches_on_names(node):
 
 def test_no_code_outside_a_providers_package_branches_on_its_name():
     paths = outside_provider_packages(rf"Provider\.|[\"']({'|'.join(Provider)})[\"']")
+    paths.remove(REGISTRY)
 
     assert [f"{path}:{line}" for path in paths for line in branches_on_names(ast.parse(path.read_text()))] == []
 
@@ -74,10 +76,10 @@ def test_the_search_recognizes_branches(source, is_branch):
     assert bool(branches_on_names(ast.parse(source))) == is_branch
 
 
-def test_only_the_registry_imports_the_package_of_a_cloud():
-    clouds = "|".join(cloud.provider for cloud in CLOUDS)
+def test_only_the_registry_loads_the_package_of_a_cloud():
+    names = "|".join(cloud.provider for cloud in CLOUDS)
 
-    assert outside_provider_packages(rf"(from|import) provisioner\.machines(\.| import .*)({clouds})\b") == [REGISTRY]
+    assert outside_provider_packages(rf"(from|import) provisioner\.machines(\.| import .*)({names})\b") == []
 
 
 def test_no_template_branches_on_the_name_of_a_cloud():
@@ -90,7 +92,7 @@ def test_no_template_branches_on_the_name_of_a_cloud():
 def test_the_registry_the_model_and_the_option_have_the_same_providers():
     [option] = PROVIDER(lambda: None).__click_params__
 
-    assert [descriptor.provider for descriptor in DESCRIPTORS] == list(Provider) == list(option.type.choices)
+    assert [descriptor_of(provider).provider for provider in Provider] == list(Provider) == list(option.type.choices)
     assert [cloud.provider for cloud in CLOUDS] == [provider for provider in Provider if provider.is_cloud]
 
 
