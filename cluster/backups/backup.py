@@ -1,28 +1,44 @@
 """Back up an application."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+import contextlib
+import hashlib
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 import msgspec
 
 from cluster.api.resources import PODS
-from cluster.backups.catalog import Backup, Consistency, Record, delete_snapshots, new_name, read_catalog, write_record
+from cluster.backups.catalog import (
+    Catalog,
+    Record,
+    forget,
+    new_name,
+    read_catalog,
+    read_record,
+    with_contents,
+    write_record,
+)
 from cluster.backups.claim_groups import only
+from cluster.backups.claims import set_contents
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.hooks import pods_with_hooks, require_same_processes
+from cluster.backups.history.contents import ClaimSet, Contents, contents_of, is_lost, is_retained
+from cluster.backups.history.continuity import Break, breaks_with, describe_breaks, last_with, observed
+from cluster.backups.history.lines import Backup, Consistency, CurrentLine, current_line, last_good, numbered
+from cluster.backups.hooks import claims_without_hooks, pods_with_hooks, require_same_processes
 from cluster.backups.kinds import CLAIMS, RESTORING, kind_of, title_of
+from cluster.backups.objects import cleaned
 from cluster.backups.pod_start import is_exclusive
 from cluster.backups.repository import Repository
-from cluster.backups.retention import expired
 from cluster.backups.selection import Application, list_all, read_application
 from cluster.backups.session import Session, open_session
 from cluster.backups.stopping import wait_until_unused, workloads_using
-from cluster.backups.volumes import Volumes
-from cluster.backups.workloads import pod_of, replica_claims
+from cluster.backups.volumes import Pass, Volumes
+from cluster.backups.workloads import is_using, mounted_claims, pod_of, replica_claims
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Object, annotations_of, name_of
+from cluster.machinery.status_errors import Forbidden
 from cluster.wording import pluralize
 
 Report = Callable[[str], None]
@@ -40,76 +56,230 @@ class BackupRequest:
     schedule: str = ""
     origin: str = ""
     """By default the UID of the namespace."""
+    generation: int = 0
     retention: Mapping[str, int] = field(default_factory=dict)
+    claims: ClaimSet = field(default_factory=ClaimSet)
+    secrets: Sequence[str] = ()
+    replaces: str = ""
+    """The last good backup, or its origin, if the claims need not continue it."""
+    final: str = ""
+    """Identifies a request for one exact backup of claims that someone else has stopped using."""
+    after: int = 0
+    """A sequence number that has been used."""
+
+    def names(self, obj: Object) -> bool:
+        kind, name = kind_of(obj), name_of(obj)
+        return (kind == CLAIMS.kind and name in self.claims) or (kind == "Secret" and name in self.secrets)
+
+    @property
+    def selection(self) -> str:
+        parts = sorted((each.key, each.operator, sorted(each.values)) for each in self.selector.requirements)
+        return (
+            hashlib.sha256(repr((parts, self.claims.names, self.claims.templates)).encode()).hexdigest()[:8]
+            if parts or self.claims
+            else ""
+        )
 
 
-async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> Backup:
-    """Raises BackupError or ApiError unless every claim was copied."""
+@dataclass(frozen=True, slots=True)
+class Taken:
+    backup: Backup
+    breaks: Mapping[str, Break]
+    """The claims that are lost, or do not continue the backup's parent."""
+    current: CurrentLine | None
+
+
+async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> Taken:
+    """Raises BackupError or ApiError unless every claim was copied. A schedule leaves out lost claims."""
     repository = request.repository.of(request.namespace)
     async with open_session(client, request.namespace) as session:
-        application = await _read(client, request)
-        for warning in (*application.warnings, *_omissions(application)):
-            report(WARNING + warning)
-        claims = {name_of(claim): claim for claim in application.claims if claim["spec"].get("volumeName")}
-        groups = only(application.groups, claims)
+        application = await _read(client, request, report)
+        lost = {name_of(claim): Break.LOST for claim in application.claims if is_lost(claim)}
+        if lost and not request.schedule:
+            raise BackupError(describe_breaks(lost), "Restore the claim, or delete it.")
+        claims = {
+            name_of(each): each for each in application.claims if each["spec"].get("volumeName") and not is_lost(each)
+        }
         backup = Backup(
             name=new_name(request.schedule or request.namespace, utc_now()),
             time=utc_now(),
-            consistency=request.consistency,
+            consistency=Consistency.STOPPED if request.final else request.consistency,
             origin=request.origin or application.namespace["metadata"]["uid"],
             schedule=request.schedule,
+            generation=request.generation,
+            selection=request.selection,
+            request=request.final,
         )
-        stops = request.consistency is Consistency.STOPPED
-        hooked = await _pods_with_hooks(client, request, claims)
-        workloads = await workloads_using(client, request.namespace, claims) if stops else []
-        shared = [name for name, claim in claims.items() if not (stops and is_exclusive(claim))]
         report(f"Copying {pluralize(len(claims), 'claim')} to {repository.location}")
-        volumes = await Volumes.mount(session, only(groups, shared), repository, request.image)
+        copy = _Copy(session, replace(request, consistency=backup.consistency), application, claims, report)
+        backup, record = await copy.run(backup)
+        backups = list(copy.catalog.backups)
+        backup, breaks = await copy.relate(numbered(backup, backups, request.after))
+        backup = await write_record(copy.volumes.restic, backup, record)
+        try:
+            await forget(copy.volumes.restic, [] if request.final else copy.catalog.expired(backup, request.retention))
+        except BackupError as error:
+            report(f"{WARNING}expired backups were not deleted: {error}")
+        return Taken(backup, {**breaks, **lost}, current_line([*backups, backup], request.schedule))
+
+
+class _Copy:
+    volumes: Volumes
+    catalog: Catalog
+    """The repository before this backup."""
+
+    def __init__(
+        self,
+        session: Session,
+        request: BackupRequest,
+        application: Application,
+        claims: Mapping[str, Object],
+        report: Report,
+    ) -> None:
+        self._session, self._request, self._application = session, request, application
+        self._claims, self._report = claims, report
+        self._client, self._namespace = session.client, session.namespace
+
+    async def run(self, backup: Backup) -> tuple[Backup, Record]:
+        """Copy the files. Return the backup with the time at which the last pass began."""
+        session, request, application, claims = self._session, self._request, self._application, self._claims
+        repository, groups = request.repository.of(self._namespace), only(application.groups, claims)
+        stops = request.consistency is Consistency.STOPPED
+        hooked = await self._pods_with_hooks()
+        workloads = await workloads_using(self._client, self._namespace, claims) if stops and not request.final else []
+        shared = [name for name, claim in claims.items() if not (stops and is_exclusive(claim))]
+        self.volumes = await Volumes.mount(session, only(groups, shared), repository, request.image)
+        await self._read_history()
         if workloads or hooked:
             # Most data is copied before the application is interrupted.
-            await volumes.back_up([*backup.tags(), "preliminary"])
+            await self.volumes.back_up([*backup.tags(), "preliminary"])
         backup = msgspec.structs.replace(backup, time=utc_now())
-        hooked = await _pods_with_hooks(client, request, claims)
+        hooked = await self._pods_with_hooks(warn=True)
         for pod in hooked:
             await session.run_pre_hook(pod)
         if workloads:
-            report(f"Stopping {', '.join(map(title_of, workloads))}")
+            self._report(f"Stopping {', '.join(map(title_of, workloads))}")
             await session.stop(workloads)
-        generations = await _stopped_generations(session, claims, 300) if stops else {}
+        generations = await self._stopped_generations(300) if stops else {}
+        if request.final:
+            backup = msgspec.structs.replace(backup, time=utc_now())
         if len(shared) < len(claims):
             await session.delete_pods(wait=True)
-            volumes = await Volumes.mount(session, groups, repository, request.image)
-        snapshots = await volumes.back_up(backup.tags(), live=not stops)
-        if stops and await _stopped_generations(session, claims, 0) != generations:
+            passes, self.volumes = self.volumes.passes, await Volumes.mount(session, groups, repository, request.image)
+            self.volumes.passes = passes
+        await self._require_same_claims()
+        snapshots = await self.volumes.back_up(backup.tags(), live=not stops, exact=bool(hooked))
+        if stops and await self._stopped_generations(0) != generations:
             raise BackupError("a stopped workload was changed during the copy", reason=Reason.CLAIM_IN_USE)
-        require_same_processes(hooked, await _pods_with_hooks(client, request, claims))
+        require_same_processes(hooked, await self._pods_with_hooks())
         await session.resume()
-        record = Record(
+        return backup, Record(
             namespace=application.namespace,
             objects=application.objects,
             cluster_objects=application.cluster_objects,
             groups=groups,
             snapshots=snapshots,
-            as_root=volumes.restic.is_root,
+            as_root=self.volumes.restic.is_root,
         )
-        backup = await write_record(volumes.restic, backup, record)
-        if request.retention:
-            try:
-                await delete_snapshots(
-                    volumes.restic, expired(await read_catalog(volumes.restic), backup, request.retention)
-                )
-            except BackupError as error:
-                report(f"{WARNING}expired backups were not deleted: {error}")
-        return backup
+
+    async def _read_history(self) -> None:
+        await self.volumes.prepare()
+        self.catalog = await read_catalog(self.volumes.restic)
+        for name, claim in self._claims.items():
+            if previous := last_with(list(self.catalog.backups), contents_of(claim)):
+                snapshot = self.catalog.snapshot_of(previous, name)
+                self.volumes.passes[name] = Pass(snapshot, previous.contents_of(name).read)
+
+    async def _require_same_claims(self) -> None:
+        """A claim can be replaced until a Pod has mounted it."""
+        claims = {name_of(claim): claim for claim in await list_all(self._client, CLAIMS, self._namespace)}
+        for name, claim in self._claims.items():
+            if name not in claims or is_lost(claims[name]) or contents_of(claims[name]).id != contents_of(claim).id:
+                raise BackupError(f"claim {name} was replaced or lost while the backup began")
+
+    async def relate(self, backup: Backup) -> tuple[Backup, dict[str, Break]]:
+        """Return the backup with its contents and its parent, and the claims that do not continue the parent."""
+        request, backups, parent = self._request, list(self.catalog.backups), await self._parent(backup)
+        contents = []
+        for name, files in sorted((await self.volumes.survey()).items()):
+            entry = observed(self._claims[name], files, backups, parent)
+            await self._record_if_emptied(entry)
+            contents.append(msgspec.structs.replace(entry, read=self.volumes.passes[name].read))
+        backup = msgspec.structs.replace(backup, contents=tuple(contents))
+        if parent is None:
+            return backup, {}
+        breaks = breaks_with(parent, self._claims, contents, list(filter(self._needs, parent.claims)), backups)
+        if request.replaces == parent.name or request.replaces == parent.origin != backup.origin:
+            breaks = {}
+        return msgspec.structs.replace(backup, parent=parent.name, unrelated=bool(breaks)), breaks
+
+    async def _parent(self, backup: Backup) -> Backup | None:
+        parent = last_good(list(self.catalog.backups), backup.schedule, backup.origin, backup.generation)
+        # An origin that is named without a generation, as by a federation of Hanse 0.2.0, stands alone.
+        stands_alone = self._request.origin and not backup.generation
+        if not backup.schedule or parent is None or (stands_alone and parent.origin != backup.origin):
+            return None
+        if parent.sequence or not parent.claims:
+            return parent
+        return with_contents(parent, await read_record(self.volumes.restic, self.catalog.backups[parent]))
+
+    async def _record_if_emptied(self, contents: Contents) -> None:
+        claim = self._claims[contents.claim]
+        if contents.id != contents_of(claim).id:
+            self._report(WARNING + describe_breaks({contents.claim: Break.EMPTIED}))
+            with contextlib.suppress(Forbidden):  # then the next backup comes to the same conclusion
+                await set_contents(self._client, claim, contents)
+
+    def _needs(self, claim: str) -> bool:
+        """Return whether the application is incomplete without a claim, which may not exist."""
+        request, application = self._request, self._application
+        if claim in (*request.claims.names, *map(name_of, application.claims)):
+            return True
+        if claim in application.excluded_claims or not request.claims.includes(claim):
+            return False
+        users = (*application.objects, *(pod for pod in application.pods if is_using(pod, [claim])))
+        return bool(request.final) or any(_mounts(obj, claim) for obj in users)
+
+    async def _pods_with_hooks(self, *, warn: bool = False) -> list[Object]:
+        if self._request.consistency is not Consistency.HOOKS:
+            return []
+        pods = await list_all(self._client, PODS, self._namespace)
+        hooked = pods_with_hooks(pods, self._request.selector, self._claims)
+        for claim, pod in sorted(claims_without_hooks(pods, hooked, self._claims).items()) if warn else ():
+            self._report(f"{WARNING}claim {claim} is copied while Pod {pod}, which has no hook, can write to it")
+        return hooked
+
+    async def _stopped_generations(self, seconds: float) -> dict[str, int]:
+        """Wait until no Pod uses the claims. If the generations stay the same, no workload was started in between."""
+        await wait_until_unused(self._client, self._namespace, self._claims, seconds)
+        workloads = [] if self._request.final else await workloads_using(self._client, self._namespace, self._claims)
+        return {obj["metadata"]["uid"]: obj["metadata"]["generation"] for obj in workloads}
 
 
-async def _read(client: ApiClient, request: BackupRequest) -> Application:
+def _mounts(obj: Object, claim: str) -> bool:
+    """A StatefulSet that was scaled down no longer needs the claims of the higher ordinals."""
+    if not replica_claims(obj, [claim]):
+        return False
+    if claim in mounted_claims(pod_of(obj) or {}).values():
+        return True
+    spec = cleaned(obj, obj["metadata"]["namespace"])["spec"]
+    ordinal = int(claim.rpartition("-")[2]) - (spec.get("ordinals") or {}).get("start", 0)
+    return bool(0 <= ordinal < spec.get("replicas", 1))
+
+
+async def _read(client: ApiClient, request: BackupRequest, report: Report) -> Application:
     # The author of a schedule may have no right to read cluster-scoped objects.
     application = await read_application(
-        client, request.namespace, request.selector, cluster_scoped=not request.schedule
+        client, request.namespace, request.selector, cluster_scoped=not request.schedule, also=request.names
     )
-    repository = CLAIMS.kind, request.repository.claim
-    objects = [obj for obj in application.objects if (kind_of(obj), name_of(obj)) != repository]
+    left_out = {request.repository.claim}
+    for claim in application.claims:
+        name = name_of(claim)
+        is_needed = any(is_using(pod, [name]) for pod in application.pods) or (request.final and name in request.claims)
+        if not request.claims.includes(name) or (is_retained(claim) and not is_needed):
+            left_out.add(name)
+    objects = [obj for obj in application.objects if kind_of(obj) != CLAIMS.kind or name_of(obj) not in left_out]
+    application = replace(application, objects=objects)
     if not objects:
         raise BackupError(f"no object in namespace {request.namespace} matches the selector")
     for claim in application.claims:
@@ -119,10 +289,15 @@ async def _read(client: ApiClient, request: BackupRequest) -> Application:
     for obj in objects:
         if replica_claims(obj, [request.repository.claim]):
             raise BackupError(f"{title_of(obj)} uses the claim of the repository, which cannot be backed up to itself")
-    return replace(application, objects=objects)
+    for warning in (*application.warnings, *_omissions(application, request)):
+        report(WARNING + warning)
+    return application
 
 
-def _omissions(application: Application) -> Iterator[str]:
+def _omissions(application: Application, request: BackupRequest) -> Iterator[str]:
+    secrets = {name_of(obj) for obj in application.objects if kind_of(obj) == "Secret"}
+    for name in sorted(set(request.secrets) - secrets):
+        yield f"Secret {name} does not exist or is excluded"
     for claim in application.claims:
         if not claim["spec"].get("volumeName"):
             yield f"claim {name_of(claim)} has no volume yet, so it has no files"
@@ -130,16 +305,3 @@ def _omissions(application: Application) -> Iterator[str]:
         for volume in (pod_of(obj) or {}).get("spec", {}).get("volumes") or ():
             if volume.keys() - _VOLUMES_WITHOUT_DATA - {"persistentVolumeClaim"}:
                 yield f"volume {volume['name']} of {title_of(obj)} is not a claim, so its files are not included"
-
-
-async def _pods_with_hooks(client: ApiClient, request: BackupRequest, claims: Collection[str]) -> list[Object]:
-    if request.consistency is not Consistency.HOOKS:
-        return []
-    return pods_with_hooks(await list_all(client, PODS, request.namespace), request.selector, claims)
-
-
-async def _stopped_generations(session: Session, claims: Collection[str], seconds: float) -> dict[str, int]:
-    """Wait until no Pod uses the claims. If the generations stay the same, no workload was started in between."""
-    await wait_until_unused(session.client, session.namespace, claims, seconds)
-    workloads = await workloads_using(session.client, session.namespace, claims)
-    return {obj["metadata"]["uid"]: obj["metadata"]["generation"] for obj in workloads}

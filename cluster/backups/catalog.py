@@ -5,13 +5,14 @@ A backup is one snapshot per claim, and one with its record. The record is writt
 not listed. Its tags have all that a listing shows.
 """
 
+import base64
 import contextlib
 import datetime as dt
 import secrets
-from collections.abc import AsyncIterator, Iterable, Sequence
+import zlib
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from enum import StrEnum
-from typing import Annotated
+from functools import cached_property
 
 import msgspec
 
@@ -20,39 +21,21 @@ from cluster.api.resources import NAMESPACES
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.copy_pods import SCRATCH
 from cluster.backups.errors import BackupError, Reason
+from cluster.backups.history.contents import Contents, Files, contents_of
+from cluster.backups.history.lines import Backup as Backup, Consistency as Consistency, in_order
+from cluster.backups.history.retention import kept
+from cluster.backups.kinds import CLAIMS, kind_of
 from cluster.backups.repository import Repository
 from cluster.backups.restic import MAX_OUTPUT, Restic, decoded
 from cluster.backups.session import open_session
 from cluster.backups.volumes import ClaimSnapshot, SnapshotId, Volumes
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 
 _RECORD = "backup.json"
-
-
-class Consistency(StrEnum):
-    LIVE = "Live"
-    HOOKS = "Hooks"
-    STOPPED = "Stopped"
-
-
-class Backup(msgspec.Struct, frozen=True, kw_only=True):
-    name: str
-    time: Annotated[dt.datetime, msgspec.Meta(tz=True)]
-    """When the copy began. The backup has all data that was written before."""
-    consistency: Consistency
-    origin: str
-    schedule: str = ""
-    replaced: bool = False
-    """Whether it has the files that a restore replaced. Such a backup is restored only by name."""
-    claims: tuple[str, ...] = ()
-    objects: int = 0
-    bytes: int = 0
-
-    def tags(self) -> list[str]:
-        """Return the tags of all of its snapshots."""
-        return [f"name={self.name}", f"origin={self.origin}", *([f"schedule={self.schedule}"] if self.schedule else [])]
+_MAX_CONTENTS_BYTES = 2**20
+_MAX_FORGOTTEN = 200
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,23 +59,74 @@ class Snapshot(msgspec.Struct, frozen=True):
         return [tag.partition("=")[2] for tag in self.tags if tag.startswith(f"{key}=")]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Catalog:
     snapshots: Sequence[Snapshot]
 
-    @property
+    @cached_property
     def backups(self) -> dict[Backup, str]:
         """The complete backups, oldest first, with the snapshot of each one's record."""
         present, backups = {snapshot.id for snapshot in self.snapshots}, {}
         for snapshot in self.snapshots:
             claims = dict(value.partition(":")[::2] for value in snapshot.values("claim"))
             if "record" in snapshot.tags and present.issuperset(claims.values()):
-                fields = dict(tag.partition("=")[::2] for tag in snapshot.tags)
-                try:
-                    backups[msgspec.convert({**fields, "claims": sorted(claims)}, Backup, strict=False)] = snapshot.id
-                except msgspec.ValidationError as error:
-                    raise BackupError(f"snapshot {snapshot.id[:8]} has invalid tags: {error}") from error
-        return dict(sorted(backups.items(), key=lambda entry: entry[0].time))
+                backups[_backup_of(snapshot, sorted(claims))] = snapshot.id
+        return {backup: backups[backup] for backup in in_order(backups)}
+
+    def snapshot_of(self, backup: Backup, claim: str) -> str:
+        record = next(snapshot for snapshot in self.snapshots if snapshot.id == self.backups[backup])
+        return dict(value.partition(":")[::2] for value in record.values("claim"))[claim]
+
+    def expired(self, current: Backup, retention: Mapping[str, int]) -> list[Snapshot]:
+        """Return the snapshots to delete after the backup `current`, including those of interrupted backups."""
+        if not current.schedule or not any(retention.values()):
+            return []
+        names = kept(in_order({*self.backups, current}), current, retention)
+        return [
+            snapshot
+            for snapshot in self.snapshots
+            if (snapshot.values("schedule"), snapshot.values("origin")) == ([current.schedule], [current.origin])
+            and names.isdisjoint(snapshot.values("name"))
+        ]
+
+
+def _backup_of(snapshot: Snapshot, claims: list[str]) -> Backup:
+    fields: Object = dict(tag.partition("=")[::2] for tag in snapshot.tags)
+    if "unrelated" in fields:
+        fields.pop("replaced", None)
+    try:
+        if "contents" in fields:
+            text = zlib.decompressobj().decompress(base64.urlsafe_b64decode(fields["contents"]), _MAX_CONTENTS_BYTES)
+            fields["contents"] = msgspec.json.decode(text)
+        return msgspec.convert({**fields, "claims": claims}, Backup, strict=False)
+    except (msgspec.DecodeError, ValueError, zlib.error) as error:
+        raise BackupError(f"snapshot {snapshot.id[:8]} has invalid tags: {error}") from error
+
+
+def _history_tags(backup: Backup) -> list[str]:
+    contents = (
+        backup.contents and base64.urlsafe_b64encode(zlib.compress(msgspec.json.encode(backup.contents))).decode()
+    )
+    values = {
+        "replaced": not backup.is_good and "true",  # older releases restore such a backup only by name
+        "unrelated": backup.unrelated and "true",
+        "follows": backup.follows and backup.follows.isoformat(),
+        **{field: getattr(backup, field) for field in ("sequence", "generation", "parent", "selection", "request")},
+        "contents": contents,
+    }
+    return [f"{key}={value}" for key, value in values.items() if value]
+
+
+def with_contents(backup: Backup, record: Record) -> Backup:
+    """Return a backup with the identities of its contents. If its tags have none, the claims in its record do."""
+    if backup.contents:
+        return backup
+    claims = [obj for obj in record.objects if kind_of(obj) == CLAIMS.kind and name_of(obj) in record.snapshots]
+    contents: list[Contents] = [
+        msgspec.structs.replace(contents_of(claim), files=Files(count=record.snapshots[name_of(claim)].files))
+        for claim in claims
+    ]
+    return msgspec.structs.replace(backup, contents=tuple(contents))
 
 
 def new_name(prefix: str, now: dt.datetime) -> str:
@@ -112,7 +146,7 @@ async def write_record(restic: Restic, backup: Backup, record: Record) -> Backup
     if len(data) >= MAX_OUTPUT:
         raise BackupError(f"the objects exceed {MAX_OUTPUT // 2**20} MiB", "Divide the backup with selectors.")
     tags = [*backup.tags(), "record", f"time={backup.time.isoformat()}", f"consistency={backup.consistency}"]
-    tags += [f"objects={count}", f"bytes={size}", *(["replaced=true"] if backup.replaced else [])]
+    tags += [f"objects={count}", f"bytes={size}", *_history_tags(backup)]
     tags += [f"claim={claim}:{snapshot.id}" for claim, snapshot in record.snapshots.items()]
     await restic.write_file(f"{SCRATCH}/{_RECORD}", data)
     source = [f"--stdin-filename={_RECORD}", "--stdin-from-command", "--", "cat", f"{SCRATCH}/{_RECORD}"]
@@ -129,10 +163,32 @@ async def read_record(restic: Restic, snapshot: str) -> Record:
         raise BackupError(f"cannot read the backup: {error}") from error
 
 
-async def delete_snapshots(restic: Restic, snapshots: Iterable[Snapshot]) -> None:
-    """Delete snapshots and the data that only they need."""
-    if ids := [snapshot.id for snapshot in snapshots]:
-        await restic.run("forget", "--prune", "--retry-lock=0s", *ids)
+async def forget(restic: Restic, snapshots: Iterable[Snapshot]) -> None:
+    """Delete snapshots. Their data stays until `prune`, so a restore that is reading one can finish."""
+    ids = [snapshot.id for snapshot in snapshots]
+    for start in range(0, len(ids), _MAX_FORGOTTEN):
+        await restic.run("forget", "--retry-lock=0s", *ids[start : start + _MAX_FORGOTTEN])
+
+
+async def prune(restic: Restic) -> None:
+    """Delete the data that no snapshot needs. It locks the repository for much longer than `forget`."""
+    await restic.run("unlock")
+    await restic.run("prune", "--retry-lock=0s")
+
+
+async def check(restic: Restic) -> None:
+    """Raises BackupError unless the repository has all data that its snapshots refer to."""
+    try:
+        await restic.run("check", "--no-lock")
+    except BackupError as error:
+        if error.reason is Reason.DAMAGED:
+            # Otherwise each later backup would refer to the missing data too, instead of uploading it again.
+            try:
+                await restic.run("unlock")
+                await restic.run("repair", "index")
+            except BackupError as failure:
+                raise BackupError(error.why, f"Its index was not repaired: {failure}", error.reason) from failure
+        raise
 
 
 @contextlib.asynccontextmanager
@@ -161,4 +217,5 @@ async def delete_backup(client: ApiClient, namespace: str, repository: Repositor
         if not snapshots:
             raise BackupError(f"{restic.repository.location} has no backup {name}", reason=Reason.NO_BACKUP)
         await restic.run("unlock")
-        await delete_snapshots(restic, snapshots)
+        await forget(restic, snapshots)
+        await prune(restic)

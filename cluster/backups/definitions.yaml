@@ -15,6 +15,7 @@ spec:
     - {name: Schedule, type: string, jsonPath: .spec.schedule}
     - {name: Suspend, type: boolean, jsonPath: .spec.suspend}
     - {name: Status, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].reason'}
+    - {name: Contents, type: string, jsonPath: '.status.conditions[?(@.type=="Continuous")].reason'}
     - {name: Last Backup, type: date, jsonPath: .status.lastBackup.time}
     - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
     schema:
@@ -72,6 +73,36 @@ spec:
                 description: Distinguishes the writers of one repository. Retention deletes only backups of the same
                   origin. The default is the UID of the namespace.
                 pattern: '^[A-Za-z0-9._-]{0,253}$'
+              generation:
+                type: integer
+                description: Of the origins that write this schedule's backups, the one with the highest generation is
+                  current. A federation sets it.
+                minimum: 0
+              claims:
+                type: array
+                description: With this or claimTemplates, no other claims are backed up, whatever the selector matches.
+                items: {type: string}
+              claimTemplates:
+                type: array
+                description: Names of StatefulSets' claims without their ordinal, such as data-db.
+                items: {type: string}
+              secrets:
+                type: array
+                description: Secrets that belong to the data, such as generated passwords. They are always included.
+                items: {type: string}
+              replaces:
+                type: string
+                description: The name of the last good backup, or its origin if that is another one. It accepts claims
+                  that do not continue this backup as the application's data. The backup is kept.
+              finalBackup:
+                type: string
+                description: Any value ends the schedule with one exact backup, as soon as no Pod uses the claims. The
+                  status repeats the value. It also applies to a suspended schedule.
+                pattern: '^[A-Za-z0-9._-]{0,253}$'
+              checkIntervalSeconds:
+                type: integer
+                description: How often to check that the repository has all that its backups need. The default is a day.
+                minimum: 1
               retention:
                 type: object
                 description: A backup is deleted when no rule keeps it. Without rules, all backups are kept.
@@ -90,21 +121,55 @@ spec:
               lastScheduleTime: {type: string, format: date-time, description: When the last attempt ended.}
               lastBackup:
                 type: object
-                description: The newest backup with this origin and repository.
+                description: The last good backup with this origin and repository.
                 required: [name, time]
                 properties:
                   name: {type: string, description: The name of the backup.}
                   time: {type: string, format: date-time, description: The backup has what was written until then.}
                   origin: {type: string, description: Who wrote the backup.}
                   claims: {type: array, items: {type: string}, description: The claims whose files are included.}
+                  sequence: {type: integer, description: A later backup has a higher number. 0 if it has none.}
+                  generation: {type: integer, description: The generation of its origin.}
+                  request: {type: string, description: The value of finalBackup that it answers.}
+                  contents:
+                    type: object
+                    description: The identity of each claim's contents.
+                    additionalProperties: {type: string}
+              unrelatedBackup:
+                type: object
+                description: The newest backup, if its claims do not continue the last good one.
+                required: [name, time]
+                properties:
+                  name: {type: string, description: The name of the backup.}
+                  time: {type: string, format: date-time, description: The backup has what was written until then.}
+                  origin: {type: string, description: Who wrote the backup.}
+                  claims: {type: array, items: {type: string}, description: The claims whose files are included.}
+                  sequence: {type: integer, description: A later backup has a higher number. 0 if it has none.}
+                  generation: {type: integer, description: The generation of its origin.}
+                  request: {type: string, description: The value of finalBackup that it answers.}
+                  contents:
+                    type: object
+                    description: The identity of each claim's contents.
+                    additionalProperties: {type: string}
+              currentLine:
+                type: object
+                description: Which origin is current, as the repository said at the last backup.
+                properties:
+                  origin: {type: string, description: The origin.}
+                  generation: {type: integer, description: Its generation.}
+                  backup: {type: string, description: Its last good backup.}
+                  rivals: {type: array, items: {type: string}, description: Other origins that could be current too.}
+              lastCheckTime: {type: string, format: date-time, description: When the repository was last checked.}
+              lastPruneTime: {type: string, format: date-time, description: When unused data was last deleted.}
               conditions:
                 type: array
-                description: Ready is false if the last attempt failed.
+                description: Ready is false if the last attempt failed, Continuous if a claim does not continue the last
+                  good backup, Current if another origin has taken over, and RepositoryIntact if a check failed.
                 items:
                   type: object
                   required: [type, status, reason, message]
                   properties:
-                    type: {type: string, description: Ready.}
+                    type: {type: string, description: "Ready, Continuous, Current or RepositoryIntact."}
                     status: {type: string, description: True or False.}
                     reason: {type: string, description: The result in one word.}
                     message: {type: string, description: The error or the warnings.}
@@ -157,7 +222,18 @@ spec:
                     pattern: '^[a-z0-9][a-z0-9.-]*$'
               image: {type: string, description: An image with restic and a shell. The default is the release's.}
               sourceNamespace: {type: string, description: The namespace that was backed up. The default is this one.}
-              backup: {type: string, description: The name of the backup. The default is the newest that matches.}
+              backup:
+                type: string
+                description: The name of the backup. The default is the last good one of the current origin.
+              minSequence: {type: integer, minimum: 0, description: Use no backup with a lower sequence number.}
+              skipBackups: {type: array, items: {type: string}, description: The names of backups not to use.}
+              dryRun: {type: boolean, description: Only choose the backup and check the StorageClasses.}
+              stopWorkloads: {type: boolean, description: Stop the workloads that use the claims during the restore.}
+              secrets:
+                type: array
+                description: Secrets to create from the backup. With SetAside, one with other data is copied to a new
+                  name and replaced.
+                items: {type: string}
               schedule: {type: string, description: Use only backups of this BackupSchedule.}
               origin: {type: string, description: Use only backups with this origin.}
               before: {type: string, format: date-time, description: Use only backups up to this time.}
@@ -172,15 +248,19 @@ spec:
                 additionalProperties: {type: string}
               existingData:
                 type: string
-                description: If a claim has files, fail, or back them up and then replace them.
-                enum: [Fail, BackUp]
+                description: If a claim has files, fail, back them up and then replace them, or keep them in a retained
+                  claim with another name. Only BackUp writes to the repository. A lost claim is always replaced.
+                enum: [Fail, BackUp, SetAside]
                 default: Fail
           status:
             type: object
             description: The progress of the restore.
             properties:
               phase: {type: string, enum: [Running, Completed, Failed], description: A failed restore is retried.}
-              reason: {type: string, description: "NoBackup, ClaimInUse, ExistingData, Busy or Error."}
+              reason:
+                type: string
+                description: NoBackup, Ambiguous, Outdated, Damaged, MissingStorageClass, ClaimInUse, ExistingData, Busy
+                  or Error.
               message: {type: string, description: The error or the warnings.}
               backup:
                 type: object
@@ -191,5 +271,25 @@ spec:
                   time: {type: string, format: date-time, description: The backup has what was written until then.}
                   origin: {type: string, description: Who wrote the backup.}
                   claims: {type: array, items: {type: string}, description: The claims whose files are included.}
+                  sequence: {type: integer, description: A later backup has a higher number. 0 if it has none.}
+                  generation: {type: integer, description: The generation of its origin.}
+                  request: {type: string, description: The value of finalBackup that it answers.}
+                  contents:
+                    type: object
+                    description: The identity of each claim's contents.
+                    additionalProperties: {type: string}
+              currentLine:
+                type: object
+                description: Which origin of the schedule is current, as the repository says.
+                properties:
+                  origin: {type: string, description: The origin.}
+                  generation: {type: integer, description: Its generation.}
+                  backup: {type: string, description: Its last good backup.}
+                  rivals: {type: array, items: {type: string}, description: Other origins that could be current too.}
+              presentClaims:
+                type: array
+                description: With dryRun, the claims here that already have all that the chosen backup has of them.
+                items: {type: string}
+              setAside: {type: array, items: {type: string}, description: The retained claims with the previous files.}
               previousData: {type: string, description: The backup that has the replaced files.}
               completionTime: {type: string, format: date-time, description: When the files were complete.}

@@ -9,6 +9,10 @@ class Reason(StrEnum):
     ERROR = "Error"
     BUSY = "Busy"
     NO_BACKUP = "NoBackup"
+    AMBIGUOUS = "Ambiguous"
+    OUTDATED = "Outdated"
+    DAMAGED = "Damaged"
+    MISSING_STORAGE_CLASS = "MissingStorageClass"
     CLAIM_IN_USE = "ClaimInUse"
     EXISTING_DATA = "ExistingData"
 

@@ -10,7 +10,7 @@ import msgspec
 
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import SESSION
-from cluster.backups.workloads import is_using
+from cluster.backups.workloads import is_using, mounted_claims
 from cluster.client.component import go_duration
 from cluster.client.pod_exec import exit_code_of, pod_command
 from cluster.client.rest import ApiClient
@@ -61,6 +61,26 @@ def pods_with_hooks(pods: Iterable[Object], selector: Selector, claims: Collecti
     if pending := [pod for pod in hooked if not _is_running(pod)]:
         raise BackupError(f"Pod {name_of(pending[0])} has not started, so its hooks cannot run")
     return hooked
+
+
+def claims_without_hooks(pods: Iterable[Object], hooked: Iterable[Object], claims: Collection[str]) -> dict[str, str]:
+    """Return each claim that a Pod without hooks can write to, with the name of that Pod."""
+    names = set(map(name_of, hooked))
+    return {
+        claim: name_of(pod)
+        for pod in pods
+        if name_of(pod) not in names and is_using(pod, claims)
+        for volume, claim in mounted_claims(pod).items()
+        if claim in claims and _is_writable(pod, volume)
+    }
+
+
+def _is_writable(pod: Object, volume: str) -> bool:
+    spec = pod["spec"]
+    source = next(entry for entry in spec["volumes"] if entry["name"] == volume)["persistentVolumeClaim"]
+    containers = (*spec["containers"], *(spec.get("initContainers") or ()))
+    mounts = [mount for entry in containers for mount in entry.get("volumeMounts") or () if mount["name"] == volume]
+    return not source.get("readOnly") and not all(mount.get("readOnly") for mount in mounts)
 
 
 def _is_running(pod: Object) -> bool:

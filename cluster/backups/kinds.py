@@ -39,6 +39,18 @@ SOURCE_UID = f"{GROUP}/source-uid"
 """Annotation of a restored object until its owners and field managers are restored too."""
 RESTORING, RESTORED = f"{GROUP}/restoring", f"{GROUP}/restored"
 """Annotations of a claim: the restore that has begun to write its files, and the last one that completed."""
+CONTENTS = f"{GROUP}/contents"
+"""Annotation of a claim: the identity and the ancestors of its contents, as JSON."""
+LOST = f"{GROUP}/lost"
+"""Annotation of a claim whose files are gone: its UID, a colon and the reason."""
+MAY_BE_EMPTIED = f"{GROUP}/may-be-emptied"
+"""Annotation that, set to "true", says that the application itself deletes or rewrites all files of a claim."""
+FEDERATION = "federation.hanse.io/"
+MANAGED = f"{FEDERATION}managed"
+"""Label of an object that a federation has placed."""
+RETAINED = f"{FEDERATION}retained"
+"""Label, set to "true", of an object that is kept only for its data."""
+RETAINED_REASON, RETAINED_SINCE = f"{RETAINED}-reason", f"{RETAINED}-since"
 
 
 class Undo(msgspec.Struct):

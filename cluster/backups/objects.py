@@ -27,13 +27,13 @@ GENERATED_KINDS = frozenset({
 })  # fmt: skip
 """Kinds whose objects have a meaning only in the cluster that has them."""
 _GENERATED_IF_OWNED = ("Pod", "ReplicaSet.apps", "Job.batch", "EndpointSlice.discovery.k8s.io")
-_FEDERATION = "federation.hanse.io/"
 _CLUSTER_ANNOTATIONS = (
     "pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/storage-provisioner",
     "deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation",
-    "kubernetes.io/service-account.uid", kinds.SOURCE_UID, kinds.RESTORING, kinds.RESTORED, _FEDERATION,
+    "kubernetes.io/service-account.uid", kinds.SOURCE_UID, kinds.RESTORING, kinds.RESTORED, kinds.CONTENTS,
+    kinds.LOST, kinds.FEDERATION,
 )  # fmt: skip
-_CLUSTER_LABELS = ("kubernetes.io/metadata.name", "kubernetes.io/legacy-token-", _FEDERATION)
+_CLUSTER_LABELS = ("kubernetes.io/metadata.name", "kubernetes.io/legacy-token-", kinds.FEDERATION)
 """Prefixes. A federation would delete a labeled object that it did not place."""
 _FIRST = (
     "CustomResourceDefinition.apiextensions.k8s.io", "Namespace", "StorageClass.storage.k8s.io", "LimitRange",
@@ -160,7 +160,8 @@ def _clean_kind(obj: Object, storage_classes: Mapping[str, str]) -> None:
         case "Namespace":
             _drop(obj, "spec")
         case "BackupSchedule.backup.hanse.io":
-            _drop(spec, "origin")  # otherwise the copy would expire the original's backups
+            # Otherwise the copy would expire the original's backups.
+            _drop(spec, "origin", "generation", "replaces", "finalBackup")
         case _:
             pass
 

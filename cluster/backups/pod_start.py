@@ -8,6 +8,7 @@ from cluster.api.storage.claims import volume_mode
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.copy_pods import CopyPod, egress_policy
 from cluster.backups.errors import BackupError, Reason
+from cluster.backups.history.contents import is_lost
 from cluster.backups.kinds import CLAIMS, NETWORK_POLICIES, SCHEDULES, SESSION
 from cluster.backups.repository import Bucket, Repository
 from cluster.backups.restic import CA_FILE, Restic
@@ -58,8 +59,9 @@ async def start_pods(
             is_bound=all(claims[name]["spec"].get("volumeName") for name in group.claims),
         )
         started.append(await _create(session, plan, repository))
-    for restic in started:
-        await _wait_until_running(client, restic.pod, _GROWTH_SECONDS if writable else _START_SECONDS)
+    for restic, group in zip(started, groups, strict=True):
+        seconds = _GROWTH_SECONDS if writable else _START_SECONDS
+        await _wait_until_running(client, restic.pod, seconds, () if writable else group.claims)
         if repository.ca:
             await restic.write_file(CA_FILE, repository.ca.encode())
     return started
@@ -121,11 +123,14 @@ async def _create(session: Session, plan: CopyPod, repository: Repository) -> Re
     return Restic(session.client, key_of(pod), repository, plan.as_root)
 
 
-async def _wait_until_running(client: ApiClient, pod: Key, seconds: float) -> None:
+async def _wait_until_running(client: ApiClient, pod: Key, seconds: float, read_claims: Sequence[str]) -> None:
     async def obstacle() -> str:
         status = (await client.get(PODS, pod.name, namespace=pod.namespace)).get("status") or {}
         if status.get("phase") == "Running":
             return ""
+        for name in read_claims:
+            if is_lost(await client.get(CLAIMS, name, namespace=pod.namespace)):
+                raise BackupError(f"claim {name} has lost its files")
         states = [state for entry in status.get("containerStatuses") or () for state in entry["state"].values()]
         message = next((part["message"] for part in (status, *states) if part.get("message")), "")
         why = f"Pod {pod.name}, which copies the files, has not started"

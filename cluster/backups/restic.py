@@ -40,6 +40,12 @@ _RELAY = "sftp.command=sh -c 'exec 2>/dev/null; dd bs=65536 <&3 & dd bs=65536 >&
 _LONG_RETRY = re.compile(rb"retrying after (?:\d+m\d|[2-9]\d)[.\d]*s: (.*)\n")
 """restic would retry for 15 minutes, possibly while the application is stopped. This matches after about 30 s."""
 _SHOWN_LINES = 4
+_MESSAGE_BYTES = 2**18
+"""Only this many are parsed, because a tenant chooses the image that prints them."""
+_DAMAGE = re.compile(
+    r"not found in (repository|index)|ciphertext verification failed|invalid data returned|repository contains errors"
+    r"|<data/\w+>.*(does not exist|no such file|too short)"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +129,8 @@ class Restic:
                     await command.write(self._serve(server, content))
                     await asyncio.sleep(0)  # a busy stream must not delay the renewal of the Lease
         messages, _, output = bytes(received).partition(b"\0")
+        if len(messages) > _MESSAGE_BYTES:
+            messages = messages[:_MESSAGE_BYTES].rpartition(b"\n")[0] + b"\nthere are too many messages"
         lines = [_text_of(line) for line in messages.decode(errors="replace").splitlines() if line.strip()]
         return Result(exit_code_of(command.status), output, list(dict.fromkeys(lines)))
 
@@ -146,7 +154,10 @@ class Restic:
             return BackupError(f"another client has locked the repository {location}", advice)
         if result.exit_code > 128:
             return BackupError(f"restic {verb} was killed: Pod {self.pod.name} was deleted or ran out of memory")
-        return BackupError(f"restic {verb} failed: {result.problem}")
+        is_damaged = any(_DAMAGE.search(line[:1000]) for line in result.messages)
+        return BackupError(
+            f"restic {verb} failed: {result.problem}", reason=Reason.DAMAGED if is_damaged else Reason.ERROR
+        )
 
 
 def _text_of(line: str) -> str:

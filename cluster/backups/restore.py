@@ -1,45 +1,57 @@
 """Restore the claims of a backup with their files, and then its other objects. It can be repeated."""
 
 import contextlib
-import datetime as dt
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import StrEnum
 
-from cluster.api.resources import NAMESPACES, named
+from cluster.api.resources import NAMESPACES, SECRETS, named
 from cluster.api.storage.claims import class_of_claim, class_of_volume
 from cluster.backups.backup import WARNING, Report
 from cluster.backups.catalog import (
-    Backup,
-    Consistency,
     Record,
     new_name,
     open_repository,
     read_catalog,
     read_record,
+    with_contents,
     write_record,
 )
 from cluster.backups.claim_groups import ClaimGroup, only
+from cluster.backups.claims import VOLUMES, former_name, set_aside, set_contents, volume_of
 from cluster.backups.creation import Created, create_objects, missing_objects
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.kinds import CLAIMS, RESTORED, RESTORING, kind_of, title_of
+from cluster.backups.history.choice import Choice, choose
+from cluster.backups.history.contents import contents_of, copy_of, is_lost, is_retained
+from cluster.backups.history.lines import Backup, Consistency
+from cluster.backups.kinds import CLAIMS, CONTENTS, GROUP, MANAGED, RESTORED, RESTORING, SCHEDULES, kind_of, title_of
+from cluster.backups.objects import cleaned
 from cluster.backups.privileges import is_privileged, untrusted_labels, violates_baseline
 from cluster.backups.repository import Repository
 from cluster.backups.selection import list_all
 from cluster.backups.session import Session, open_session
-from cluster.backups.stopping import pods_using, start_workloads, stopped_workloads, wait_until_unused, workloads_using
+from cluster.backups.stopping import pods_using, resume_workloads, stopped_workloads, wait_until_unused, workloads_using
 from cluster.backups.volumes import Volumes
-from cluster.backups.workloads import is_replica_claim
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object, annotations_of, name_of
-from cluster.machinery.status_errors import Forbidden
+from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
+from cluster.machinery.status_errors import AlreadyExists, Forbidden, NotFound
 from cluster.wording import pluralize
 
 _ACCOUNT = "ServiceAccount default"
 _INVALID_MARK = "invalid"
 """Replaces the value of RESTORING. The files are still incomplete, but no restore may treat them as its own."""
+_NEW = "new-"
+"""Precedes the value of RESTORING while a claim has taken another one's name, and nothing was written to it yet."""
+_SET_ASIDE_SECONDS = 120
 _CLASSES = named("storageclasses.storage.k8s.io")
 _CLUSTER_ROLES = named("clusterroles.rbac.authorization.k8s.io")
+
+
+class ExistingData(StrEnum):
+    FAIL = "Fail"
+    BACK_UP = "BackUp"
+    SET_ASIDE = "SetAside"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,33 +59,28 @@ class RestoreRequest:
     namespace: str
     source_namespace: str
     repository: Repository
-    backup: str = ""
-    """By default the newest that matches the following fields."""
-    schedule: str = ""
-    origin: str = ""
-    before: dt.datetime | None = None
-    claims: Sequence[str] = ()
-    claim_templates: Sequence[str] = ()
-    needs_files: bool = False
+    choice: Choice = field(default_factory=Choice)
+    secrets: Sequence[str] = ()
     storage_classes: Mapping[str, str] = field(default_factory=dict)
-    overwrite: bool = False
-    """Whether existing files are backed up and then replaced."""
+    existing_data: ExistingData = ExistingData.FAIL
+    stop_workloads: bool = False
     image: str = ""
 
-    def matches(self, backup: Backup) -> bool:
-        return (
-            (backup.name == self.backup if self.backup else not backup.replaced)
-            and self.schedule in ("", backup.schedule)
-            and self.origin in ("", backup.origin)
-            and (self.before is None or backup.time <= self.before)
-            and bool(backup.claims or not self.needs_files)
-            and set(self.claims) <= set(backup.claims)
-            and all(any(is_replica_claim(claim, prefix) for claim in backup.claims) for prefix in self.claim_templates)
-        )
 
-    def includes(self, claim: str) -> bool:
-        is_named = claim in self.claims or any(is_replica_claim(claim, prefix) for prefix in self.claim_templates)
-        return is_named or not (self.claims or self.claim_templates)
+@dataclass(frozen=True, slots=True)
+class Found:
+    backup: Backup
+    record: Record
+    backups: Sequence[Backup] = ()
+    """All backups of the repository, in order."""
+
+
+class UnusableBackup(BackupError):
+    """The repository was read, but the choice failed or the chosen backup cannot be read."""
+
+    def __init__(self, error: BackupError, backups: Sequence[Backup], chosen: Backup | None) -> None:
+        super().__init__(error.why, error.next_step, error.reason)
+        self.backups, self.chosen = backups, chosen
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,60 +91,124 @@ class Restored:
     """The name of the backup with the replaced files, if there were any."""
 
 
-async def find_backup(client: ApiClient, request: RestoreRequest) -> tuple[Backup, Record]:
-    repository = request.repository.of(request.source_namespace)
+async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
+    repository, own_origin, chosen = request.repository.of(request.source_namespace), "", None
+    with contextlib.suppress(NotFound, Forbidden):
+        own_origin = (await client.get(NAMESPACES, request.source_namespace))["metadata"]["uid"]
     async with open_repository(client, request.namespace, repository, request.image, for_restore=True) as restic:
-        for backup, snapshot in reversed((await read_catalog(restic)).backups.items()):
-            if request.matches(backup):
-                return backup, await read_record(restic, snapshot)
-    raise BackupError(f"{repository.location} has no matching backup {request.backup}".strip(), reason=Reason.NO_BACKUP)
+        records = (await read_catalog(restic)).backups
+        try:
+            chosen = choose(list(records), request.choice, own_origin)
+            record = await read_record(restic, records[chosen])
+        except BackupError as error:
+            located = BackupError(f"in {repository.location}, {error.why}", error.next_step, error.reason)
+            raise UnusableBackup(located, list(records), chosen) from error
+    return Found(with_contents(chosen, record), record, list(records))
 
 
 async def restore_application(
     client: ApiClient, request: RestoreRequest, report: Report, *, privileged: bool = False
 ) -> Restored:
     """Existing objects stay as they are. Workloads that use the claims are stopped until their files are complete."""
-    namespace = request.namespace
+    namespace, overwrite = request.namespace, request.existing_data is not ExistingData.FAIL
     await invalidate_marks(client, namespace)
-    backup, record = await find_backup(client, request)
+    found = await find_backup(client, request)
+    backup, record = found.backup, found.record
     report(f"Restoring backup {backup.name}")
+    _warn_of_unrelated(found, report)
     shared = await _missing_cluster_objects(client, record, namespace, report)
     skipped = []
     if not privileged:
         skipped = await _reject_privileged(client, [*shared, *record.objects], record.groups, namespace)
         _drop_namespace_labels(shared, report)
-    wanted = [obj for obj in (*shared, *record.objects) if obj not in skipped]
+    wanted = [_suspended(obj) for obj in (*shared, *record.objects) if obj not in skipped]
     await create_objects(client, [obj for obj in shared if obj["kind"] in ("Namespace", _CLASSES.kind)], namespace)
     async with open_session(client, namespace) as session:
-        claims = (
-            list(record.snapshots) if request.overwrite else await _unrestored(session, record.snapshots, backup.name)
-        )
-        for claim in sorted(record.snapshots.keys() - set(claims)):
-            report(f"{WARNING}claim {claim} keeps its files, because it was already restored from this backup")
-        await invalidate_marks(client, namespace, also=claims if request.overwrite else ())
-        running = [pod for pod in await pods_using(client, namespace, claims) if pod["spec"].get("nodeName")]
-        if running and not request.overwrite:
+        present = await _claims(session)
+        claims = list(record.snapshots) if overwrite else _claims_to_restore(backup, present, record, report)
+        await invalidate_marks(client, namespace, also=claims if overwrite else ())
+        in_the_way = [name for name in claims if name in present and not is_lost(present[name])]
+        running = [pod for pod in await pods_using(client, namespace, in_the_way) if pod["spec"].get("nodeName")]
+        if running and not overwrite:
             raise BackupError(f"a claim exists and is in use by Pod {name_of(running[0])}", reason=Reason.EXISTING_DATA)
-        await session.stop(await workloads_using(client, namespace, claims))
-        await wait_until_unused(client, namespace, claims)
-        created = await _create_claims(client, request, record)
-        previous = await _restore_files(session, request, record, only(record.groups, claims), backup.name, report)
+        await _stop_users(session, claims)
+        created = await _provide_claims(session, request, found, claims, backup.name, report)
+        previous = await _restore_files(session, request, found, claims, backup.name, report)
         try:
             objects = await create_objects(client, wanted, namespace, request.storage_classes)
         finally:
-            await start_workloads(client, await stopped_workloads(client, namespace, record.snapshots))
+            await resume_workloads(client, await stopped_workloads(client, namespace, record.snapshots))
+    for title in objects.created:
+        if title.startswith(f"{SCHEDULES.kind} "):
+            report(f"{WARNING}{title} is suspended. If this copy is to be backed up, set its spec.suspend to false.")
     created += [title_of(obj) for obj in shared if obj["kind"] == _CLASSES.kind]
     existing = [title for title in objects.existing if title not in (*created, f"Namespace {namespace}", _ACCOUNT)]
     return Restored(backup, Created(created + objects.created, [*existing, *map(title_of, skipped)]), previous)
 
 
-async def restore_volumes(client: ApiClient, request: RestoreRequest, record: Record, mark: str, report: Report) -> str:
+async def restore_volumes(client: ApiClient, request: RestoreRequest, found: Found, mark: str, report: Report) -> str:
     """Restore each claim once per `mark`, ID/BACKUP. Return the name of the backup with the replaced files, if any."""
     async with open_session(client, request.namespace) as session:
-        claims = await _unrestored(session, filter(request.includes, record.snapshots), mark)
-        await _require_unused(session, claims)
-        await _create_claims(client, request, record)
-        return await _restore_files(session, request, record, only(record.groups, claims), mark, report)
+        present, wanted = await _claims(session), list(filter(request.choice.claims.includes, found.record.snapshots))
+        claims = [name for name in wanted if not _is_restored(present.get(name), mark)]
+        # The replicas that the backup lacks must not start with files from another time.
+        sets_aside = request.existing_data is ExistingData.SET_ASIDE
+        lacking = [name for name in present if sets_aside and name in request.choice.claims and name not in wanted]
+        if request.stop_workloads:
+            await _stop_users(session, [*claims, *lacking])
+        await _require_unused(session, [*claims, *lacking])
+        await _provide_claims(session, request, found, [*claims, *lacking], mark, report)
+        previous = await _restore_files(session, request, found, claims, mark, report)
+        await _restore_secrets(client, request, found.record, report)
+        if request.stop_workloads:
+            await resume_workloads(client, await stopped_workloads(client, request.namespace, wanted))
+    return previous
+
+
+def set_aside_by(restore_id: str) -> str:
+    """Return how the reason of a retained claim ends if this restore has set it aside."""
+    return f"the restore {restore_id}"
+
+
+def _warn_of_unrelated(found: Found, report: Report) -> None:
+    later = [entry for entry in found.backups if entry.unrelated and entry.parent == found.backup.name]
+    if later:
+        report(f"{WARNING}the later backup {later[-1].name} is not used, because its claims were replaced or emptied")
+
+
+def _suspended(obj: Object) -> Object:
+    """A restored schedule would write to the repository of the original."""
+    return {**obj, "spec": {**obj["spec"], "suspend": True}} if kind_of(obj) == f"{SCHEDULES.kind}.{GROUP}" else obj
+
+
+def _is_restored(claim: Object | None, mark: str) -> bool:
+    """An exported manifest has the mark too, but not the identity."""
+    if claim is None or annotations_of(claim).get(RESTORED) != mark or is_lost(claim):
+        return False
+    return bool(contents_of(claim).ancestors) or CONTENTS not in annotations_of(claim)
+
+
+def _claims_to_restore(backup: Backup, present: Mapping[str, Object], record: Record, report: Report) -> list[str]:
+    """If some claims are gone, the others keep their files, which are newer than the backup."""
+    gone = [
+        name
+        for name in record.snapshots
+        if name not in present or is_lost(present[name]) or RESTORING in annotations_of(present[name])
+    ]
+    claims = []
+    for name in sorted(record.snapshots):
+        if _is_restored(present.get(name), backup.name):
+            report(f"{WARNING}claim {name} keeps its files, because it was already restored from this backup")
+        elif gone and name not in gone and contents_of(present[name]).id == backup.contents_of(name).id:
+            report(f"{WARNING}claim {name} keeps its files, which may be newer than those of the other claims")
+        else:
+            claims.append(name)
+    return claims
+
+
+async def _stop_users(session: Session, claims: Collection[str]) -> None:
+    await session.stop(await workloads_using(session.client, session.namespace, claims))
+    await wait_until_unused(session.client, session.namespace, claims)
 
 
 async def invalidate_marks(client: ApiClient, namespace: str, also: Collection[str] = ()) -> None:
@@ -199,28 +270,96 @@ async def _claims(session: Session) -> dict[str, Object]:
     return {name_of(claim): claim for claim in await list_all(session.client, CLAIMS, session.namespace)}
 
 
-async def _unrestored(session: Session, names: Iterable[str], mark: str) -> list[str]:
-    claims = await _claims(session)
-    return [name for name in names if annotations_of(claims.get(name, {})).get(RESTORED) != mark]
+async def _provide_claims(
+    session: Session, request: RestoreRequest, found: Found, names: Collection[str], mark: str, report: Report
+) -> list[str]:
+    """Set aside the claims that must not be written to, and create the missing ones. Return their titles."""
+    client, present = session.client, await _claims(session)
+    existing = [present[name] for name in names if name in present]
+    old = [claim for claim in existing if await _must_set_aside(client, claim, request, found, mark)]
+    await require_classes(client, request, found.record, [name_of(claim) for claim in old])
+    if old:
+        await session.cancel_resume()  # a workload would start with an empty claim
+        await session.delete_pods(wait=True)
+    for claim in old:
+        why = f"it has the data of {name_of(claim)} from before {set_aside_by(_restore_id(mark))}"
+        if kept := await set_aside(client, claim, why, _SET_ASIDE_SECONDS):
+            report(f"Kept the volume of claim {name_of(claim)} in claim {kept}")
+    missing = await missing_objects(client, _wanted_claims(request, found.record), request.namespace)
+    created = await create_objects(client, missing, request.namespace, request.storage_classes)
+    if old or request.existing_data is ExistingData.SET_ASIDE:
+        unbound = [name for name, claim in present.items() if name in names and not claim["spec"].get("volumeName")]
+        await _annotate(
+            session, found.record.snapshots.keys() & {*unbound, *map(name_of, missing)}, {RESTORING: _NEW + mark}
+        )
+    return created.created
 
 
-async def _create_claims(client: ApiClient, request: RestoreRequest, record: Record) -> list[str]:
-    wanted = [obj for obj in record.objects if kind_of(obj) == CLAIMS.kind and request.includes(name_of(obj))]
+async def _must_set_aside(client: ApiClient, claim: Object, request: RestoreRequest, found: Found, mark: str) -> bool:
+    if is_lost(claim):
+        volume = await volume_of(client, claim)
+        is_bound = (claim.get("status") or {}).get("phase") != "Lost"
+        # Nothing would create another volume for a claim whose volume an administrator has provided.
+        return not (volume and is_bound) or "pv.kubernetes.io/provisioned-by" in annotations_of(volume or {})
+    is_own = _restore_id(annotations_of(claim).get(RESTORING, "")).removeprefix(_NEW) == _restore_id(mark)
+    if request.existing_data is not ExistingData.SET_ASIDE or is_own or not claim["spec"].get("volumeName"):
+        return False
+    contents = contents_of(claim)
+    is_known = any(entry.contents_of(contents.claim).id == contents.id for entry in (found.backup, *found.backups))
+    was_restored = contents.ancestors or annotations_of(claim).keys() & {RESTORING, RESTORED}
+    if not (name_of(claim) in request.choice.claims or is_retained(claim) or is_known or was_restored):
+        why = f"claim {name_of(claim)} exists, and nothing shows that it belongs to this application"
+        raise BackupError(why, "Name the claims to restore.", Reason.EXISTING_DATA)
+    return True
+
+
+def _wanted_claims(request: RestoreRequest, record: Record) -> list[Object]:
+    claims = [obj for obj in record.objects if kind_of(obj) == CLAIMS.kind]
+    return [claim for claim in claims if request.choice.claims.includes(name_of(claim))]
+
+
+async def require_classes(
+    client: ApiClient, request: RestoreRequest, record: Record, replaced: Collection[str]
+) -> None:
+    """Raises BackupError if a claim that is missing or `replaced` could not get a volume."""
+    wanted = _wanted_claims(request, record)
     missing = await missing_objects(client, wanted, request.namespace)
     with contextlib.suppress(Forbidden):  # without this check, the copy Pod reports the problem later
         classes = {name_of(entry) for entry in await list_all(client, _CLASSES)}
-        classes |= {class_of_volume(volume) for volume in await list_all(client, named("persistentvolumes"))}
-        for claim in missing:
+        classes |= {class_of_volume(volume) for volume in await list_all(client, VOLUMES)}
+        for claim in wanted:
             name = request.storage_classes.get(class_of_claim(claim), class_of_claim(claim))
-            if name and name not in classes:
+            if name and name not in classes and (claim in missing or name_of(claim) in replaced):
                 why = f"claim {name_of(claim)} needs the StorageClass {name}, which does not exist"
-                raise BackupError(why, "Create the class, or map it to another one.")
-    return (await create_objects(client, missing, request.namespace, request.storage_classes)).created
+                raise BackupError(why, "Create the class, or map it to another one.", Reason.MISSING_STORAGE_CLASS)
+
+
+async def _restore_secrets(client: ApiClient, request: RestoreRequest, record: Record, report: Report) -> None:
+    saved, namespace = {name_of(obj): obj for obj in record.objects if kind_of(obj) == SECRETS.kind}, request.namespace
+    for name in request.secrets:
+        if name not in saved:
+            report(f"{WARNING}the backup has no Secret {name}")
+            continue
+        with contextlib.suppress(NotFound):
+            existing = await client.get(SECRETS, name, namespace=namespace)
+            if (existing.get("data") or {}) == (saved[name].get("data") or {}):
+                continue
+            if request.existing_data is not ExistingData.SET_ASIDE or MANAGED in labels_of(existing):
+                report(f"{WARNING}Secret {name} differs from the backup, and is not changed")
+                continue
+            metadata = {"name": former_name(existing), "namespace": namespace}
+            with contextlib.suppress(AlreadyExists):
+                await client.create(SECRETS, {"metadata": metadata, "data": existing.get("data") or {}})
+            report(f"{WARNING}the previous data of Secret {name} is in Secret {metadata['name']}")
+            options = {"preconditions": {field: existing["metadata"][field] for field in ("uid", "resourceVersion")}}
+            await client.delete(SECRETS, name, namespace=namespace, options=options)
+        await client.create(SECRETS, cleaned(saved[name], namespace))
 
 
 async def _restore_files(
-    session: Session, request: RestoreRequest, record: Record, groups: list[ClaimGroup], mark: str, report: Report
+    session: Session, request: RestoreRequest, found: Found, wanted: Collection[str], mark: str, report: Report
 ) -> str:
+    record, groups = found.record, only(found.record.groups, wanted)
     if not (names := [claim for group in groups for claim in group.claims]):
         return ""
     report(f"Copying the files of {pluralize(len(names), 'claim')}")
@@ -235,7 +374,7 @@ async def _restore_files(
         name for name in names if _restore_id(annotations_of(claims[name]).get(RESTORING, "")) == _restore_id(mark)
     }
     if used := [name for name in await volumes.claims_with_data() if name not in begun]:
-        if not request.overwrite:
+        if request.existing_data is not ExistingData.BACK_UP:
             raise BackupError(f"claim {used[0]} already has files", reason=Reason.EXISTING_DATA)
         own = volumes.using(request.repository.of(request.namespace))
         previous = await _save(session, own, groups, [claims[name] for name in names])
@@ -250,6 +389,10 @@ async def _restore_files(
         await invalidate_marks(session.client, session.namespace, also)
         advice = f"{error.next_step} The files are incomplete, so do not start the workload before a restore succeeds."
         raise BackupError(error.why, advice.strip(), error.reason) from error
+    for name, files in (await volumes.survey()).items():
+        await set_contents(
+            session.client, claims[name], copy_of(found.backup.contents_of(name), found.backup.sequence, files)
+        )
     await _annotate(session, names, {RESTORING: None, RESTORED: mark})
     await session.delete_pods(wait=True)  # they hold the workload's share of the node and of the quota
     return previous

@@ -24,6 +24,9 @@ async def apply_schedule(client: ApiClient, request: BackupRequest, cron: str, t
     if isinstance(repository.location, Directory):
         why = "a schedule runs in the cluster, which cannot reach a directory on this machine"
         raise BackupError(why, "Use S3 or claim:NAME, or run `provision backup create` from a timer.")
+    if "AWS_SESSION_TOKEN" in repository.variables:
+        why = "AWS_SESSION_TOKEN is set, so the keys are temporary, and the schedule would fail when they expire"
+        raise BackupError(why, "Use the keys of a user that can only access this repository.")
     spec = {
         "schedule": cron,
         "timeZone": time_zone,

@@ -5,11 +5,12 @@ from collections.abc import Collection
 from zoneinfo import ZoneInfoNotFoundError
 
 from cluster.backups.errors import BackupError
-from cluster.backups.workloads import is_replica_claim
+from cluster.backups.history.contents import ClaimSet
 from cluster.machinery.cron_schedule import Schedule, zone_of
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 
+READY, CONTINUOUS, CURRENT, INTACT = "Ready", "Continuous", "Current", "RepositoryIntact"
 GRACE = dt.timedelta(hours=1)
 """How long after its time a backup may complete before it is overdue."""
 
@@ -25,10 +26,12 @@ def next_time(spec: Object, after: dt.datetime) -> dt.datetime:
     return moment
 
 
-def failure_of(schedule: Object) -> str:
-    """Return why the last attempt failed, or an empty string."""
+def failure_of(schedule: Object, condition: str = READY) -> str:
+    """Return why a condition is false, by default why the last attempt failed, or an empty string."""
     conditions = () if schedule["spec"].get("suspend") else (schedule.get("status") or {}).get("conditions") or ()
-    return next((str(entry["message"]) for entry in conditions if entry["status"] == "False"), "")
+    return next(
+        (str(each["message"]) for each in conditions if (each["type"], each["status"]) == (condition, "False")), ""
+    )
 
 
 def last_backup_time(schedule: Object) -> dt.datetime | None:
@@ -50,6 +53,8 @@ def is_overdue(schedule: Object, now: dt.datetime) -> bool:
 def problem_of(schedule: Object, now: dt.datetime) -> str:
     if failure := failure_of(schedule):
         return f"failed: {failure}"
+    if problems := [text for condition in (CONTINUOUS, CURRENT, INTACT) if (text := failure_of(schedule, condition))]:
+        return f"needs attention: {' '.join(problems)}"
     last = last_backup_time(schedule)
     newest = f"the newest backup is from {last:%Y-%m-%d %H:%M} UTC" if last else "it has no backup"
     return f"is overdue: {newest}" if is_overdue(schedule, now) else ""
@@ -58,14 +63,12 @@ def problem_of(schedule: Object, now: dt.datetime) -> str:
 def must_wait_for(restore: Object, schedule: Object, claims: Collection[str]) -> bool:
     """Return whether an incomplete VolumeRestore may concern a schedule that now selects these claims."""
     spec, status = restore["spec"], restore.get("status") or {}
-    has_selector = any((schedule["spec"].get("selector") or {}).values())
-    if status.get("phase") != "Failed" or not has_selector or spec.get("schedule") == schedule["metadata"]["name"]:
+    is_partial = any((schedule["spec"].get("selector") or {}).values()) or ClaimSet.of(schedule["spec"])
+    if status.get("phase") != "Failed" or not is_partial or spec.get("schedule") == schedule["metadata"]["name"]:
         return True
-    names, prefixes = spec.get("claims") or (), spec.get("claimTemplates") or ()
+    restored = ClaimSet.of(spec)
     # Without any of these fields, a retry would choose the next backup of this schedule.
-    if not (names or prefixes) and (spec.get("backup") or spec.get("schedule")):
-        names = (status.get("backup") or {}).get("claims") or ()
+    if not restored and (spec.get("backup") or spec.get("schedule")):
+        restored = ClaimSet.of(status.get("backup") or {})
     previous = ((schedule.get("status") or {}).get("lastBackup") or {}).get("claims") or ()
-    return not (names or prefixes) or any(
-        claim in names or any(is_replica_claim(claim, prefix) for prefix in prefixes) for claim in (*claims, *previous)
-    )
+    return not restored or any(claim in restored for claim in (*claims, *previous))

@@ -1,6 +1,6 @@
 """Read the objects of an application: a namespace, or those that a selector matches and what they need."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from cluster.api.pod_references import references_of
@@ -31,6 +31,8 @@ class Application:
     pods: list[Object]
     """All Pods of the namespace."""
     warnings: list[str] = field(default_factory=list)
+    excluded_claims: Sequence[str] = ()
+    """The claims that exist, but are not selected or have the label EXCLUDE."""
 
     @property
     def claims(self) -> list[Object]:
@@ -59,8 +61,13 @@ async def read_application(
     *,
     cluster_scoped: bool = True,
     with_excluded: bool = False,
+    also: Callable[[Object], bool] = lambda _: False,
 ) -> Application:
-    """Kinds that the client may not list are named in the warnings. Claims and Pods must be readable."""
+    """
+    Read the objects that the selector matches, and those for which `also` is true.
+
+    Kinds that the client may not list are named in the warnings. Claims and Pods must be readable.
+    """
     wanted = Selector.parse(selector) if isinstance(selector, str) else selector
     namespace_object = await client.get(NAMESPACES, namespace)
     served, failed = await preferred_resources(client)
@@ -69,10 +76,12 @@ async def read_application(
     stored = [resource for resource in served if _is_stored(resource)]
     denied: list[str] = []
     listed = await _list_permitted(client, [resource for resource in stored if resource.namespaced], namespace, denied)
-    objects = [obj for obj in select(listed, wanted) if with_excluded or labels_of(obj).get(EXCLUDE) != "true"]
+    objects = [obj for obj in select(listed, wanted, also) if with_excluded or labels_of(obj).get(EXCLUDE) != "true"]
     shared = await _cluster_objects(client, stored, namespace, objects, denied) if cluster_scoped else []
     warnings = [f"not included, because you may not list them: {', '.join(sorted(set(denied)))}"] if denied else []
-    return Application(namespace_object, objects, shared, [obj for obj in listed if kind_of(obj) == "Pod"], warnings)
+    pods = [obj for obj in listed if kind_of(obj) == "Pod"]
+    excluded = [name_of(obj) for obj in listed if kind_of(obj) == CLAIMS.kind and obj not in objects]
+    return Application(namespace_object, objects, shared, pods, warnings, excluded)
 
 
 def _is_stored(resource: Resource) -> bool:
@@ -122,7 +131,9 @@ async def _cluster_objects(
     return list({obj["metadata"]["uid"]: obj for obj in shared}.values())
 
 
-def select(listed: Sequence[Object], selector: Selector) -> list[Object]:
+def select(
+    listed: Sequence[Object], selector: Selector, also: Callable[[Object], bool] = lambda _: False
+) -> list[Object]:
     """Return the objects to copy. A workload is selected by its own labels or by those of its Pods."""
     selecting = {name_of(obj) for obj in listed if kind_of(obj) == "Service" and obj["spec"].get("selector")}
     candidates = [
@@ -142,7 +153,9 @@ def select(listed: Sequence[Object], selector: Selector) -> list[Object]:
     return [
         obj
         for obj in candidates
-        if (kind_of(obj), name_of(obj)) in needed or (is_helm_record(obj) and labels_of(obj).get("name") in releases)
+        if (kind_of(obj), name_of(obj)) in needed
+        or also(obj)
+        or (is_helm_record(obj) and labels_of(obj).get("name") in releases)
     ]
 
 

@@ -17,7 +17,7 @@ from cluster.backups.errors import BackupError, Reason
 from cluster.backups.hooks import run_hook
 from cluster.backups.kinds import SESSION, UNDO, Undo, undo_of
 from cluster.backups.selection import list_all
-from cluster.backups.stopping import start_workloads, stop_workloads
+from cluster.backups.stopping import resume_workloads, stop_workloads
 from cluster.backups.waiting import wait_until
 from cluster.backups.workloads import is_stopped
 from cluster.client.rest import ApiClient
@@ -29,7 +29,7 @@ from cluster.machinery.timestamps import format_micro_time
 log = logging.getLogger(__name__)
 
 EXCLUSIVE = "hanse-backup"
-"""The Lease of backups and restores."""
+"""The Lease of backups, restores and moves."""
 LEASE_SECONDS = 30
 _RENEW_SECONDS = 3
 
@@ -55,7 +55,7 @@ class Session:
         workloads = [obj for obj in workloads if not is_stopped(obj)]
         self._undo.workloads += [(obj["apiVersion"], obj["kind"], name_of(obj)) for obj in workloads]
         await self._record()
-        await stop_workloads(self.client, workloads)
+        await stop_workloads(self.client, workloads, hold=False)
 
     async def run_pre_hook(self, pod: Object) -> None:
         """Run a Pod's pre hook. `resume` runs its post hook, even if this one fails."""
@@ -68,7 +68,7 @@ class Session:
         await self._renew()
         for api_version, kind, name in self._undo.workloads:
             metadata = {"namespace": self.namespace, "name": name}
-            await start_workloads(self.client, [{"apiVersion": api_version, "kind": kind, "metadata": metadata}])
+            await resume_workloads(self.client, [{"apiVersion": api_version, "kind": kind, "metadata": metadata}])
         failures = []
         for name in reversed(self._undo.pods):
             try:
@@ -182,7 +182,7 @@ async def open_session(client: ApiClient, namespace: str, name: str = EXCLUSIVE)
                 lease.update(await client.create(LEASES, lease))
                 return ""
             if not await end_if_abandoned(client, namespace, name):
-                return f"another backup or restore is still running in namespace {namespace}"
+                return f"another backup, restore or move is still running in namespace {namespace}"
 
     await wait_until(obstacle, 2 * LEASE_SECONDS, Reason.BUSY)
     session = Session(client, lease)

@@ -11,6 +11,7 @@ from cluster.backups.waiting import wait_until
 from cluster.backups.workloads import (
     can_stop as can_stop,
     deletes_claims_when_scaled,
+    is_held,
     is_stopped,
     is_using,
     replica_claims,
@@ -52,14 +53,21 @@ async def workloads_using(client: ApiClient, namespace: str, claims: Collection[
     return workloads
 
 
-async def stop_workloads(client: ApiClient, workloads: Iterable[Object]) -> None:
+async def stop_workloads(client: ApiClient, workloads: Iterable[Object], *, hold: bool = True) -> None:
+    """With `hold`, no backup or restore starts the workloads again, even if it had stopped them first."""
     for workload in workloads:
-        await _change(client, workload, stop_patch)
+        await _change(client, workload, lambda current: stop_patch(current, hold=hold))
 
 
 async def start_workloads(client: ApiClient, workloads: Iterable[Object]) -> None:
     for workload in workloads:
         await _change(client, workload, start_patch)
+
+
+async def resume_workloads(client: ApiClient, workloads: Iterable[Object]) -> None:
+    """Start the workloads that no other operation holds."""
+    for workload in workloads:
+        await _change(client, workload, lambda current: {} if is_held(current) else start_patch(current))
 
 
 async def _change(client: ApiClient, workload: Object, patch_for: Callable[[Object], Object]) -> None:
@@ -72,7 +80,8 @@ async def _change(client: ApiClient, workload: Object, patch_for: Callable[[Obje
     async def attempt() -> str:
         try:
             current = await client.get(resource, name, namespace=namespace)
-            patch = patch_for(current)
+            if not (patch := patch_for(current)):
+                return ""
             patch["metadata"]["resourceVersion"] = current["metadata"]["resourceVersion"]
             await client.patch(resource, name, patch, namespace=namespace)
             if managers := current["metadata"].get("managedFields"):

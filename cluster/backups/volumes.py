@@ -1,21 +1,25 @@
 """Copy the files of claims to and from a repository. Each claim is one restic snapshot."""
 
 import contextlib
+import datetime as dt
 import posixpath
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Annotated, TypeVar
 
 import msgspec
 
 from cluster.api.resources import LEASES, PODS
+from cluster.backups import scans
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.copy_pods import mount_path
 from cluster.backups.errors import BackupError
+from cluster.backups.history.contents import Files
 from cluster.backups.kinds import SESSION, USER
 from cluster.backups.pod_start import start_pods
 from cluster.backups.repository import Repository
 from cluster.backups.restic import INCOMPLETE, NO_REPOSITORY, Restic, decoded
+from cluster.backups.scans import LOST_AND_FOUND
 from cluster.backups.session import Session, open_session
 from cluster.backups.stopping import wait_until_unused
 from cluster.backups.waiting import for_each
@@ -26,8 +30,9 @@ T = TypeVar("T")
 SnapshotId = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
 
 _COPY = "hanse-copy"
-_LOST_AND_FOUND = "lost+found"
-_ENTRIES = f'find "$1" -mindepth 1 -maxdepth 1 ! -name {_LOST_AND_FOUND}'
+_MAX_PATTERNS = 1000
+_NO_END = 2**31 - 1
+_ENTRIES = f'find "$1" -mindepth 1 -maxdepth 1 ! -name {LOST_AND_FOUND}'
 _VANISHED = ("no such file or directory", "at least one source file could not be read")
 _AS_OWNER = f"Pods cannot run as root in this namespace. Name the files' owner in the claim's annotation {USER}."
 
@@ -42,6 +47,16 @@ class _Summary(msgspec.Struct):
     snapshot_id: SnapshotId
     total_bytes_processed: int
     total_files_processed: int
+    backup_end: dt.datetime | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Pass:
+    """The last copy of a claim, which the next one builds on."""
+
+    snapshot: str
+    read: tuple[int, int] | None
+    """Files that were modified between these times may differ from it. If None, any file may."""
 
 
 class Volumes:
@@ -50,6 +65,7 @@ class Volumes:
     def __init__(self, session: Session, pods: Sequence[tuple[Restic, ClaimGroup]]) -> None:
         self._session, self._pods = session, pods
         self._is_prepared = False
+        self.passes: dict[str, Pass] = {}
 
     @classmethod
     async def mount(
@@ -85,27 +101,39 @@ class Volumes:
         self._is_prepared = True
 
     async def back_up(
-        self, tags: Sequence[str] = (), live: bool = True, *, verify: bool = True
+        self, tags: Sequence[str] = (), live: bool = True, *, verify: bool = True, exact: bool = False
     ) -> dict[str, ClaimSnapshot]:
         """
         Copy what has changed. An unreadable file is an error, unless `live` is set and it was deleted meanwhile.
 
+        With `exact` or without `live`, all files are read if their timestamps cannot be trusted.
         Without `verify`, restic does not decode each blob again before it uploads it. A restore checks the same hashes.
         """
 
         async def copy(restic: Restic, claim: str) -> ClaimSnapshot:
-            path, options = mount_path(claim), [f"--tag={tag}" for tag in tags]
-            options.append(f"--exclude={path}/{_LOST_AND_FOUND}")
-            options += [] if verify else ["--no-extra-verify"]
-            result = await restic.run("backup", "--json", "--no-scan", *options, path, accept=[INCOMPLETE])
-            errors = [line for line in result.messages if not (live and line.endswith(_VANISHED))]
-            if result.exit_code and (errors := [line for line in errors if not _is_retry(line)]):
-                raise BackupError(f"not all files can be read: {errors[0]}", "" if restic.is_root else _AS_OWNER)
-            summary = decoded(result.output.strip().rpartition(b"\n")[2], _Summary)
+            options = [f"--tag={tag}" for tag in tags] + ([] if verify else ["--no-extra-verify"])
+            previous = self.passes.get(claim, Pass("", None))
+            flush = await scans.flush(restic, claim, previous.read)
+            if flush is None:
+                options += ["--force"] if exact or not live else []
+            elif previous.read is None or flush.uncertain > _MAX_PATTERNS:
+                options.append("--force")
+            elif flush.uncertain:
+                # restic reads the files that its parent lacks.
+                without = ["--tag=preliminary", f"--parent={previous.snapshot}", f"--exclude-file={scans.UNCERTAIN}"]
+                options.append(f"--parent={(await _save(restic, claim, options + without, live)).snapshot_id}")
+            else:
+                options.append(f"--parent={previous.snapshot}")
+            summary = await _save(restic, claim, options, live)
+            end = int(summary.backup_end.timestamp()) + scans.MARGIN if summary.backup_end else _NO_END
+            self.passes[claim] = Pass(summary.snapshot_id, (flush.began, end) if flush else None)
             return ClaimSnapshot(summary.snapshot_id, summary.total_bytes_processed, summary.total_files_processed)
 
         await self.prepare()
         return await self._for_each_claim(copy)
+
+    async def survey(self) -> dict[str, Files]:
+        return await self._for_each_claim(scans.survey)
 
     async def claims_with_data(self) -> list[str]:
         async def has_data(restic: Restic, claim: str) -> bool:
@@ -122,7 +150,7 @@ class Volumes:
             path = mount_path(claim)
             # Only root can set the owner and mode of the volume's own directory.
             target = posixpath.dirname(path) if restic.is_root else path
-            options = ["--overwrite=always", f"--exclude={path.removeprefix(target)}/{_LOST_AND_FOUND}"]
+            options = ["--overwrite=always", f"--exclude={path.removeprefix(target)}/{LOST_AND_FOUND}"]
             options += ["--no-lock", "--sparse", "--delete", "--exclude-xattr=security.selinux", f"--target={target}"]
             arguments = ["restore", "--json", *options, f"{snapshots[claim].id}:{target}"]
             try:
@@ -153,6 +181,16 @@ class Volumes:
 
         await for_each(self._pods, in_pod)
         return results
+
+
+async def _save(restic: Restic, claim: str, options: Sequence[str], live: bool) -> _Summary:
+    path = mount_path(claim)
+    arguments = ["--json", "--no-scan", *options, f"--exclude={path}/{LOST_AND_FOUND}", path]
+    result = await restic.run("backup", *arguments, accept=[INCOMPLETE])
+    errors = [line for line in result.messages if not (live and line.endswith(_VANISHED))]
+    if result.exit_code and (errors := [line for line in errors if not _is_retry(line)]):
+        raise BackupError(f"not all files can be read: {errors[0]}", "" if restic.is_root else _AS_OWNER)
+    return decoded(result.output.strip().rpartition(b"\n")[2], _Summary)
 
 
 def _is_retry(message: str) -> bool:

@@ -19,6 +19,7 @@ _SWITCHES: dict[str, tuple[tuple[str, ...], Any]] = {
 """For each kind, the field and the value that stop its Pods."""
 _WHEN_SCALED = ("spec", "persistentVolumeClaimRetentionPolicy", "whenScaled")
 _RETAIN = (_WHEN_SCALED, "Retain")
+_HELD = "held"
 
 
 def can_stop(obj: Object) -> bool:
@@ -74,13 +75,18 @@ def is_stopped(workload: Object) -> bool:
     return STOPPED in annotations_of(workload) and _value_at(workload, path) == value
 
 
-def stop_patch(workload: Object) -> Object:
+def is_held(workload: Object) -> bool:
+    """Return whether only the operation that has stopped a workload may start it."""
+    return is_stopped(workload) and bool(_previous(workload).get(_HELD))
+
+
+def stop_patch(workload: Object, *, hold: bool = False) -> Object:
     """Return the merge patch that stops a workload and records how to start it."""
     changes = [_SWITCHES[kind_of(workload)], *([_RETAIN] if deletes_claims_when_scaled(workload) else [])]
     previous = {path[-1]: _value_at(workload, path) for path, _ in changes}
     if is_stopped(workload):
         previous |= _previous(workload)
-    return _patch(json.dumps(previous), changes)
+    return _patch(json.dumps(previous | ({_HELD: True} if hold else {})), changes)
 
 
 def start_patch(workload: Object) -> Object:

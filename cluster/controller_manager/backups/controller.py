@@ -15,7 +15,8 @@ from cluster.backups.kinds import RESTORES, SCHEDULES, SESSION
 from cluster.backups.session import LEASE_SECONDS, end_if_abandoned
 from cluster.client.informer import Informer
 from cluster.client.served_kinds import ServedKinds
-from cluster.controller_manager.backups.runs import FIRST_RETRY, LAST_RETRY, RestoreRun, ScheduleRun
+from cluster.controller_manager.backups.runs import FIRST_RETRY, LAST_RETRY, RestoreRun
+from cluster.controller_manager.backups.schedule_run import ScheduleRun
 from cluster.controller_manager.context import Context
 from cluster.machinery.objects import Key, key_of
 from cluster.machinery.status_errors import ApiError

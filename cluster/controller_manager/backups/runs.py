@@ -1,42 +1,38 @@
-"""Carry out one BackupSchedule or VolumeRestore, and report its status."""
+"""What BackupSchedules and VolumeRestores have in common, and the run of a VolumeRestore."""
 
-import asyncio
-import datetime as dt
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
-from cluster.api.resources import NAMESPACES, PODS, SECRETS, Resource
-from cluster.backups.backup import WARNING, BackupRequest, back_up
-from cluster.backups.catalog import Backup, Consistency
+from cluster.api.resources import SECRETS, Resource
+from cluster.backups.backup import WARNING
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.kinds import CLAIMS, RESTORES, WORKLOADS, kind_of
+from cluster.backups.history.choice import Choice
+from cluster.backups.history.contents import ClaimSet, contents_of, is_lost
+from cluster.backups.history.lines import Backup, CurrentLine, current_line
+from cluster.backups.kinds import CLAIMS, RESTORING, RETAINED, RETAINED_REASON
 from cluster.backups.repository import Repository, declared_repository
-from cluster.backups.restore import RestoreRequest, find_backup, invalidate_marks, restore_volumes
-from cluster.backups.schedules import failure_of, is_overdue, last_backup_time, must_wait_for, next_time
-from cluster.backups.selection import list_all, select
+from cluster.backups.restore import (
+    ExistingData,
+    Found,
+    RestoreRequest,
+    UnusableBackup,
+    find_backup,
+    invalidate_marks,
+    require_classes,
+    restore_volumes,
+    set_aside_by,
+)
+from cluster.backups.selection import list_all
 from cluster.client.events import EventRecorder
-from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.controller_manager.conditions import with_condition
-from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Object, key_of, name_of
-from cluster.machinery.status_errors import ApiError
+from cluster.machinery.objects import Object, annotations_of, key_of, name_of
 from cluster.machinery.timestamps import format_time, parse_time
 
 FIRST_RETRY, LAST_RETRY = 5.0, 120.0  # seconds
-_LAST_BACKUP_RETRY = 3600.0
-_MESSAGE_LENGTH = 2000
-
-FAILED = Gauge("hanse_backup_failed", "1 if the last attempt of a BackupSchedule failed.", ("namespace", "schedule"))
-OVERDUE = Gauge(
-    "hanse_backup_overdue", "1 if a scheduled backup is missing an hour after its time.", ("namespace", "schedule")
-)
-NEWEST = Gauge(
-    "hanse_backup_last_success_timestamp_seconds", "The time of the newest backup, or 0.", ("namespace", "schedule")
-)
+MESSAGE_LENGTH = 2000
 
 
-class _Run:
+class Run:
     def __init__(self, client: ApiClient, events: EventRecorder, kind: Resource, obj: Object) -> None:
         self._client, self._events, self._kind, self._object = client, events, kind, obj
         self._namespace, self._name = key_of(obj)
@@ -51,7 +47,10 @@ class _Run:
         self._object = await self._client.get(self._kind, self._name, namespace=self._namespace)
 
     async def _set_status(self, **fields: object) -> None:
-        patch = {"metadata": {"uid": self._uid}, "status": fields}
+        patch = {
+            "metadata": {"uid": self._uid},
+            "status": {key: _replacing(self._status.get(key), value) for key, value in fields.items()},
+        }
         self._object = await self._client.patch(
             self._kind, self._name, patch, namespace=self._namespace, subresource="status"
         )
@@ -67,7 +66,7 @@ class _Run:
 
     def _result(self, error: Exception | None) -> dict[str, str]:
         """Return the reason and the message of an attempt, and record an error as an Event."""
-        message = ("; ".join(self._warnings) if error is None else str(error))[:_MESSAGE_LENGTH]
+        message = ("; ".join(self._warnings) if error is None else str(error))[:MESSAGE_LENGTH]
         self._warnings = []
         if error is None:
             return {"reason": "Completed", "message": message}
@@ -75,96 +74,14 @@ class _Run:
         return {"reason": error.reason if isinstance(error, BackupError) else Reason.ERROR, "message": message}
 
 
-class ScheduleRun(_Run):
-    async def run(self) -> None:
-        labels = self._namespace, self._name
-        FAILED.set_function(lambda: float(bool(failure_of(self._object))), *labels)
-        OVERDUE.set_function(lambda: float(is_overdue(self._object, utc_now())), *labels)
-        NEWEST.set_function(lambda: last.timestamp() if (last := last_backup_time(self._object)) else 0, *labels)
-        try:
-            if not self._spec.get("suspend"):
-                await self._follow_schedule()
-        finally:
-            for gauge in (FAILED, OVERDUE, NEWEST):
-                gauge.forget(*labels)
-
-    async def _follow_schedule(self) -> None:
-        await self._refresh()
-        origin = self._spec.get("origin") or (await self._client.get(NAMESPACES, self._namespace))["metadata"]["uid"]
-        target = {"origin": origin, "repository": self._spec["repository"]["url"]}
-        if any(self._status.get(key) != value for key, value in target.items()):
-            await self._set_status(**target, lastBackup=None, lastScheduleTime=None, conditions=None)
-        retry = FIRST_RETRY
-        while True:
-            try:
-                while (seconds := (self._due(retry) - utc_now()).total_seconds()) > 0:  # noqa: ASYNC110
-                    await asyncio.sleep(min(seconds, 60))  # the clock can be set meanwhile
-                await self._wait_for_restores()
-                backup = await back_up(self._client, await self._request(origin), self._report)
-            except (BackupError, ApiError) as error:
-                await self._finish(error)
-                await asyncio.sleep(min(retry, LAST_RETRY))
-                retry = min(2 * retry, _LAST_BACKUP_RETRY)
-            else:
-                await self._finish(None, lastBackup=_summary(backup, backup.claims))
-                retry = FIRST_RETRY
-
-    def _due(self, retry: float) -> dt.datetime:
-        now, text = utc_now(), self._status.get("lastScheduleTime")
-        last = parse_time(text) if text else now
-        scheduled = next_time(self._spec, last)
-        if not text or last > now:
-            return now
-        # A late retry would stop the application at a time that its owner did not choose.
-        can_retry = self._spec["consistency"] != Consistency.STOPPED or retry <= LAST_RETRY
-        return (
-            min(scheduled, last + dt.timedelta(seconds=retry)) if failure_of(self._object) and can_retry else scheduled
-        )
-
-    async def _wait_for_restores(self) -> None:
-        """A backup of claims that are still empty would become the newest."""
-        while True:
-            restores = await self._overlapping_restores()
-            phases = {(entry.get("status") or {}).get("phase"): name_of(entry) for entry in restores}
-            if not phases:
-                return
-            if "Failed" in phases:
-                why = f"no backup is taken until VolumeRestore {phases['Failed']} completes or is deleted"
-                if failure_of(self._object) != why:
-                    await self._finish(BackupError(why, reason=Reason.BUSY))
-            await asyncio.sleep(FIRST_RETRY)
-
-    async def _overlapping_restores(self) -> list[Object]:
-        restores = await list_all(self._client, RESTORES, self._namespace)
-        restores = [entry for entry in restores if (entry.get("status") or {}).get("phase") != "Completed"]
-        if all(must_wait_for(entry, self._object, ()) for entry in restores):
-            return restores
-        kinds = (CLAIMS, PODS, *WORKLOADS)
-        listed = [obj for kind in kinds for obj in await list_all(self._client, kind, self._namespace)]
-        selected = select(listed, selector_of(self._spec["selector"]))
-        claims = [name_of(obj) for obj in selected if kind_of(obj) == CLAIMS.kind]
-        return [entry for entry in restores if must_wait_for(entry, self._object, claims)]
-
-    async def _request(self, origin: str) -> BackupRequest:
-        return BackupRequest(
-            namespace=self._namespace,
-            repository=await self._repository(),
-            selector=selector_of(self._spec.get("selector") or {}),
-            consistency=Consistency(self._spec["consistency"]),
-            image=self._spec.get("image", ""),
-            schedule=self._name,
-            origin=origin,
-            retention=self._spec.get("retention") or {},
-        )
-
-    async def _finish(self, error: Exception | None, **fields: object) -> None:
-        generation = self._object["metadata"]["generation"]
-        ready = {"type": "Ready", "status": str(error is None), "observedGeneration": generation, **self._result(error)}
-        conditions = with_condition(self._object, ready, utc_now())["status"]["conditions"]
-        await self._set_status(conditions=conditions, lastScheduleTime=format_time(utc_now()), **fields)
+def _replacing(old: object, new: object) -> object:
+    """Return the merge patch that leaves nothing of `old`."""
+    if not (isinstance(old, dict) and isinstance(new, dict)):
+        return new
+    return {key: _replacing(old.get(key), new.get(key)) for key in {*old, *new}}
 
 
-class RestoreRun(_Run):
+class RestoreRun(Run):
     async def run(self) -> None:
         await self._refresh()
         if self._status.get("phase") == "Completed":
@@ -172,38 +89,94 @@ class RestoreRun(_Run):
         if not self._status:
             await self._set_status(phase="Running")
         try:
-            await invalidate_marks(self._client, self._namespace)  # even while the repository is unavailable
-            request = await self._request()
-            backup, record = await find_backup(self._client, request)
-            await self._set_status(backup=_summary(backup, filter(request.includes, backup.claims)))
-            # If a retry finds a newer backup, it restores all claims again.
-            previous = await restore_volumes(self._client, request, record, f"{self._uid}/{backup.name}", self._report)
+            fields = await (self._try_out() if self._spec.get("dryRun") else self._restore())
         except Exception as error:
             await self._set_status(phase="Failed", **self._result(error))
             raise
-        now = format_time(utc_now())
-        await self._set_status(
-            phase="Completed", previousData=previous or None, completionTime=now, **self._result(None)
-        )
+        await self._set_status(phase="Completed", completionTime=format_time(utc_now()), **fields, **self._result(None))
+
+    async def _try_out(self) -> Object:
+        request = await self._request()
+        found = await self._find(request)
+        await require_classes(self._client, request, found.record, found.backup.claims)
+        backup = found.backup
+        present = [
+            name
+            for claim in await list_all(self._client, CLAIMS, self._namespace)
+            if (name := name_of(claim)) in backup.claims and not (is_lost(claim) or RESTORING in annotations_of(claim))
+            if contents_of(claim).has(backup.contents_of(name).id, backup.sequence)
+        ]
+        return {"presentClaims": present}
+
+    async def _restore(self) -> Object:
+        await invalidate_marks(self._client, self._namespace)  # even while the repository is unavailable
+        request = await self._request()
+        found = await self._find(request)
+        # If a retry finds a newer backup, it restores all claims again.
+        previous = await restore_volumes(self._client, request, found, f"{self._uid}/{found.backup.name}", self._report)
+        retained = await list_all(self._client, CLAIMS, self._namespace, f"{RETAINED}=true")
+        suffix = set_aside_by(self._uid)
+        kept = [name_of(claim) for claim in retained if annotations_of(claim).get(RETAINED_REASON, "").endswith(suffix)]
+        return {"previousData": previous or None, "setAside": kept or None}
+
+    async def _find(self, request: RestoreRequest) -> Found:
+        async def publish(backups: Sequence[Backup], chosen: Backup | None) -> None:
+            schedule = request.choice.schedule or (chosen.schedule if chosen else "")
+            line = line_summary(current_line(backups, schedule)) if schedule else None
+            fields = (
+                {"backup": summary(chosen, filter(request.choice.claims.includes, chosen.claims))} if chosen else {}
+            )
+            await self._set_status(currentLine=line, **fields)
+
+        try:
+            found = await find_backup(self._client, request)
+        except UnusableBackup as error:
+            await publish(error.backups, error.chosen)
+            raise
+        await publish(found.backups, found.backup)
+        return found
 
     async def _request(self) -> RestoreRequest:
         spec = self._spec
-        return RestoreRequest(
-            namespace=self._namespace,
-            source_namespace=spec.get("sourceNamespace") or self._namespace,
-            repository=await self._repository(),
+        choice = Choice(
             backup=spec.get("backup", ""),
             schedule=spec.get("schedule", ""),
             origin=spec.get("origin", ""),
             before=parse_time(spec["before"]) if spec.get("before") else None,
-            claims=spec.get("claims") or (),
-            claim_templates=spec.get("claimTemplates") or (),
-            needs_files=True,
+            claims=ClaimSet.of(spec),
+            only_files=True,
+            min_sequence=spec.get("minSequence", 0),
+            skipped=spec.get("skipBackups") or (),
+        )
+        return RestoreRequest(
+            namespace=self._namespace,
+            source_namespace=spec.get("sourceNamespace") or self._namespace,
+            repository=await self._repository(),
+            choice=choice,
+            secrets=spec.get("secrets") or (),
             storage_classes=spec.get("storageClasses") or {},
-            overwrite=spec["existingData"] == "BackUp",
+            existing_data=ExistingData(spec["existingData"]),
+            stop_workloads=spec.get("stopWorkloads", False),
             image=spec.get("image", ""),
         )
 
 
-def _summary(backup: Backup, claims: Iterable[str]) -> Object:
-    return {"name": backup.name, "time": format_time(backup.time), "origin": backup.origin, "claims": list(claims)}
+def summary(backup: Backup, claims: Iterable[str]) -> Object:
+    claims = list(claims)
+    return {
+        "name": backup.name,
+        "time": format_time(backup.time),
+        "origin": backup.origin,
+        "claims": claims,
+        "sequence": backup.sequence,
+        "generation": backup.generation,
+        "request": backup.request or None,
+        "contents": {entry.claim: entry.id for entry in backup.contents if entry.claim in claims},
+    }
+
+
+def line_summary(line: CurrentLine | None) -> Object | None:
+    if line is None:
+        return None
+    rivals = [entry.origin for entry in line.rivals]
+    return {"origin": line.last.origin, "generation": line.last.generation, "backup": line.last.name, "rivals": rivals}

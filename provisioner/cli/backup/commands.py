@@ -7,9 +7,11 @@ import msgspec
 from rich.filesize import decimal
 
 from cluster.backups.backup import BackupRequest, back_up
-from cluster.backups.catalog import Backup, Consistency, delete_backup, list_backups
-from cluster.backups.restore import RestoreRequest, restore_application
-from cluster.backups.retention import PERIODS
+from cluster.backups.catalog import delete_backup, list_backups
+from cluster.backups.history.choice import Choice
+from cluster.backups.history.lines import Backup, Consistency
+from cluster.backups.history.retention import PERIODS
+from cluster.backups.restore import ExistingData, RestoreRequest, restore_application
 from cluster.backups.schedule_objects import apply_schedule
 from cluster.cli_support import options
 from cluster.machinery.labels import Selector
@@ -89,7 +91,7 @@ def create(selector: Selector, consistency: Consistency, **given: Any) -> None:
             consistency=consistency,
             image=target.image,
         )
-        created = target.run(lambda client: back_up(client, request, target.report))
+        created = target.run(lambda client: back_up(client, request, target.report)).backup
         contents = f"{pluralize(created.objects, 'object')}, and {decimal(created.bytes)}"
         target.print_result(
             f"Created backup {created.name} with {contents} in {pluralize(len(created.claims), 'claim')}.",
@@ -104,7 +106,7 @@ def list_(**given: Any) -> None:
     """List the backups of a namespace, oldest first."""
     with targeting("cannot list the backups", given) as target:
         backups = target.run(lambda client: list_backups(client, target.namespace, target.repository, target.image))
-        rows = [("NAME", "TIME", "CONSISTENCY", "OBJECTS", "CLAIMS", "SIZE", "ORIGIN"), *map(_row, backups)]
+        rows = [("NAME", "TIME", "CONSISTENCY", "OBJECTS", "CLAIMS", "SIZE", "ORIGIN", "NOTE"), *map(_row, backups)]
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
         target.print_result(*(lines if backups else ["There are no backups."]), backups=msgspec.to_builtins(backups))
@@ -112,12 +114,17 @@ def list_(**given: Any) -> None:
 
 def _row(entry: Backup) -> tuple[str, ...]:
     contents = str(entry.objects), str(len(entry.claims)), decimal(entry.bytes)
-    return entry.name, f"{entry.time:%Y-%m-%d %H:%M:%S %Z}", entry.consistency.lower(), *contents, entry.origin
+    note = "" if entry.is_good else "unrelated contents" if entry.unrelated else "replaced files"
+    return entry.name, f"{entry.time:%Y-%m-%d %H:%M:%S %Z}", entry.consistency.lower(), *contents, entry.origin, note
 
 
 @backup.command()
 @TARGET
-@click.option("--backup", "chosen", default="", metavar="BACKUP", help="The backup to restore, instead of the newest.")
+@click.option(
+    "--backup", "chosen", default="", metavar="BACKUP", help="The backup to restore, instead of the last good one."
+)
+@click.option("--schedule", default="", metavar="NAME", help="Use only the backups of this BackupSchedule.")
+@click.option("--origin", default="", help="Use only the backups with this origin.")
 @click.option("--into", metavar="NAMESPACE", callback=valid_name, help="Restore into another namespace.")
 @click.option(
     "--storage-class", "classes", multiple=True, metavar="OLD=NEW", callback=_classes, help="Use another StorageClass."
@@ -134,16 +141,17 @@ def restore(
     """
     Restore the files of a backup, and then its objects.
 
-    Objects that already exist are not changed.
+    Objects that already exist are not changed, except for claims that have lost their files.
+    A restored BackupSchedule is suspended.
     """
     with targeting("the restore failed", given) as target:
         request = RestoreRequest(
             namespace=into or target.namespace,
             source_namespace=target.namespace,
             repository=target.repository,
-            backup=chosen,
+            choice=Choice(backup=chosen, schedule=given["schedule"], origin=given["origin"]),
             storage_classes=classes,
-            overwrite=overwrite,
+            existing_data=ExistingData.BACK_UP if overwrite else ExistingData.FAIL,
             image=target.image,
         )
         restored = target.run(lambda client: restore_application(client, request, target.report, privileged=privileged))

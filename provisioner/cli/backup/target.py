@@ -112,6 +112,8 @@ def targeting(failure: str, given: dict[str, Any], *, creates: bool = False) -> 
 def _next_step(error: BackupError | ApiError) -> str:
     if isinstance(error, BackupError) and error.reason is Reason.EXISTING_DATA:
         return "Use --into for another namespace, or --overwrite to back up the existing files and replace them."
+    if isinstance(error, BackupError) and error.reason is Reason.AMBIGUOUS:
+        return "Choose one with --backup, --schedule or --origin."
     return (
         error.next_step if isinstance(error, BackupError) else ""
     ) or "Correct that, and run the same command again."

@@ -9,11 +9,11 @@ from cluster.backups.catalog import Catalog, Snapshot
 from cluster.backups.claim_groups import WORKLOAD, claim_groups
 from cluster.backups.copy_pods import CopyPod
 from cluster.backups.errors import BackupError
+from cluster.backups.history.choice import Choice
+from cluster.backups.history.contents import ClaimSet
 from cluster.backups.hooks import annotation, pods_with_hooks, require_same_processes
 from cluster.backups.privileges import is_privileged
 from cluster.backups.repository import ClaimDirectory, Repository, declared_repository, parse_location
-from cluster.backups.restore import RestoreRequest
-from cluster.backups.retention import expired
 from cluster.backups.schedules import must_wait_for, problem_of
 from cluster.machinery.labels import Selector
 
@@ -52,24 +52,24 @@ CATALOG = Catalog(
 )
 def test_retention_counts_only_complete_backups_of_its_origin(retention, deleted):
     [current] = (backup for backup in CATALOG.backups if backup.name == "newest")
-    names = {snapshot.values("name")[0] for snapshot in expired(CATALOG, current, retention)}
+    names = {snapshot.values("name")[0] for snapshot in CATALOG.expired(current, retention)}
     assert names == deleted | {"interrupted", "damaged"}
-    assert not expired(CATALOG, current, {})
+    assert not CATALOG.expired(current, {})
 
 
 @pytest.mark.parametrize(
     ("fields", "chosen"),
     [
         ({}, ["newest"]),
-        ({"origin": "west", "claim_templates": ["data-db"]}, ["elsewhere"]),
+        ({"origin": "west", "claims": ClaimSet(templates=("data-db",))}, ["elsewhere"]),
         ({"backup": "replaced"}, ["replaced"]),
         ({"before": dt.datetime(2026, 2, 2, tzinfo=dt.UTC)}, ["evening"]),
-        ({"claims": ["other"]}, []),
-        ({"claim_templates": ["data"]}, []),
+        ({"claims": ClaimSet(("other",))}, []),
+        ({"claims": ClaimSet(templates=("data",))}, []),
     ],
 )
 def test_newest_matching_backup_is_chosen(fields, chosen):
-    request = RestoreRequest(namespace="a", source_namespace="a", repository=REPOSITORY, **fields)
+    request = Choice(**fields)
     assert [backup.name for backup in CATALOG.backups if request.matches(backup)][-1:] == chosen
 
 
@@ -171,7 +171,7 @@ def test_copy_fails_if_a_container_has_missed_its_hook():
 def test_newest_backup_of_a_deleted_claim_is_kept():
     earlier = [*snapshots("a", "01-01T01", "claim=gone:a"), *snapshots("b", "01-02T01", "claim=gone:b")]
     catalog = Catalog([*earlier, *snapshots("c", "01-03T01"), *snapshots("d", "01-04T01")])
-    deleted = expired(catalog, list(catalog.backups)[-1], {"last": 1})
+    deleted = catalog.expired(list(catalog.backups)[-1], {"last": 1})
     assert {snapshot.values("name")[0] for snapshot in deleted} == {"a", "c"}
 
 

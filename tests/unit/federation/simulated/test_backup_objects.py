@@ -196,6 +196,7 @@ async def test_retry_does_not_overwrite_what_a_pod_has_written(client, monkeypat
     await client.create(kinds.CLAIMS, {**OBJECTS[0]["spec"]["volumeClaimTemplates"][0], "metadata": metadata})
     snapshots, volumes = {step: ClaimSnapshot("a", 1, 1)}, AsyncMock()
     record = Record(namespace={}, objects=[], groups=[ClaimGroup((step,))], snapshots=snapshots, as_root=False)
+    found = restore.Found(Backup(name="backup", time=utc_now(), consistency=Consistency.LIVE, origin="a"), record)
     files = volumes.claims_with_data.return_value = []
     steps = [step]
 
@@ -216,7 +217,7 @@ async def test_retry_does_not_overwrite_what_a_pod_has_written(client, monkeypat
 
     async def fails(why):
         with pytest.raises(BackupError, match=why):
-            await restore.restore_volumes(client, restore_request("shop"), record, "id/backup", print)
+            await restore.restore_volumes(client, restore_request("shop"), found, "id/backup", print)
 
     volumes.restore = copy
     monkeypatch.setattr(Volumes, "mount", mount)
@@ -238,7 +239,7 @@ async def test_restore_takes_no_privileges_from_a_backup(client, monkeypatch):
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "namespace": "a"}, "spec": {"hostPID": True}}
     record = Record(namespace=namespace, objects=[pod], groups=[ClaimGroup()], snapshots={}, as_root=True)
     backup = Backup(name="a", time=utc_now(), consistency=Consistency.LIVE, origin="a")
-    monkeypatch.setattr(restore, "find_backup", AsyncMock(return_value=(backup, record)))
+    monkeypatch.setattr(restore, "find_backup", AsyncMock(return_value=restore.Found(backup, record)))
     with pytest.raises(BackupError, match="baseline: Pod a"):
         await restore.restore_application(client, restore_request("edited"), print)
 

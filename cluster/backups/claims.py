@@ -1,0 +1,115 @@
+"""Record what a claim contains, and free a claim's name without deleting its files. Each step can be repeated."""
+
+import contextlib
+
+from cluster.api.resources import named
+from cluster.backups import kinds
+from cluster.backups.errors import BackupError
+from cluster.backups.history.contents import Contents, contents_of, contents_patch, copy_of, is_marked_lost, lost_patch
+from cluster.backups.kinds import CLAIMS
+from cluster.backups.objects import cleaned
+from cluster.backups.waiting import wait_until
+from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
+from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
+from cluster.machinery.status_errors import Conflict, NotFound
+from cluster.machinery.timestamps import format_time
+
+VOLUMES = named("persistentvolumes")
+
+
+async def set_contents(client: ApiClient, claim: Object, contents: Contents) -> None:
+    namespace, name = key_of(claim)
+    await client.patch(CLAIMS, name, contents_patch(claim, contents), namespace=namespace)
+
+
+async def record_copy(client: ApiClient, target: Object, source: Object) -> None:
+    """Record that the claim `target` has all files of `source`, which is stopped and may be in another cluster."""
+    namespace, name = key_of(target)
+    current = await client.get(CLAIMS, name, namespace=namespace)
+    if current["metadata"]["uid"] != target["metadata"]["uid"] or not current["spec"].get("volumeName"):
+        raise BackupError(f"claim {name} is not the one that the files were copied to")
+    copy = copy_of(contents_of(source))
+    if contents_of(current).ancestors != copy.ancestors:
+        patch = contents_patch(current, copy)
+        patch["metadata"]["annotations"] |= {kinds.RESTORING: None, kinds.RESTORED: None}
+        await client.patch(CLAIMS, name, patch, namespace=namespace)
+
+
+def former_name(obj: Object) -> str:
+    """Return the name under which an object's data is kept when another one takes its name."""
+    return f"{name_of(obj)[:230].rstrip('.')}-before-{obj['metadata']['uid'][:8]}"
+
+
+async def volume_of(client: ApiClient, claim: Object) -> Object | None:
+    with contextlib.suppress(NotFound):
+        if name := claim["spec"].get("volumeName"):
+            return await client.get(VOLUMES, name)
+    return None
+
+
+async def set_aside(client: ApiClient, claim: Object, why: str, seconds: float, name: str = "") -> str:
+    """Bind a claim's volume to a new retained claim, and delete the claim. Return the new name, if it had a volume."""
+    kept = await _rebind(client, claim, name or former_name(claim), why, seconds)
+    namespace, uid = claim["metadata"]["namespace"], claim["metadata"]["uid"]
+    with contextlib.suppress(NotFound, Conflict):
+        await client.delete(CLAIMS, name_of(claim), namespace=namespace, options={"preconditions": {"uid": uid}})
+
+    async def obstacle() -> str:
+        current = await _find(client, namespace, name_of(claim))
+        return f"claim {name_of(claim)} is still being deleted" if current and current["metadata"]["uid"] == uid else ""
+
+    await wait_until(obstacle, seconds)
+    return kept
+
+
+async def _find(client: ApiClient, namespace: str, name: str) -> Object | None:
+    with contextlib.suppress(NotFound):
+        return await client.get(CLAIMS, name, namespace=namespace)
+    return None
+
+
+async def _rebind(client: ApiClient, claim: Object, name: str, why: str, seconds: float) -> str:
+    """The volume always refers to a claim that exists, so it is never reclaimed."""
+    namespace = claim["metadata"]["namespace"]
+    renamed, volume = await _find(client, namespace, name), await volume_of(client, claim)
+    holder = (volume or {}).get("spec", {}).get("claimRef") or {}
+    # Anyone who can create a claim can name any volume in it.
+    uids = [obj["metadata"]["uid"] for obj in (claim, renamed) if obj]
+    if volume is None or holder.get("namespace") != namespace or holder.get("uid") not in uids:
+        return ""
+    renamed = renamed or await client.create(CLAIMS, _retained_copy(claim, name, why))
+    if renamed["spec"].get("volumeName") != name_of(volume) or renamed["metadata"].get("deletionTimestamp"):
+        raise BackupError(f"claim {name_of(claim)} cannot be renamed, because another claim has the name {name}")
+    reference = {field: renamed["metadata"][field] for field in ("name", "uid", "resourceVersion")}
+    tests = [
+        {"op": "test", "path": f"/spec/claimRef/{field}", "value": holder[field]} for field in ("namespace", "uid")
+    ]
+    changes = [{"op": "add", "path": f"/spec/claimRef/{field}", "value": value} for field, value in reference.items()]
+    await client.patch(VOLUMES, name_of(volume), tests + changes, patch_type="json")
+    # This change also makes the volume controller look at the pending claim again.
+    await set_contents(client, renamed, contents_of(claim))
+    if is_marked_lost(claim):
+        await client.patch(CLAIMS, name, lost_patch(renamed, why), namespace=namespace)
+
+    async def obstacle() -> str:
+        phase = ((await _find(client, namespace, name) or {}).get("status") or {}).get("phase")
+        return "" if phase == "Bound" else f"claim {name} is not bound"
+
+    await wait_until(obstacle, seconds)
+    return name
+
+
+def _retained_copy(claim: Object, name: str, why: str) -> Object:
+    """It keeps what a federation has recorded about the data, but no label by which a workload could find it."""
+    copy = cleaned({**claim, "apiVersion": CLAIMS.api_version, "kind": CLAIMS.kind}, claim["metadata"]["namespace"])
+    labels, annotations = (
+        {key: value for key, value in values.items() if key.startswith((kinds.FEDERATION, kinds.RESTORING))}
+        for values in (labels_of(claim), annotations_of(claim))
+    )
+    labels.pop(kinds.MANAGED, None)
+    annotations |= {kinds.RETAINED_REASON: why, kinds.RETAINED_SINCE: format_time(utc_now())}
+    copy["metadata"] = {"name": name, "namespace": claim["metadata"]["namespace"], "annotations": annotations}
+    copy["metadata"]["labels"] = {**labels, kinds.RETAINED: "true"}
+    copy["spec"]["volumeName"] = claim["spec"]["volumeName"]
+    return copy

@@ -1,0 +1,89 @@
+"""Which backup a restore uses. Pure."""
+
+import datetime as dt
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+import msgspec
+
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.history.contents import ClaimSet
+from cluster.backups.history.lines import Backup, heads
+
+_SHOWN = 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Choice:
+    backup: str = ""
+    """By default the last good one that matches the following fields."""
+    schedule: str = ""
+    origin: str = ""
+    before: dt.datetime | None = None
+    claims: ClaimSet = field(default_factory=ClaimSet)
+    only_files: bool = False
+    min_sequence: int = 0
+    skipped: Sequence[str] = ()
+
+    def matches(self, backup: Backup) -> bool:
+        return (
+            (backup.name == self.backup if self.backup else backup.is_good)
+            and backup.name not in self.skipped
+            and self.schedule in ("", backup.schedule)
+            and self.origin in ("", backup.origin)
+            and (self.before is None or backup.time <= self.before)
+            and bool(backup.claims or not self.only_files)
+            and self.claims.is_covered_by(backup.claims)
+        )
+
+
+def choose(backups: Sequence[Backup], choice: Choice, own_origin: str = "") -> Backup:
+    """
+    Return one of the backups, which are in order. Raises BackupError if there is none, or a person has to choose.
+
+    If the schedule of the namespace with the UID `own_origin` has a good backup, other clusters' copies do not count.
+    """
+    matching = [entry for entry in backups if choice.matches(entry)]
+    if not (choice.backup or choice.origin or choice.before):
+        generations = {entry.schedule: entry.generation for entry in sorted(backups, key=_generation) if entry.is_good}
+        matching = [
+            entry for entry in matching if entry.generation == generations[entry.schedule] or not entry.sequence
+        ]
+        if any(entry.schedule and entry.origin == own_origin for entry in matching):
+            matching = [entry for entry in matching if entry.origin == own_origin or entry.generation]
+    if not matching:
+        raise BackupError(f"there is no matching backup {choice.backup}".strip(), reason=Reason.NO_BACKUP)
+    views = [_files_of(entry, choice.claims) if choice.only_files else entry for entry in matching]
+    last = {_series(entry): entry for entry in views}
+    *others, chosen = (matching[views.index(entry)] for entry in heads(last.values(), views))
+    if others:
+        listed = "; ".join(map(describe, (chosen, *reversed(others))[:_SHOWN]))
+        why = f"several backups could be the current one: {listed}"
+        raise BackupError(why, "Name the backup to restore.", Reason.AMBIGUOUS)
+    if chosen.sequence < choice.min_sequence:
+        why = (
+            f"the last good backup, {chosen.name}, has the number {chosen.sequence}, not {choice.min_sequence} or more"
+        )
+        raise BackupError(why, reason=Reason.OUTDATED)
+    return chosen
+
+
+def _generation(backup: Backup) -> int:
+    return backup.generation
+
+
+def _series(backup: Backup) -> tuple[object, ...]:
+    if backup.schedule:
+        return backup.origin, backup.schedule
+    return backup.origin, backup.selection, backup.claims, tuple(entry.id for entry in backup.contents)
+
+
+def _files_of(backup: Backup, wanted: ClaimSet) -> Backup:
+    claims = tuple(filter(wanted.includes, backup.claims))
+    contents = tuple(entry for entry in backup.contents if entry.claim in claims)
+    return msgspec.structs.replace(backup, claims=claims, contents=contents, selection="")
+
+
+def describe(backup: Backup) -> str:
+    claims = f"claims {', '.join(backup.claims)}" if backup.claims else "no claims"
+    return f"{backup.name} (origin {backup.origin}, {claims})"

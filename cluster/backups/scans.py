@@ -1,0 +1,70 @@
+"""
+Look at the files of a mounted claim.
+
+restic skips a file whose timestamps are those in the previous snapshot. A write through a memory map changes them only
+if the page was clean. So each pass first flushes the file system, and the next one reads again what was modified
+between that flush and the end of the pass.
+"""
+
+from dataclasses import dataclass
+
+from cluster.backups.copy_pods import SCRATCH, mount_path
+from cluster.backups.errors import BackupError
+from cluster.backups.history.contents import MANY_FILES, Files
+from cluster.backups.restic import Restic
+
+LOST_AND_FOUND = "lost+found"
+UNCERTAIN = f"{SCRATCH}/uncertain"
+"""After `flush`, this file has patterns that match at least the files to read again."""
+_DISKS = ("ef53", "58465342", "9123683e")
+"""ext4, XFS and Btrfs. Elsewhere, a write through a memory map may never change a timestamp."""
+_TMPFS = "1021994"
+_FLUSH = f"""\
+case "$(stat -f -c %t "$1")" in {"|".join(_DISKS)}) ;; *) exit 0 ;; esac
+date +%s
+sync -f "$1"
+touch -d "@$3" "$2.from"
+touch -d "@$4" "$2.until"
+find "$1" -type f -newer "$2.from" ! -newer "$2.until" -print0 | tr -cs 'A-Za-z0-9/._\\000' '*' | tr '\\000' '\\n' >"$2"
+wc -l <"$2"
+"""
+_SURVEY = f"""\
+stat -f -c %t "$1"
+stat -c %i "$1"
+find "$1" -path "$1/{LOST_AND_FOUND}" -prune -o -type f -exec stat -c '%Y %i %s' {{}} + 2>/dev/null | awk '
+  {{ bytes += $3; if (NR == 1 || $1 < oldest) oldest = $1; if (NR == 1 || $1 > newest) newest = $1 }}
+  NR < {MANY_FILES} {{ sizes = sizes " " $2 " " $3 }}
+  END {{ printf "%.0f %.0f %.0f %.0f%s", NR, bytes, oldest, newest, sizes }}'
+"""
+MARGIN = 2
+"""Seconds by which a file's timestamp can differ from the clock."""
+
+
+@dataclass(frozen=True, slots=True)
+class Flush:
+    began: int
+    uncertain: int
+    """The number of files that may have changed since the previous pass without a new timestamp."""
+
+
+async def flush(restic: Restic, claim: str, previous: tuple[int, int] | None) -> Flush | None:
+    """`previous` is when the previous pass ran. Return None if timestamps cannot be trusted on this file system."""
+    words = (await restic.shell(_FLUSH, mount_path(claim), UNCERTAIN, *map(str, previous or (1, 1)))).split()
+    if not words:
+        return None
+    began, uncertain = _numbers(words, 2)[:2]
+    return Flush(began - MARGIN, uncertain)
+
+
+async def survey(restic: Restic, claim: str) -> Files:
+    kind, _, rest = (await restic.shell(_SURVEY, mount_path(claim))).partition(b"\n")
+    root, count, size, oldest, newest, *sizes = _numbers(rest.split()[: 5 + 2 * MANY_FILES], 5)
+    has_stable_inodes = kind.decode(errors="replace") in (*_DISKS, _TMPFS)
+    pairs = tuple(zip(sizes[::2], sizes[1::2], strict=False)) if count < MANY_FILES else ()
+    return Files(count, size, oldest, newest, root if has_stable_inodes else 0, pairs)
+
+
+def _numbers(words: list[bytes], count: int) -> list[int]:
+    if len(words) < count or not all(len(word) <= 20 and word.removeprefix(b"-").isdigit() for word in words):
+        raise BackupError("cannot list its files", "Use an image that has find, stat and awk.")
+    return list(map(int, words))

@@ -1,0 +1,267 @@
+"""Carry out one BackupSchedule: its backups, the checks of its repository, and its status."""
+
+import asyncio
+import datetime as dt
+from collections.abc import Mapping
+
+from cluster.api.resources import NAMESPACES, PODS
+from cluster.backups.backup import BackupRequest, Taken, back_up
+from cluster.backups.catalog import check, open_repository, prune
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.history.contents import ClaimSet
+from cluster.backups.history.continuity import Break, describe_breaks, visible_breaks
+from cluster.backups.history.lines import Consistency
+from cluster.backups.kinds import CLAIMS, RESTORES, WORKLOADS, kind_of
+from cluster.backups.schedules import (
+    CONTINUOUS,
+    CURRENT,
+    INTACT,
+    READY,
+    failure_of,
+    is_overdue,
+    last_backup_time,
+    must_wait_for,
+    next_time,
+)
+from cluster.backups.selection import list_all, select
+from cluster.client.metrics import Gauge
+from cluster.clock import utc_now
+from cluster.controller_manager.backups.runs import FIRST_RETRY, LAST_RETRY, MESSAGE_LENGTH, Run, line_summary, summary
+from cluster.controller_manager.conditions import with_condition
+from cluster.controller_manager.pods import condition
+from cluster.machinery.labels import selector_of
+from cluster.machinery.objects import Object, name_of
+from cluster.machinery.status_errors import ApiError
+from cluster.machinery.timestamps import format_time, parse_time
+
+_HOUR, _DAY = 3600.0, 86400.0
+_WATCH_SECONDS = 20
+_LABELS = ("namespace", "schedule")
+_RESULTS = ("lastBackup", "unrelatedBackup")
+
+FAILED = Gauge("hanse_backup_failed", "1 if the last attempt of a BackupSchedule failed.", _LABELS)
+OVERDUE = Gauge("hanse_backup_overdue", "1 if a scheduled backup is missing an hour after its time.", _LABELS)
+NEWEST = Gauge("hanse_backup_last_success_timestamp_seconds", "The time of the last good backup, or 0.", _LABELS)
+UNRELATED = Gauge("hanse_backup_contents_unrelated", "1 if a claim does not continue the last good backup.", _LABELS)
+CHECK_FAILED = Gauge("hanse_backup_check_failed", "1 if the last check or pruning of the repository failed.", _LABELS)
+
+
+class ScheduleRun(Run):
+    _retry = FIRST_RETRY
+    _checked: str | None = None
+    """Like status.lastCheckTime, which is dropped until an upgrade has updated the CRD."""
+
+    async def run(self) -> None:
+        labels = self._namespace, self._name
+        FAILED.set_function(lambda: float(bool(failure_of(self._object))), *labels)
+        OVERDUE.set_function(lambda: float(is_overdue(self._object, utc_now())), *labels)
+        NEWEST.set_function(lambda: last.timestamp() if (last := last_backup_time(self._object)) else 0, *labels)
+        UNRELATED.set_function(lambda: float(bool(failure_of(self._object, CONTINUOUS))), *labels)
+        CHECK_FAILED.set_function(lambda: float(bool(failure_of(self._object, INTACT))), *labels)
+        try:
+            if self._spec.get("finalBackup"):
+                await self._take_final_backup()
+            elif not self._spec.get("suspend"):
+                await self._follow_schedule()
+        finally:
+            for gauge in (FAILED, OVERDUE, NEWEST, UNRELATED, CHECK_FAILED):
+                gauge.forget(*labels)
+
+    async def _begin(self) -> None:
+        await self._refresh()
+        origin = self._spec.get("origin") or (await self._client.get(NAMESPACES, self._namespace))["metadata"]["uid"]
+        target = {"origin": origin, "repository": self._spec["repository"]["url"]}
+        if any(self._status.get(key) != value for key, value in target.items()):
+            await self._set_status(**dict.fromkeys(self._status) | target)
+
+    async def _take_final_backup(self) -> None:
+        await self._begin()
+        while all((self._status.get(field) or {}).get("request") != self._spec["finalBackup"] for field in _RESULTS):
+            await self._attempt()
+
+    async def _follow_schedule(self) -> None:
+        await self._begin()
+        while True:
+            try:
+                seconds = (self._due() - utc_now()).total_seconds()
+            except BackupError as error:
+                await self._fail(error)
+                continue
+            if self._is_check_due():
+                await self._check_repository()
+            elif seconds > 0:
+                await asyncio.sleep(min(seconds, _WATCH_SECONDS))  # the clock can be set meanwhile
+                if seconds > _WATCH_SECONDS:
+                    await self._watch_claims()
+                continue
+            if seconds <= 0:
+                await self._attempt()
+
+    async def _attempt(self) -> None:
+        try:
+            await self._wait_for_restores()
+            taken = await back_up(self._client, await self._request(), self._report)
+        except (BackupError, ApiError) as error:
+            if isinstance(error, BackupError) and error.reason is Reason.BUSY:
+                await asyncio.sleep(FIRST_RETRY)  # another operation has the lock
+            else:
+                await self._fail(error)
+        else:
+            self._retry = FIRST_RETRY
+            await self._succeed(taken)
+
+    async def _fail(self, error: Exception) -> None:
+        await self._set_conditions(self._ready(error), lastScheduleTime=format_time(utc_now()))
+        await self._watch_claims()
+        await asyncio.sleep(min(self._retry, LAST_RETRY))
+        self._retry = min(2 * self._retry, _HOUR)
+
+    async def _succeed(self, taken: Taken) -> None:
+        backup = taken.backup
+        result = summary(backup, backup.claims)
+        fields = {"lastBackup": result, "unrelatedBackup": None} if backup.is_good else {"unrelatedBackup": result}
+        await self._set_conditions(
+            self._ready(None),
+            _continuous(taken.breaks, backup.name if backup.is_good else backup.parent),
+            _current(taken),
+            lastScheduleTime=format_time(utc_now()),
+            currentLine=line_summary(taken.current),
+            **fields,
+        )
+
+    def _due(self) -> dt.datetime:
+        now, text = utc_now(), self._status.get("lastScheduleTime")
+        last = parse_time(text) if text else now
+        scheduled = next_time(self._spec, last)
+        is_edited = (condition(self._object, READY) or {}).get("observedGeneration") != self._generation
+        is_accepted = is_edited and self._spec.get("replaces") and failure_of(self._object, CONTINUOUS)
+        if not text or last > now or is_accepted:
+            return now
+        # A late retry would stop the application at a time that its owner did not choose.
+        can_retry = self._spec["consistency"] != Consistency.STOPPED or self._retry <= LAST_RETRY
+        retry = last + dt.timedelta(seconds=self._retry)
+        return min(scheduled, retry) if failure_of(self._object) and can_retry else scheduled
+
+    async def _watch_claims(self) -> None:
+        """Report a replaced claim without waiting for the next backup."""
+        claims = {name_of(claim): claim for claim in await list_all(self._client, CLAIMS, self._namespace)}
+        if (breaks := visible_breaks(self._status, claims)) is not None:
+            entry = _continuous(breaks, self._status["lastBackup"]["name"])
+            if entry["message"] != failure_of(self._object, CONTINUOUS):
+                await self._set_conditions(entry)
+
+    def _is_check_due(self) -> bool:
+        interval = self._spec.get("checkIntervalSeconds", _DAY)
+        seconds = min(interval, _HOUR) if failure_of(self._object, INTACT) else interval
+        has_backup = any(self._status.get(field) for field in _RESULTS)
+        return has_backup and _has_passed(seconds, self._checked or self._status.get("lastCheckTime"))
+
+    async def _check_repository(self) -> None:
+        pruned, reason = self._status.get("lastPruneTime") or format_time(utc_now()), "CheckFailed"
+        try:
+            repository = (await self._repository()).of(self._namespace)
+            async with open_repository(
+                self._client, self._namespace, repository, self._spec.get("image", "")
+            ) as restic:
+                await check(restic)
+                if self._spec.get("retention") and _has_passed(_DAY, pruned):
+                    reason = "PruneFailed"
+                    await prune(restic)
+                    pruned = format_time(utc_now())
+            entry = _condition(INTACT, "Checked")
+        except (BackupError, ApiError) as error:
+            if isinstance(error, BackupError) and error.reason is Reason.DAMAGED:
+                entry = _condition(INTACT, error.reason, f"Some backups cannot be restored: {error}")
+            else:
+                entry = _condition(INTACT, reason, f"The repository could not be checked or pruned: {error}")
+        self._checked = format_time(utc_now())
+        await self._set_conditions(entry, lastCheckTime=self._checked, lastPruneTime=pruned)
+
+    async def _wait_for_restores(self) -> None:
+        while True:
+            restores = await self._overlapping_restores()
+            phases = {(entry.get("status") or {}).get("phase"): name_of(entry) for entry in restores}
+            if not phases:
+                return
+            if "Failed" in phases:
+                why = f"no backup is taken until VolumeRestore {phases['Failed']} completes or is deleted"
+                if failure_of(self._object) != why:
+                    ready = self._ready(BackupError(why, reason=Reason.BUSY))
+                    await self._set_conditions(ready, lastScheduleTime=format_time(utc_now()))
+            await asyncio.sleep(FIRST_RETRY)
+
+    async def _overlapping_restores(self) -> list[Object]:
+        restores = await list_all(self._client, RESTORES, self._namespace)
+        restores = [entry for entry in restores if (entry.get("status") or {}).get("phase") != "Completed"]
+        restores = [entry for entry in restores if not entry["spec"].get("dryRun")]
+        if all(must_wait_for(entry, self._object, ()) for entry in restores):
+            return restores
+        named, kinds = ClaimSet.of(self._spec), (CLAIMS, PODS, *WORKLOADS)
+        listed = [obj for kind in kinds for obj in await list_all(self._client, kind, self._namespace)]
+        selected = listed if named else select(listed, selector_of(self._spec["selector"]))
+        claims = [name_of(obj) for obj in selected if kind_of(obj) == CLAIMS.kind and named.includes(name_of(obj))]
+        return [entry for entry in restores if must_wait_for(entry, self._object, claims)]
+
+    async def _request(self) -> BackupRequest:
+        spec = self._spec
+        return BackupRequest(
+            namespace=self._namespace,
+            repository=await self._repository(),
+            selector=selector_of(spec.get("selector") or {}),
+            consistency=Consistency(spec["consistency"]),
+            image=spec.get("image", ""),
+            schedule=self._name,
+            origin=spec.get("origin", ""),
+            generation=spec.get("generation", 0),
+            retention=spec.get("retention") or {},
+            claims=ClaimSet.of(spec),
+            secrets=spec.get("secrets") or (),
+            replaces=spec.get("replaces", ""),
+            final=spec.get("finalBackup", ""),
+            after=max((self._status.get(field) or {}).get("sequence", 0) for field in _RESULTS),
+        )
+
+    @property
+    def _generation(self) -> int:
+        return int(self._object["metadata"]["generation"])
+
+    def _ready(self, error: Exception | None) -> Object:
+        return {"type": READY, "status": str(error is None), **self._result(error)}
+
+    async def _set_conditions(self, *entries: Object, **fields: object) -> None:
+        updated = self._object
+        for entry in entries:
+            is_new = entry["status"] == "False" and entry["message"] != failure_of(updated, entry["type"])
+            if is_new and entry["type"] != READY:
+                self._events.record(self._object, "Warning", entry["reason"], entry["message"])
+            updated = with_condition(updated, {**entry, "observedGeneration": self._generation}, utc_now())
+        await self._set_status(conditions=updated["status"]["conditions"], **fields)
+
+
+def _has_passed(seconds: float, since: str | None) -> bool:
+    """A time in the future comes from a wrong clock, and delays nothing."""
+    return since is None or not 0 <= (utc_now() - parse_time(since)).total_seconds() < seconds
+
+
+def _condition(kind: str, reason: str, problem: str = "") -> Object:
+    return {"type": kind, "status": str(not problem), "reason": reason, "message": problem[:MESSAGE_LENGTH]}
+
+
+def _continuous(breaks: Mapping[str, Break], last_good: str) -> Object:
+    if not breaks:
+        return _condition(CONTINUOUS, "Continuous")
+    reason = next(why for why in Break if why in breaks.values())
+    accept = "delete the claim" if reason is Break.LOST else "set spec.replaces to its name to accept the change"
+    problem = f"The last good backup is {last_good}, and {describe_breaks(breaks)}. Restore that backup, or {accept}."
+    return _condition(CONTINUOUS, reason, problem)
+
+
+def _current(taken: Taken) -> Object:
+    own, line = taken.backup, taken.current
+    others = [entry for entry in (line.last, *line.rivals) if entry.origin != own.origin] if line else []
+    if others and others[0].generation > own.generation:
+        return _condition(CURRENT, "Superseded", f"Origin {others[0].origin} has taken over from this one.")
+    # Clusters without a federation can share a repository, and have no generations.
+    if rivals := [entry.origin for entry in others if entry.generation == own.generation > 0]:
+        return _condition(CURRENT, "Forked", f"Origin {rivals[0]} has the same generation as this one.")
+    return _condition(CURRENT, "Current")
