@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 
-from cluster.acme.issuance import FINISHING, Issuance
+from cluster.acme.issuance import FINISHING, STEP_TIMEOUT, Issuance
 from cluster.acme.issuers import Issuers
 from cluster.acme.metrics import export_certificate, forget_certificate
 from cluster.acme.order_store import OrderStore, certificate_of, progress_in, read_secret
@@ -55,11 +55,15 @@ class CertificateController:
         self._certificates = Controller("managed-certificates", self._reconcile, workers=3)
         self._challenges = Controller("acme-challenges", self._publish, workers=1)
         self._requests: dict[Key, Request] = {}
+        self._ordering: set[Key] = set()
+        """The certificates whose new order is not in the informer yet."""
         on_any_change(self._secrets, self._certificates.enqueue)
         on_any_change(self._reports.informer, self._certificates.enqueue)
         on_any_change(self._orders.informer, self._order_changed)
 
     def _order_changed(self, secret: Object) -> None:
+        if progress_in(secret).order is not None:
+            self._ordering.discard(certificate_of(secret))
         self._certificates.queue.add(certificate_of(secret))
         self.publish_again()
 
@@ -153,16 +157,37 @@ class CertificateController:
             if registration.error:
                 return Outcome("IssuerNotReady", f"CertificateIssuer {request.issuer}: {registration.error}")
             return Outcome(ISSUING, "the issuer's account is being registered")
-        return await Issuance(
-            self._client,
-            self._solver,
-            request,
-            issuer,
-            registration.account,
-            self._issuers.register_again,
-            await self._orders.load(request.secret),
-            secret,
-        ).advance()
+        stored = await self._orders.load(request.secret)
+        try:
+            return await Issuance(
+                self._client,
+                self._solver,
+                request,
+                issuer,
+                registration.account,
+                self._issuers.register_again,
+                self._take_turn,
+                stored,
+                secret,
+            ).advance()
+        finally:
+            if stored.progress.order is None:
+                self._ordering.discard(request.secret)
+
+    def _take_turn(self, request: Request) -> str:
+        """Servers give an account the same open order, or the same challenges, for the same hosts."""
+        stored = (certificate_of(secret) for secret in self._orders.informer.list())
+        for key in {*self._ordering, *filter(self._has_order, stored)} - {request.secret}:
+            other = self._requests.get(key)
+            if other and other.issuer == request.issuer and (shared := set(other.hosts) & set(request.hosts)):
+                return f"another Secret has an open order for {min(shared)}"
+        self._ordering.add(request.secret)
+        return ""
+
+    def _has_order(self, key: Key) -> bool:
+        """An order that is stuck keeps no other waiting."""
+        order = self._orders.cached(key).order
+        return order is not None and unix_time() - order.started < STEP_TIMEOUT
 
 
 def _namespace_refusal(request: Request, issuer: Object) -> str:

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 from cluster.acme.metrics import ATTEMPTS
 from cluster.acme.order_store import StoredProgress, short_hash, write_secret
-from cluster.acme.orders import MAX_UNSCHEDULED, AcmeError, Order, UnknownAccount
+from cluster.acme.orders import MAX_UNSCHEDULED, AcmeError, Order, Spare, UnknownAccount
 from cluster.acme.reports import Outcome
 from cluster.acme.requests import Request
 from cluster.acme.solver import Solver
-from cluster.acme.tls_secrets import renewal_time, time_text, with_certificate
+from cluster.acme.tls_secrets import issued_in, renewal_time, time_text, with_certificate
 from cluster.api.acme.kinds import ISSUING
 from cluster.client.rest import ApiClient
 from cluster.clock import unix_time
@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 FINISHING = "the order is being completed"
 STEP_TIMEOUT = 1800.0
 """Seconds that publishing the challenges may take, and again their validation."""
-MIN_POLL, MAX_POLL = 1.0, 30.0  # seconds
+MIN_POLL, MAX_POLL, TURN_POLL = 1.0, 30.0, 3.0  # seconds
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +38,8 @@ class Issuance:
     issuer: Object
     account: "Account"
     register_again: Callable[[Object], None]
+    take_turn: Callable[[Request], str]
+    """Returns why the order must wait for another one, or an empty string."""
     stored: StoredProgress
     secret: Object | None
     """The Secret with the certificate to replace."""
@@ -48,6 +50,8 @@ class Issuance:
         purpose = short_hash(repr((request.hosts, self.account.url, self.issuer["metadata"]["generation"])))
         if stored.progress.purpose != purpose:
             await stored.save(stored.progress.restarted(purpose))
+        if self.secret is None and await self._put_back():
+            return _waiting(FINISHING, 0)
         if unix_time() < stored.progress.next_order_at:
             message = f"the certificate was replaced {MAX_UNSCHEDULED} times within an hour"
             return _postponed("TooManyOrders", message, stored.progress.next_order_at)
@@ -62,10 +66,25 @@ class Issuance:
                     self.register_again(self.issuer)
         return _postponed("Failed", stored.progress.message, stored.progress.retry_at)
 
+    async def _put_back(self) -> bool:
+        """Recreate a Secret that is deleted repeatedly, and return whether that was done."""
+        progress, now = self.stored.progress, unix_time()
+        if (spare := progress.spare_for_deleted_secret(now)) is None:
+            return False
+        secret = with_certificate(self.request, None, spare.chain, spare.key, spare.server, progress.scheduled)
+        issued = issued_in({"kind": "Secret", **secret})
+        if issued is None or not issued.is_current(self.request.hosts, self.account.server, now):
+            return False
+        await write_secret(self.client, secret)
+        log.warning("certificate %s: its Secret was deleted again, and has the same certificate", self.request.secret)
+        return True
+
     async def _attempt(self) -> Outcome:
         account, solver, request = self.account, self.solver, self.request
         order = self.stored.progress.order
         if order is None:
+            if other := self.take_turn(request):
+                return Outcome(ISSUING, other, unix_time() + TURN_POLL)
             await solver.check(request, self.issuer)
             order = await self._save(await asyncio.to_thread(account.new_order, request.hosts))
         if not order.answered:
@@ -96,7 +115,8 @@ class Issuance:
             raise AcmeError(f"cannot write the Secret: {error}") from error
         log.info("certificate %s: issued for %s", request.secret, ", ".join(request.hosts))
         ATTEMPTS.inc(request.issuer, "issued")
-        await self.stored.save(self.stored.progress.succeeded(renews, unix_time()))
+        spare = Spare(chain, order.key, self.account.server)
+        await self.stored.save(self.stored.progress.succeeded(renews, unix_time(), spare))
 
 
 def _waiting(message: str, age: float) -> Outcome:

@@ -83,9 +83,12 @@ class OrderStore:
         new = {"namespace": key.namespace, "name": key.name, "annotations": {CERTIFICATE: str(certificate)}}
         return StoredProgress(self._client, secret["metadata"] if secret else new, progress_in(secret))
 
+    def cached(self, certificate: Key) -> Progress:
+        return progress_in(self.informer.get(self._key(certificate)))
+
     async def abandon(self, certificate: Key) -> None:
         """Drop the order in progress, if any, and with it its challenges."""
-        if progress_in(self.informer.get(self._key(certificate))).order is not None:
+        if self.cached(certificate).order is not None:
             stored = await self.load(certificate)
             await stored.save(stored.progress.restarted())
 

@@ -11,6 +11,8 @@ MAX_ORDER_AGE = 2 * 86400.0
 """Seconds after which any error ends an order, in case the order itself is the cause."""
 MAX_UNSCHEDULED, UNSCHEDULED_PERIOD = 5, 3600.0
 """How many certificates a Secret gets per period, apart from scheduled renewals."""
+DUPLICATE_PERIOD = 7 * 86400.0
+"""Seconds in which Let's Encrypt issues only five certificates for the same hosts."""
 
 
 class AcmeError(Exception):
@@ -51,6 +53,15 @@ class Order:
 
 
 @dataclass(frozen=True, slots=True)
+class Spare:
+    """A copy of the last certificate."""
+
+    chain: str
+    key: str = field(repr=False)
+    server: str
+
+
+@dataclass(frozen=True, slots=True)
 class Progress:
     """Times are Unix times."""
 
@@ -67,9 +78,10 @@ class Progress:
     """The renewal time of the last certificate. Unlike the annotation, users cannot change it."""
     unscheduled: tuple[float, ...] = ()
     """When the latest certificates were issued ahead of that time."""
+    spare: Spare | None = None
 
     def restarted(self, purpose: str = "") -> "Progress":
-        return Progress(purpose, scheduled=self.scheduled, unscheduled=self.unscheduled)
+        return Progress(purpose, scheduled=self.scheduled, unscheduled=self.unscheduled, spare=self.spare)
 
     def failed(self, error: AcmeError, now: float) -> "Progress":
         if error.final or (self.order is not None and now - self.order.started > MAX_ORDER_AGE):
@@ -79,13 +91,18 @@ class Progress:
             delay, counted = retry_delay(self.errors), replace(self, errors=self.errors + 1)
         return replace(counted, retry_at=now + max(delay, error.retry_after), message=str(error))
 
-    def succeeded(self, renews: float, now: float) -> "Progress":
+    def succeeded(self, renews: float, now: float, spare: Spare | None = None) -> "Progress":
         unscheduled = (*self.unscheduled, now) if now < self.scheduled else self.unscheduled
-        return Progress(scheduled=renews, unscheduled=unscheduled[-MAX_UNSCHEDULED:])
+        return Progress(scheduled=renews, unscheduled=unscheduled[-MAX_UNSCHEDULED:], spare=spare)
+
+    def spare_for_deleted_secret(self, now: float) -> Spare | None:
+        """A deleted Secret gets one new certificate a week. More would use up what the server issues."""
+        was_replaced = any(now - replaced < DUPLICATE_PERIOD for replaced in self.unscheduled)
+        return self.spare if was_replaced and self.order is None else None
 
     @property
     def next_order_at(self) -> float:
-        """Keeps a tool that deletes the Secret again and again from ordering without a pause."""
+        """Keeps a tool that changes the Secret or the hosts again and again from ordering without a pause."""
         if len(self.unscheduled) < MAX_UNSCHEDULED:
             return 0.0
         return min(self.unscheduled[0] + UNSCHEDULED_PERIOD, self.scheduled)

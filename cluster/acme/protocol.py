@@ -27,6 +27,7 @@ from cluster.pki.authority import make_private_key, private_key_pem
 from cluster.version import VERSION
 
 TIMEOUT = 15  # seconds per request
+MAX_DEACTIVATIONS = 5
 MAX_RETRY_AFTER = 7 * 86400.0
 RATE_LIMIT_PAUSE = 3600.0  # seconds, if the server names no time
 
@@ -64,14 +65,14 @@ class Account:
         """
         with self._connected() as acme:
             names = [messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host) for host in hosts]
-            response = _post(acme, acme.directory["newOrder"], messages.NewOrder(identifiers=names))
-            if reused := _validated_by_http(acme, response):
+            for _ in range(MAX_DEACTIVATIONS):  # a host can have several, which a server offers one at a time
+                response = _post(acme, acme.directory["newOrder"], messages.NewOrder(identifiers=names))
+                if not (reused := _validated_by_http(acme, response)):
+                    key = private_key_pem(make_private_key()).decode()
+                    return Order(response.headers["Location"], key, unix_time())
                 for url in reused:
                     _post(acme, url, messages.UpdateAuthorization(status=messages.STATUS_DEACTIVATED))
-                response = _post(acme, acme.directory["newOrder"], messages.NewOrder(identifiers=names))
-                if _validated_by_http(acme, response):
-                    raise AcmeError("the server reuses an earlier validation of these hosts", final=True)
-            return Order(response.headers["Location"], private_key_pem(make_private_key()).decode(), unix_time())
+            raise AcmeError("the server reuses an earlier validation of these hosts", final=True)
 
     def challenges(self, order: Order, challenge_type: str) -> tuple[Challenge, ...]:
         """Return the challenges for the hosts that the account has not validated recently."""

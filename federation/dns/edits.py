@@ -1,8 +1,9 @@
 """The edits that turn one list of plain record sets into another. Pure."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from federation.dns.ownership import PREFIX
 from federation.dns.recordsets import RecordSet, Target, canonical_value
 
 
@@ -32,6 +33,22 @@ def edits_between(before: Iterable[RecordSet], after: Iterable[RecordSet]) -> li
     edits = [Edit(*key, old.get(key), new.get(key)) for key in new | old if old.get(key) != new.get(key)]
     aliases = {edit.name for edit in edits if edit.type == "CNAME"}
     return sorted(edits, key=lambda edit: 1 if edit.after else 0 if edit.name in aliases else 2)
+
+
+def in_steps(edits: Sequence[Edit]) -> list[list[Edit]]:
+    """
+    Group edits that may take effect in any order, for an API without transactions.
+
+    A name is never empty unless a CNAME is involved, and never without its owner record.
+    """
+    aliases = {edit.name for edit in edits if edit.type == "CNAME"}
+
+    def step_of(edit: Edit) -> int:
+        if edit.name.startswith(PREFIX):
+            return 0 if edit.before is None else 1 if edit.after else 3
+        return 1 if edit.after else 0 if edit.name in aliases else 2
+
+    return [step for number in range(4) if (step := [edit for edit in edits if step_of(edit) == number])]
 
 
 def is_within(name: str, zone: str) -> bool:

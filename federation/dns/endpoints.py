@@ -266,7 +266,7 @@ def _records(
     per_name = [
         _records_for(name, last, policy, ttl, standby=standby, is_apex=name == service.domain) for name in names
     ]
-    if service.hosts:
+    if service.hosts or not policy.has_local_names:
         return tuple(record for records in per_name for record in records)
     for region in sorted({member.region for member in placed if member.region}):
         near = _members_in_region(region, serving, policy)

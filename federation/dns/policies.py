@@ -23,6 +23,8 @@ class Geo:
 class DnsPolicy:
     strategy: str = LOCALITY
     hosts: tuple[str, ...] = ()
+    has_local_names: bool = True
+    """Whether a Service has a name for each region and zone."""
     ttl: int | None = None
     """Seconds. None uses the publisher's default."""
     weights: Mapping[str, int] = field(default_factory=dict)
@@ -47,6 +49,7 @@ def read_policy(spec: Object) -> DnsPolicy:
     return DnsPolicy(
         strategy=spec.get("strategy") or LOCALITY,
         hosts=tuple(spec.get("hosts") or ()),
+        has_local_names=spec.get("localNames", True),
         ttl=spec.get("ttl"),
         weights={entry["cluster"]: entry["weight"] for entry in spec.get("weights") or () if "weight" in entry},
         order=tuple(spec.get("order") or ()),

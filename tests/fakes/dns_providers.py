@@ -3,7 +3,7 @@ Simulations of three DNS APIs on loopback, each with the zone example.com. Like 
 
 Sources: Cloudflare's API reference as its SDK 5.11 has it; Hetzner's OpenAPI description of February 2026; and
 api/webhook.yaml, provider/webhook/api and provider/inmemory of external-dns. That an asterisk must be the first label
-is assumed.
+is assumed. Hetzner's actions take 2 to 17 s, as in recordings of the real API; that they run in parallel is assumed.
 """
 
 import contextlib
@@ -11,6 +11,7 @@ import ipaddress
 import itertools
 import json
 import math
+import random
 from typing import NamedTuple
 
 from aiohttp import web
@@ -38,6 +39,7 @@ def require(condition, message):
 
 class SimulatedDns:
     needs_token = True
+    max_records = math.inf
 
     def __init__(self):
         self.records: dict[str, Record] = {}
@@ -63,6 +65,7 @@ class SimulatedDns:
         others = [record for other, record in self.records.items() if record.name == name and other != key]
         require(all("CNAME" not in (rtype, record.type) for record in others), "a CNAME cannot share its name")
         require(all(record.value != value for record in others), "an identical record already exists")
+        require(key or len(self.records) < self.max_records, "record quota exceeded")
         key = key or next(self._ids)
         self.records[key] = Record(name, rtype, ttl, value)
         return key
@@ -112,6 +115,9 @@ def _page(request, items):
 
 
 class Cloudflare(SimulatedDns):
+    max_records = 200
+    """In a free zone."""
+
     def error(self, status, message):
         return web.json_response({"success": False, "errors": [{"code": 1004, "message": message}]}, status=status)
 
@@ -122,6 +128,8 @@ class Cloudflare(SimulatedDns):
                 result = self._list(request, [zone] if request.query.get("name", ZONE) == ZONE else [])
             case "GET", "zones", "z1", "dns_records":
                 result = self._list(request, [self._record(key) for key in self.records])
+            case "GET", "zones", "z1", "dns_records", "usage":
+                result = {"result": {"record_quota": self.max_records, "record_usage": len(self.records)}}
             case "POST", "zones", "z1", "dns_records", "batch":
                 require(sum(map(len, body.values())) <= 200, "too many changes")
                 parts = ("deletes", "puts", "posts")
@@ -154,6 +162,22 @@ class Cloudflare(SimulatedDns):
 
 
 class Hetzner(SimulatedDns):
+    """Time passes only in `sleep`, which the client must use between polls."""
+
+    seconds_per_poll = 0
+    """For a client in another process."""
+
+    def __init__(self):
+        super().__init__()
+        self.seconds = 0.0
+        self._ends: list[float] = []
+        self._chance = random.Random(0)
+        self.finished: dict[tuple[str, str], float] = {}
+        """When the last change to each record set takes effect."""
+
+    def sleep(self, seconds):
+        self.seconds += seconds
+
     def error(self, status, message):
         code = {400: "invalid_input", 401: "unauthorized", 404: "not_found", 503: "unavailable"}[status]
         return web.json_response({"error": {"code": code, "message": message, "details": None}}, status=status)
@@ -167,15 +191,17 @@ class Hetzner(SimulatedDns):
             case "GET", "zones", "1", "rrsets":
                 keys = dict.fromkeys(record[:2] for record in self.records.values())
                 return self._list(request, "rrsets", [self._rrset(*key) for key in keys])
-            case "GET", "actions", "1":
-                return web.json_response({"action": self._action("success")})
+            case "GET", "actions":
+                require(len(ids := request.query.getall("id")) <= 25, "too many IDs")
+                self.sleep(self.seconds_per_poll)
+                return web.json_response({"actions": [self._action(int(number)) for number in ids]})
             case "POST", "zones", "1", "rrsets":
                 key = (self._absolute(body["name"]), body["type"])
                 require(not self.find(*key), "the RRSet exists")
                 self._store(key, body)
-                return web.json_response({"rrset": self._rrset(*key), "action": self._action("running")}, status=201)
+                return web.json_response({"rrset": self._rrset(*key), "action": self._start(key)}, status=201)
             case "DELETE", "zones", "1", "rrsets", name, rtype if self.find(self._absolute(name), rtype):
-                self.replace(self._absolute(name), rtype)
+                self.replace(*(key := (self._absolute(name), rtype)))
             case "POST", "zones", "1", "rrsets", name, rtype, "actions", action if self.find(
                 self._absolute(name), rtype
             ):
@@ -183,7 +209,7 @@ class Hetzner(SimulatedDns):
                 self._store(key, {**self._rrset(*key), field: body[field]})
             case _:
                 return self.error(404, "not found")
-        return web.json_response({"action": self._action("running")}, status=201)
+        return web.json_response({"action": self._start(key)}, status=201)
 
     def _absolute(self, name):
         require(name == name.lower() and not name.endswith((".", ZONE)), "the name must be relative")
@@ -218,15 +244,23 @@ class Hetzner(SimulatedDns):
             "records": [{"value": record.value, "comment": ""} for record in records],
         }
 
-    def _action(self, status):
+    def _start(self, key):
+        self._ends.append(self.seconds + min(17, 2 + self._chance.expovariate(1 / 3.2)))
+        self.finished[key] = self._ends[-1]
+        return self._action(len(self._ends))
+
+    def _action(self, number):
+        status = "success" if self.seconds >= self._ends[number - 1] else "running"
         progress = {"status": status, "progress": 0, "started": TIME, "finished": None, "error": None}
-        return {"id": 1, "command": "change_rrset", "resources": [{"id": 1, "type": "zone"}], **progress}
+        return {"id": number, "command": "change_rrset", "resources": [{"id": 1, "type": "zone"}], **progress}
 
 
 class Webhook(SimulatedDns):
     """It raises TTLs and skips names that begin with `skipped` without saying so, and needs a property of its own."""
 
     needs_token = False
+    lowest_ttl = 0
+    """Lower ones are rejected."""
     MEDIA_TYPE = "application/external.dns.webhook+json;version=1"
     PROPERTY = ({"name": "webhook/view", "value": "public"},)
 
@@ -264,6 +298,7 @@ class Webhook(SimulatedDns):
             self.replace(endpoint["dnsName"], endpoint["recordType"])
         for endpoint in (*new, *create):
             require(endpoint.get("providerSpecific") == list(self.PROPERTY), "not adjusted")
+            require(endpoint["recordTTL"] >= self.lowest_ttl, "invalid TTL")
             if not endpoint["dnsName"].startswith("skipped"):
                 ttl = max(600, endpoint["recordTTL"])
                 self.replace(endpoint["dnsName"], endpoint["recordType"], ttl, endpoint["targets"])

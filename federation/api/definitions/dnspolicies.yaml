@@ -65,6 +65,9 @@ spec:
                 type: string
                 enum: [RoundRobin, Weighted, Failover, Geo, Locality]
                 default: Locality
+              localNames:
+                type: boolean
+                description: Whether each Service also has a name for each region and zone. The default is true.
               ttl: {type: integer, description: Record TTL in seconds., minimum: 0, maximum: 86400}
               weights:
                 type: array

@@ -13,8 +13,10 @@ from cluster.acme.sources import Sources
 from cluster.api.gateway_api.kinds import HTTP_ROUTES
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.clock import unix_time
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
+from cluster.machinery.timestamps import parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTER_DNS_POLICIES, DNS_POLICIES, DNS_RECORD_SETS
 from federation.controllers.certificates.host_rights import TRUST_HINT, HostRights
@@ -22,13 +24,15 @@ from federation.controllers.certificates.name_servers import probe, zone_servers
 from federation.controllers.dns.controller import DnsOptions
 from federation.controllers.dns.record_sets import RecordSets
 from federation.controllers.dns.zone_publisher import PUBLISHED
-from federation.dns.providers.choose import EMBEDDED, OptionsError, provider_of, split_server
+from federation.dns.policies import policy_for
+from federation.dns.providers.choose import EMBEDDED, WEBHOOK, OptionsError, provider_of, split_server
 from federation.dns.providers.followers import Server
 from federation.dns.providers.provider import Provider, ProviderError
 from federation.dns.recordsets import CHALLENGE_PREFIX, RecordSet, Target
 from federation.dns.routes import CHALLENGE_SUFFIX, is_challenge
 
-TTL = 5  # seconds
+EMBEDDED_TTL, EXTERNAL_TTL = 5, 60
+"""Seconds. Many DNS services reject a TTL below a minute."""
 ANYCAST_DELAY = 60.0
 """The least wait in seconds for a DNS service, each of whose addresses stands for many servers."""
 
@@ -89,7 +93,7 @@ class DnsSolver:
 
     async def publish(self, challenges: Sequence[tuple[Request, Challenge]]) -> None:
         wanted = {
-            _record_set_key(name): RecordSet(name, "TXT", TTL, tuple(map(Target, sorted(values))))
+            _record_set_key(name): RecordSet(name, "TXT", self._ttl(), tuple(map(Target, sorted(values))))
             for name, values in _values_by_name(challenge for _, challenge in challenges).items()
         }
         for key, record in wanted.items():
@@ -104,18 +108,28 @@ class DnsSolver:
                 with contextlib.suppress(NotFound):
                     await self._client.delete(DNS_RECORD_SETS, key.name, namespace=key.namespace)
 
+    def _ttl(self) -> int:
+        if self._options.provider.kind != WEBHOOK:
+            return EXTERNAL_TTL if self._is_external else EMBEDDED_TTL
+        # The protocol does not reveal the lowest TTL, so the policy for all other names applies.
+        unnamed = {"metadata": {"namespace": SYSTEM_NAMESPACE, "name": ""}}
+        return max(EXTERNAL_TTL, policy_for(unnamed, (), self.policies[1].list()).ttl or 0)
+
     async def waiting_for(self, request: Request, issuer: Object, challenges: Sequence[Challenge], age: float) -> str:
         wanted = _values_by_name(challenges)
+        in_zone_for = age
         for name in wanted:
             published = condition_in(self.record_sets.get(_record_set_key(name)), PUBLISHED)
             if published.get("status") == "False":
                 return f"cannot publish {name}: {published.get('message')}"
+            since = published.get("lastTransitionTime")
+            in_zone_for = min(in_zone_for, unix_time() - parse_time(since).timestamp() if since else 0)
         servers = _servers((issuer["spec"].get("dns") or {}).get("nameServers") or ()) or list(self._embedded)
         if not servers and not self._is_external:
             raise AcmeError("the name servers are unknown; set spec.dns.nameServers in the CertificateIssuer")
         if not servers:
             known = _servers(self._options.provider.name_servers)
-            if not known and age < ANYCAST_DELAY:
+            if not known and in_zone_for < ANYCAST_DELAY:
                 return "the DNS provider is distributing the TXT records"
             servers = await zone_servers(self._options.zone, known)
         by_name = (asyncio.gather(*(probe(server, *entry) for server in servers)) for entry in wanted.items())

@@ -3,7 +3,7 @@ The records of a Cloudflare zone, through Cloudflare's SDK. They are never proxi
 
 A batch is one transaction, but its records reach the name servers one by one. So a value is overwritten in place
 instead of being deleted and created.
-Source: Cloudflare's API reference, "Batch DNS Records" and "List DNS Records".
+Source: Cloudflare's API reference, "Batch DNS Records", "List DNS Records" and "Get DNS Record Usage".
 """
 
 import asyncio
@@ -41,6 +41,7 @@ class CloudflareApi:
         self._zone: Record | None = None
         self._records: dict[str, Record] = {}
         """The zone's records by ID."""
+        self.max_values: int | None = None
 
     async def check(self) -> Sequence[str]:
         zone = await self._call(self._find_zone)
@@ -50,6 +51,7 @@ class CloudflareApi:
 
     async def read(self) -> Sequence[RecordSet]:
         self._records = await self._call(self._list)
+        self.max_values = await self._call(self._quota)
         return [
             plain_record(*key, min(record["ttl"] for record in records), (record["content"] for record in records))
             for key, records in self._record_sets().items()
@@ -85,6 +87,14 @@ class CloudflareApi:
             if page >= body["result_info"]["total_pages"]:
                 break
         return records
+
+    def _quota(self, client: Any) -> int | None:
+        """Return None if the quota is the account's, or if the token may not read it."""
+        try:
+            usage = client.dns.usage.zone.with_raw_response.get(zone_id=self._find_zone(client)["id"]).json()
+        except (cloudflare.PermissionDeniedError, cloudflare.NotFoundError):
+            return None
+        return int(quota) if (quota := usage["result"].get("record_quota")) else None
 
     def _find_zone(self, client: Any) -> Record:
         if self._zone is None:

@@ -16,11 +16,14 @@ from federation.dns.edits import Edit, edits_between, is_within, plain_record, v
 from federation.dns.ownership import EPOCH_SIZE, portable_owner_name, read_owner
 from federation.dns.plan import Change, Observed, next_owner
 from federation.dns.providers.provider import ProviderError
-from federation.dns.recordsets import Group, RecordSet, by_name, managed_types, values_only
+from federation.dns.recordsets import CHALLENGE_PREFIX, Group, RecordSet, by_name, managed_types, values_only
 
 CACHE_SECONDS, OWNER_TTL = 60.0, 300
 FAILURE_PAUSE, REJECTION_PAUSE = 10.0, 60.0  # seconds
+RESERVED_VALUES = 20
+"""What new names leave free in a zone, for failovers, ACME challenges and the zone's owner."""
 _REQUESTED_TTL = re.compile(r",ttl=([0-9]+)$")
+_SAVE_RECORDS = "set localNames: false in a DNSPolicy, or see `federate dns delegate`"
 
 
 class EditsRejected(ProviderError):
@@ -39,6 +42,8 @@ class RecordApi(Protocol):
     """None if it is unknown what the provider does to TTLs."""
     batch_values: int
     """The number of values up to which names share a call of `write`."""
+    max_values: int | None
+    """How many values the zone holds, if `read` has found that out."""
 
     async def check(self) -> Sequence[str]:
         """Return warnings."""
@@ -86,6 +91,8 @@ class PlainZoneProvider:
     async def check(self) -> Sequence[str]:
         warnings = await self._api.check()
         await self.observe(())
+        if (limit := self._api.max_values) is not None and self._values() > limit * 0.75:
+            return [*warnings, f"the {self._api.title} zone has {self._values()} of {limit} records; {_SAVE_RECORDS}"]
         return warnings
 
     async def run(self) -> None:
@@ -132,6 +139,14 @@ class PlainZoneProvider:
         seconds = REJECTION_PAUSE if isinstance(error, Throttled) else FAILURE_PAUSE
         self._failure = (self._clock() + seconds, str(error))
 
+    def _values(self) -> int:
+        return sum(map(_size, self._groups.values()))
+
+    def _urgency(self, entry: _Pending) -> tuple[bool, bool]:
+        """Sort new names last, and the names of regions and zones after those that clients use."""
+        name = entry.change.name
+        return entry.change.before is None, ".svc." in name.removesuffix(f".{self._zone}")
+
     def _owner_record(self, name: str) -> RecordSet | None:
         return self._groups.get(portable_owner_name(name), {}).get("TXT")
 
@@ -145,21 +160,24 @@ class PlainZoneProvider:
         return Observed(group, None)
 
     async def _flush(self) -> None:
-        """Try the oldest waiting change of each name."""
+        """Write one batch of the most urgent changes, with at most the oldest one of each name."""
         waiting = {entry.change.name: entry for entry in reversed(self._pending) if entry.error is None}
         if not waiting:
             return
+        # New names take more steps, and get their turn in the next call.
+        updates = {name: entry for name, entry in waiting.items() if entry.change.before and entry.change.after}
+        waiting = updates or waiting
         # Someone may have taken a name since the zone was read.
-        claims = [entry.change for entry in waiting.values() if entry.change.before is None]
+        used, claims = self._values(), [entry.change for entry in waiting.values() if entry.change.before is None]
+        claims = [change for change in claims if not self._shortage(change, used + _size(change.after) + 1)]
         await self._refresh(force=any(isinstance(self._edits(change), list) for change in claims))
         batch: list[_Pending] = []
         size = 0
-        for entry in reversed(waiting.values()):
-            records = (*entry.change.after.values(), *self._observed(entry.change.name).group.values())
-            values = 1 + sum(len(record.targets) for record in records)
+        oldest_first = [entry for entry in self._pending if waiting.get(entry.change.name) is entry]
+        for entry in sorted(oldest_first, key=self._urgency):
+            values = 1 + _size(entry.change.after) + _size(self._observed(entry.change.name).group)
             if batch and size + values > self._api.batch_values:
-                await self._submit(batch)
-                batch, size = [], 0
+                break
             batch.append(entry)
             size += values
         await self._submit(batch)
@@ -168,11 +186,17 @@ class PlainZoneProvider:
         """Write a batch. If it is rejected, the zone is read again and each name is tried alone."""
         await self._refresh()
         edits: list[Edit] = []
+        used = self._values()
         for entry in batch:
             if isinstance(prepared := self._edits(entry.change), str):
                 entry.error = prepared
+                continue
+            growth = sum(len(values_of(edit.after)) - len(values_of(edit.before)) for edit in prepared)
+            if shortage := self._shortage(entry.change, used + growth):
+                entry.error = shortage
             else:
                 edits += prepared
+                used += growth
         batch = [entry for entry in batch if entry.error is None]
         rejection = await self._write(edits) if edits else ""
         for entry in batch:
@@ -183,6 +207,14 @@ class PlainZoneProvider:
             else:
                 entry.error = f"cannot change {entry.change.name}: {rejection}"
                 self._rejected[entry.change.name] = (self._clock() + REJECTION_PAUSE, entry.change.after, entry.error)
+
+    def _shortage(self, change: Change, values: int) -> str:
+        limit = self._api.max_values
+        if limit is None or change.before or change.name.startswith(CHALLENGE_PREFIX):
+            return ""
+        if values <= limit - RESERVED_VALUES:
+            return ""
+        return f"no room for {change.name} among the {limit} records of the {self._api.title} zone; {_SAVE_RECORDS}"
 
     async def _write(self, edits: Sequence[Edit]) -> str:
         """Return why the edits were rejected, or an empty string."""
@@ -219,7 +251,12 @@ class PlainZoneProvider:
         if present.owner and present.owner.generation // EPOCH_SIZE == owner.generation // EPOCH_SIZE:
             owner = present.owner  # one write for each leader is enough to stop earlier ones
         text = owner.text()
+        ttl = min(record.ttl for record in change.after.values())
         if self._api.min_ttl is None:  # comparing with the stored TTL could update the name forever
-            text += f",ttl={min(record.ttl for record in change.after.values())}"
-        new_mark = plain_record(portable_owner_name(name), "TXT", mark.ttl if mark else OWNER_TTL, [text])
+            text += f",ttl={ttl}"
+        new_mark = plain_record(portable_owner_name(name), "TXT", mark.ttl if mark else max(ttl, OWNER_TTL), [text])
         return [*edits_between(marks, [new_mark]), *edits]
+
+
+def _size(group: Group) -> int:
+    return sum(len(record.targets) for record in group.values())

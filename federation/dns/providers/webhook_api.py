@@ -30,6 +30,7 @@ class WebhookApi:
     title = "the webhook"
     min_ttl: int | None = None
     batch_values = 200
+    max_values: int | None = None
 
     def __init__(self, zone: str, url: str) -> None:
         self._zone, self._url = zone, url.rstrip("/")
@@ -65,7 +66,13 @@ class WebhookApi:
                 parts = {"create": new} if new else {"delete": old}
             for part, endpoints in parts.items():
                 changes.setdefault(part, []).extend(endpoints)
-        await self._request("POST", "/records", changes)
+        try:
+            await self._request("POST", "/records", changes)
+        except EditsRejected as error:
+            if not wanted:
+                raise
+            ttl = min(endpoint["recordTTL"] for endpoint in wanted)
+            raise EditsRejected(f"{error}. If a TTL of {ttl} s is too low, set ttl in a ClusterDNSPolicy") from error
         await self.read()
         _require_values(edits, self._endpoints, "accepted but does not show")
 

@@ -130,6 +130,25 @@ async def test_ingress_gets_and_renews_a_certificate(site: Site) -> None:
 
 
 @long_run
+async def test_secrets_with_one_host_take_turns_and_a_deleted_one_is_ordered_only_once_more(site: Site) -> None:
+    user = site.user
+    with site.pebble() as ca:
+        async with site.controller():
+            await user.apply(ca.issuer("pebble", CLUSTER_GROUP), secure_ingress("shop/web", "shop.test"))
+            await user.sees("shop/web", "Issuing", "does not respond")
+            await user.apply(secure_ingress("shop/second", "shop.test"))
+            await user.sees("shop/second", "Issuing", "another Secret has an open order for shop.test")
+            async with site.ingress():
+                await user.sees("shop/second", "Issued")
+                chains = [await user.next_chain("shop/web", b"")]
+                for _ in range(3):
+                    await user.sees("shop/web", "Issued")
+                    await user.client.delete(resources.SECRETS, "web", namespace="shop")
+                    chains.append(await user.next_chain("shop/web", b""))
+    assert chains[0] != chains[1] == chains[2] == chains[3]
+
+
+@long_run
 async def test_validation_of_another_namespace_is_not_reused(site: Site) -> None:
     user = site.user
     await user.define(kinds.GATEWAY_CLASSES, kinds.GATEWAYS)

@@ -42,6 +42,8 @@ async def zone(request, tmp_path, monkeypatch):
     async with SIMULATIONS[request.param]().serving() as zone:
         for variable in ("CLOUDFLARE_BASE_URL", "HCLOUD_ENDPOINT"):
             monkeypatch.setenv(variable, zone.url)
+        if request.param == "hetzner":
+            monkeypatch.setattr("federation.dns.providers.hetzner_api.time", zone)
         (tmp_path / "token").write_text(f"{TOKEN}\r\n", encoding="utf-8-sig")
         access = {"credentials_file": tmp_path / "token"} if zone.needs_token else {"servers": (zone.url,)}
         zone.options = ProviderOptions(request.param, ZONE, **access)
@@ -148,6 +150,7 @@ async def test_interrupted_changes_are_completed_and_leave_no_orphan(zone):
 
 @only("cloudflare")
 async def test_concurrent_changes_share_batches_and_throttling_stops_requests(zone):
+    zone.max_records = 1000
     at, names = provider(zone), [f"n{number}.{ZONE}" for number in range(110)]
     assert not any(await asyncio.gather(*(publish(at, records(name, A=[A])) for name in names)))
     assert (len(zone.records), zone.requests.count("POST")) == (220, 2)
@@ -157,6 +160,50 @@ async def test_concurrent_changes_share_batches_and_throttling_stops_requests(zo
         with pytest.raises(ProviderError, match="limit of 1,200 requests"):
             await publish(at, records(name, A=[B]))
     assert zone.requests.count("POST") == 1
+
+
+def names_of_service(name):
+    """Those of a Service in two regions of three zones, beginning with the global one."""
+    places = ["", *(f"{place}{region}." for region in ("r1", "r2") for place in ("", "z1.", "z2.", "z3."))]
+    return [f"{name}.shop.fed.svc.{place}{ZONE}" for place in places]
+
+
+async def publish_names(at, names, *addresses):
+    return await publish(at, {name: records(name, A=addresses)[name] for name in names})
+
+
+@only("hetzner")
+async def test_new_leader_fails_ten_services_over_together_and_before_new_names(zone):
+    services, at = [names_of_service(f"s{number}")[:5] for number in range(10)], provider(zone)
+    assert not any(await asyncio.gather(*(publish_names(at, names, A) for names in services)))
+    owner, name = (f"_fedowner.{services[0][0]}", "TXT"), (services[0][0], "A")
+    assert zone.finished[owner] < zone.finished[name]
+    at, started = provider(zone, epoch=2), zone.seconds
+    zone.requests.clear()
+    creation = publish_names(at, names_of_service("new"), B)
+    assert not any(await asyncio.gather(creation, *(publish_names(at, names, B) for names in services)))
+    assert all(zone.values(name) == [B] for names in services for name in names)
+    # These are the simulation's seconds. One action after another would take 520.
+    assert max(zone.finished[name, "A"] for names in services for name in names) - started <= 17
+    assert len(zone.requests) < 200
+
+
+@only("cloudflare")
+async def test_full_zone_keeps_room_for_failovers_and_challenges(zone):
+    at, services = provider(zone), [names_of_service(f"s{number}") for number in range(11)]
+    errors = [await publish_names(at, names, A) for names in services]
+    assert not any(errors[:10])
+    assert "among the 200 records of the Cloudflare zone; set localNames" in errors[10][services[10][0]]
+    assert await publish(at, records(CHALLENGE, TXT=["Ab"]) | records(services[0][0], A=[B, C])) == {}
+    [warning] = await provider(zone).check()
+    assert "has 183 of 200 records" in warning
+
+
+@only("webhook")
+async def test_rejected_ttl_is_named(zone):
+    zone.lowest_ttl = 600
+    assert "a TTL of 5 s is too low" in (await publish(provider(zone), records(WEB, A=[A])))[WEB]
+    assert await publish(provider(zone), records(WEB, 600, A=[A])) == {}
 
 
 @only("webhook")
@@ -187,6 +234,8 @@ async def test_controller_manager_fails_over_without_cnames_and_publishes_challe
     flags = ("--federation-name=fed", *provider_flags(zone))
     async with world(tmp_path, behaves=fake_members(2, {}), flags=flags) as federation:
         names, regional = Names(federation, 0), f"web.shop.fed.svc.eu.{ZONE}"
+        if zone.options.kind == "hetzner":
+            zone.seconds_per_poll = 10
         await federation.wait_phase(*federation.members)
         await names.place("m0", "eu")
         await make_application(federation, 2)

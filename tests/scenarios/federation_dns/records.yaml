@@ -130,3 +130,7 @@
   policy: {hosts: [www, shop.example.com], ttl: 30}
   members: [{cluster: a, addresses: [192.0.2.1], ready: 1}]
   records: [svc A 192.0.2.1, www A 192.0.2.1, shop A 192.0.2.1]
+- name: a policy leaves out the names of regions and zones
+  policy: {localNames: false, hosts: [www]}
+  members: [{cluster: a, region: r1, zones: [z1, z2], addresses: [192.0.2.1], ready: 1}]
+  records: [svc A 192.0.2.1, www A 192.0.2.1]

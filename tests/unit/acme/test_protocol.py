@@ -37,3 +37,23 @@ async def test_errors_say_when_to_try_again(status: int, problem: str, retry_aft
         with pytest.raises(AcmeError) as raised:
             await asyncio.to_thread(account.new_order, ["a.test"])
     assert (raised.type, raised.value.final, raised.value.retry_after) == expected
+
+
+async def test_every_earlier_validation_of_a_host_is_deactivated() -> None:
+    valid = ["/first", "/second"]
+
+    async def respond(request: web.BaseRequest) -> web.Response:
+        headers = {"Replay-Nonce": "AAAA", "Location": "order"}
+        if request.method != "POST":
+            body = dict.fromkeys(("newNonce", "newOrder"), str(request.url))
+        elif request.path == "/":
+            body = {"authorizations": [str(request.url.with_path(path)) for path in valid[:1]]}
+        else:
+            if (await request.json())["payload"]:
+                valid.remove(request.path)
+            body = {"challenges": [{"type": "http-01", "status": "valid"}]}
+        return web.json_response(body, headers=headers)
+
+    async with RawTestServer(respond) as server:
+        account = Account(str(server.make_url("/")), b"", private_key_pem(make_private_key()), "account")
+        assert ((await asyncio.to_thread(account.new_order, ["a.test"])).url, valid) == ("order", [])
