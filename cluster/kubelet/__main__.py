@@ -139,6 +139,7 @@ async def serve(settings: KubeletSettings) -> None:
     from cluster.client.rest import ApiClient
     from cluster.kubelet.kubelet import Kubelet
     from cluster.kubelet.node.certificates import finish_renewals
+    from cluster.kubelet.node.fencing import announce_shutdown
     from cluster.kubelet.node.shutdown import machine_is_stopping
     from cluster.kubelet.runtime.cri import CriRuntime
     from cluster.kubelet.server.app import serving
@@ -169,9 +170,12 @@ async def serve(settings: KubeletSettings) -> None:
             notify_stopping()
             if running.done():
                 running.result()
-            elif kubelet.shutdown.seconds and await machine_is_stopping():
-                notify(f"EXTEND_TIMEOUT_USEC={(kubelet.shutdown.seconds + 10) * 1_000_000}")
-                await kubelet.end_pods()
+            elif await machine_is_stopping():
+                notify(f"EXTEND_TIMEOUT_USEC={(kubelet.shutdown.seconds + 20) * 1_000_000}")
+                if client is not None:
+                    await announce_shutdown(client, settings.node_name)
+                if kubelet.shutdown.seconds:
+                    await kubelet.end_pods()
         finally:
             running.cancel()
             stopping.cancel()

@@ -24,6 +24,7 @@ from cluster.kubelet.images.manager import ImagePuller
 from cluster.kubelet.network import pod_range
 from cluster.kubelet.node.certificates import CertificateManager
 from cluster.kubelet.node.eviction import EvictionLoop, pressure_refusal
+from cluster.kubelet.node.fencing import announce_return, node_fences
 from cluster.kubelet.node.garbage_collection import ImageCollector, rotate_logs
 from cluster.kubelet.node.machine_info import read_machine
 from cluster.kubelet.node.registration import NodeRegistration
@@ -137,6 +138,12 @@ class Kubelet:
             on_resources_freed=self._requests_changed,
             network_error=lambda: self.registration.network_error,
         )
+        self._fences = None
+        if client is not None:
+            self._fences = node_fences(
+                settings, runtime, client, lambda: [w.pod for w in self.workers.values()], self.machine.boot_id
+            )
+            self.node.fence_refusal = self._fences.refusal
         self.local_volumes = LocalDirectories(Path(settings.local_volumes_dir), self.node.volumes.is_mounted)
         self.registration.devices = self.devices.capacity
         self.devices.on_health_change = self.node.claims.on_health_change = self._wake_pods
@@ -202,6 +209,8 @@ class Kubelet:
             if self._csi is not None:
                 csi = self._csi.run(self.registration.registered, lambda: self.registration.node)
                 tasks.create_task(csi, name="CSI")
+            if self._fences is not None:
+                tasks.create_task(self._fences.run(), name="fences")
             if self.settings.pod_manifest_path:
                 tasks.create_task(self._read_static_pods(), name="static pods")
             if self._recorder is not None and self._services is not None and self._pods is not None:
@@ -225,10 +234,14 @@ class Kubelet:
         """Watch pods once the Node is registered, because admission needs its labels."""
         await self.registration.registered.wait()
         await services.wait_synced()
+        if self._fences is not None:
+            await self._fences.synced.wait()
         async with asyncio.TaskGroup() as group:
             group.create_task(pods.run(), name="pod informer")
             await pods.wait_synced()
             self.watch.poke()  # orphans can be identified only now
+            if self.client is not None:
+                await announce_return(self.client, self.settings.node_name)
 
     @property
     def sources_ready(self) -> bool:

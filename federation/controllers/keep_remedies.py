@@ -67,8 +67,9 @@ class ClusterRemedyController:
         remedies = self._remedies.list()
         waits: list[float] = []
         for cluster in self._clusters.list():
-            known = (cluster.get("status") or {}).get("remedies") or []
-            if not remedies and not known:
+            status = cluster.get("status") or {}
+            known = status.get("remedies") or []
+            if not remedies and not known and not status.get("maintenance"):
                 continue
             if self._isolated():
                 waits.append(RETRY)

@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from enum import Enum
 
+from federation.placement.data.operation import Operation, Stage, Type
+
 
 class Replacement(Enum):
     """Whether an operation is about to replace the data of the cluster that runs the application."""
@@ -15,7 +17,7 @@ class Replacement(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evidence:
-    """What is known about the application in the cluster that has its data. Each text is a reason to wait."""
+    """What is known about the application in the cluster that has its data. Empty texts are the normal case."""
 
     answers: str = ""
     """The application still answers there, or its probes have not failed often enough yet."""
@@ -25,6 +27,21 @@ class Evidence:
     """The policy asks for fencing, and the nodes may still run the application."""
     cannot_fence: str = ""
     """The policy asks for fencing, and waiting will not show that the application has stopped."""
+    warning: str = ""
+    """No reason to wait: why an outage of only the federation or the API server would stop the application."""
+
+
+def replacement_by(operation: Operation | None, cluster: str) -> Replacement:
+    """Return what the operation that holds the data means for the cluster that has it."""
+    if operation is None or cluster == (operation.status.target or operation.spec.target):
+        return Replacement.NONE
+    match operation.spec.type, operation.status.stage:
+        case Type.FAILOVER, Stage.WAITING | Stage.RESTORING | Stage.SWITCHING:
+            return Replacement.AUTOMATIC
+        case (Type.RESTORE, Stage.RESTORING | Stage.SWITCHING) | (Type.DECLARE, _):
+            return Replacement.REQUESTED
+        case _:
+            return Replacement.NONE
 
 
 def why_not_restore(evidence: Evidence, replacement: Replacement) -> str:

@@ -1,4 +1,8 @@
-"""Computes which ClusterRemedies are active for a member from its conditions. They add taints or stop traffic. Pure."""
+"""
+Computes which ClusterRemedies are active for a member from its conditions. Pure.
+
+They add taints, stop traffic or suspend failover. Maintenance that the member has announced counts as one.
+"""
 
 import datetime as dt
 from collections.abc import Iterable, Mapping
@@ -7,7 +11,7 @@ from dataclasses import dataclass
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time, parse_time
 
-STOP, DRAIN, SUSPEND = "Stop", "Drain", "Suspend"
+STOP, DRAIN, SUSPEND, SUSPEND_DATA = "Stop", "Drain", "Suspend", "SuspendData"
 _UNKNOWN = "Unknown"
 
 
@@ -24,7 +28,7 @@ def active_remedies(cluster: Object, selecting: Iterable[Object], now: dt.dateti
     status = cluster.get("status") or {}
     conditions = {condition["type"]: condition for condition in status.get("conditions") or ()}
     before = {entry["name"]: entry for entry in status.get("remedies") or ()}
-    entries, again = [], None
+    entries, waits = [], []
     for remedy in sorted(selecting, key=lambda candidate: str(candidate["metadata"]["name"])):
         spec, name = remedy["spec"], remedy["metadata"]["name"]
         known = before.get(name)
@@ -43,8 +47,35 @@ def active_remedies(cluster: Object, selecting: Iterable[Object], now: dt.dateti
         if left <= 0:
             entries.append(_entry(name, spec, format_time(now)))
         else:
-            again = left if again is None else min(again, left)
-    return InForce(tuple(entries), again)
+            waits.append(left)
+    for announcement in status.get("maintenance") or ():
+        name = f"maintenance/{announcement['id']}"
+        since = before.get(name, {}).get("since") or format_time(now)
+        until = format_time(parse_time(since) + dt.timedelta(seconds=announcement["seconds"]))
+        entry = _entry(name, {"failover": SUSPEND_DATA, "suspendUntil": until}, since)
+        entries.append({**entry, "reason": announcement["reason"]})
+    for entry in entries:
+        if "suspendUntil" in entry and (left := (parse_time(entry["suspendUntil"]) - now).total_seconds()) > 0:
+            waits.append(left)
+        elif "suspendUntil" in entry:
+            del entry["failover"]
+    return InForce(tuple(entries), min(waits, default=None))
+
+
+def why_data_stays(cluster: Object, now: dt.datetime) -> str:
+    """Return what suspends failovers that lose writes, or an empty string."""
+    suspending = [
+        entry
+        for entry in (cluster.get("status") or {}).get("remedies") or ()
+        if entry.get("failover") in (SUSPEND, SUSPEND_DATA)
+        and ("suspendUntil" not in entry or parse_time(entry["suspendUntil"]) > now)
+    ]
+    if not suspending:
+        return ""
+    last = max(suspending, key=lambda entry: ("suspendUntil" not in entry, entry.get("suspendUntil", "")))
+    until = f" until {last['suspendUntil']}" if "suspendUntil" in last else ""
+    cause = last.get("reason") or f"ClusterRemedy {last['name']}"
+    return f"{cluster['metadata']['name']} is under maintenance{until} ({cause})"
 
 
 def is_without_traffic(cluster: Object) -> bool:
@@ -64,8 +95,8 @@ def _entry(name: str, spec: Object, since: str) -> Object:
     entry: Object = {"name": name, "since": since}
     if spec.get("traffic") in (STOP, DRAIN):
         entry["traffic"] = spec["traffic"]
-    if spec.get("failover") == SUSPEND:
-        entry["failover"] = SUSPEND
+    if spec.get("failover") in (SUSPEND, SUSPEND_DATA):
+        entry |= {field: spec[field] for field in ("failover", "suspendUntil") if field in spec}
     if spec.get("taints"):
         entry["taints"] = [{**taint, "timeAdded": since} for taint in spec["taints"]]
     return entry

@@ -92,6 +92,7 @@ class Failover:
     backup_schedule: str = ""
     """The BackupSchedule whose data the objects follow. Empty if they fail over without data."""
     max_backup_age_seconds: int | None = None
+    fencing: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,6 +221,7 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
             failover.get("purge") or GRACEFULLY,
             (failover.get("data") or {}).get("backupSchedule") or "",
             (failover.get("data") or {}).get("maxAgeSeconds"),
+            bool((failover.get("data") or {}).get("fencing")),
         ),
         rights=rights_of(policy),
         fault=fault,

@@ -36,6 +36,7 @@ from provisioner.actions.certs.operator_certificate import is_kubeconfig_due, re
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
 from provisioner.actions.host_names import with_addresses
 from provisioner.actions.inventory_file import InventoryFile, home_for, read_inventory
+from provisioner.actions.maintenance import announced, is_disruptive
 from provisioner.actions.team_state import locked_state, refresh_state
 from provisioner.cli.secret_input import ASK_PASS, secret_in_file, ssh_password
 from provisioner.errors import InventoryError, ProvisionError
@@ -287,6 +288,8 @@ class CommandContext:
     as_json: bool
     is_upload_pending: bool = False
     resume_autoscaler: Callable[[], None] = lambda: None
+    disruptive_verb: str = ""
+    """The command, if it must be announced as maintenance."""
 
     def run(self, cluster: DescribedCluster | None = None) -> Run:
         """Create a run for `cluster`, by default the recorded one. Raises InventoryError."""
@@ -298,7 +301,13 @@ class CommandContext:
 
     def finish(self, run: Run, action: Coroutine[Any, Any, ResultT]) -> ResultT:
         """Run the action and return its result. Closes the run's connections, even on failure."""
-        return run_to_end(connected(run, action))
+
+        async def maintain() -> ResultT:
+            async with announced(run, self.disruptive_verb):
+                return await action
+
+        with contextlib.closing(action):
+            return run_to_end(connected(run, maintain()))
 
     def confirm(self, consequences: str, *, sure: bool) -> None:
         """Ask before a destructive change; see `confirm`."""
@@ -348,7 +357,8 @@ def working_on(
             renew_due_kubeconfig(home, progress, connection, has_lock=changes)
             is_dry = click.get_current_context().params.get("dry_run")
             uploads = changes and not is_dry and cluster.spec.etcd.offsite is not None
-            yield (work := CommandContext(home, cluster, progress, connection, as_json, uploads, resume))
+            verb = _current_verb() if changes and not is_dry and is_disruptive(_current_verb()) else ""
+            yield (work := CommandContext(home, cluster, progress, connection, as_json, uploads, resume, verb))
             resume()
             work.upload_state()
 

@@ -55,6 +55,7 @@ log = logging.getLogger(__name__)
 
 RETRY_SECONDS = 10.0
 """Delay before retrying a container that could not be configured or created."""
+FENCED_SECONDS = 2.0
 PULL_ERROR_SECONDS = 5.0
 """How long the status shows ErrImagePull. For the rest of the back-off it shows ImagePullBackOff."""
 
@@ -98,6 +99,7 @@ class ContainerStart:
 
     async def run(self, start: Start, observed: Observation) -> None:
         """Start the container. Raises StartFailed, or ContainerRuntimeError if the runtime is unavailable."""
+        self._require_lease()
         container = start.container.spec
         secrets = self._pull_secrets()
         try:
@@ -140,7 +142,12 @@ class ContainerStart:
         ) as error:  # fmt: skip
             self._event(start, "Warning", "Failed", f"Error: {error}")
             raise StartFailed("CreateContainerConfigError", str(error)) from error
+        self._require_lease()  # a pull can take minutes
         await self._create(start, spec)
+
+    def _require_lease(self) -> None:
+        if why := self.node.fence_refusal(self.pod):
+            raise StartFailed("Fenced", why, FENCED_SECONDS)
 
     def _pull_secrets(self) -> list[Object | None]:
         """Return the pod's image pull Secrets, and record an Event if some do not exist."""

@@ -68,6 +68,8 @@ class NodeContext:
     """Returns the last status that the runtime reported."""
     network_error: Callable[[], str] = lambda: ""
     """Returns why pods without hostNetwork cannot start, or an empty string."""
+    fence_refusal: Callable[[Object], str] = lambda _pod: ""
+    """Returns why no container of the pod may start, or an empty string."""
     on_resources_freed: Callable[[], None] = lambda: None
     """Called when a pod requests a resize or releases its resources."""
     devices: DevicePlugins | None = None

@@ -132,5 +132,7 @@ spec:
                 description: Stop removes the cluster from the DNS records of federated Services. Drain does so only where another cluster serves.
               failover:
                 type: string
-                enum: [Keep, Suspend]
-                description: Suspend keeps the workloads in the cluster while it is unreachable.
+                enum: [Keep, SuspendData, Suspend]
+                description: Suspend keeps the workloads in the cluster while it is unreachable. SuspendData keeps only applications that
+                  would lose writes.
+              suspendUntil: {type: string, format: date-time, description: When failover resumes. The other actions continue.}

@@ -80,7 +80,7 @@ spec:
                         path: {type: string, maxLength: 255}
                         interval: {type: integer}
                         failures: {type: integer}
-              probes:
+              probes: &probes
                 type: array
                 maxItems: 1024
                 description: The health checks that every federation host runs.
@@ -97,6 +97,9 @@ spec:
                     interval: {type: integer, minimum: 1}
                     timeout: {type: integer, minimum: 1}
                     failures: {type: integer, minimum: 1}
+              applicationProbes:
+                <<: *probes
+                description: The checks that show whether the application still answers, before it fails over with its data.
           status:
             type: object
             properties:

@@ -500,6 +500,8 @@ spec:
                         maxLength: 253
                         description: The BackupSchedule in the namespace that saves their claims. The policy must select it too.
                       maxAgeSeconds: {type: integer, minimum: 1, description: The objects do not start with an older backup.}
+                      fencing: {type: boolean, description: The nodes of a cluster that is cut off stop the Pods before they start in
+                        another. It needs a repository in S3.}
                 x-kubernetes-validations:
                 - rule: "!has(self.data) || !(has(self.unreadySeconds) || has(self.gracePeriodSeconds) || self.purge == 'Never')"
                   message: 'data cannot be combined with unreadySeconds, gracePeriodSeconds or purge: Never, because only the loss of a

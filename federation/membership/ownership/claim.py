@@ -8,6 +8,7 @@ from datetime import timedelta
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.fencing import fences, maintenance
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -76,7 +77,10 @@ async def release(federation: ApiClient, name: str, member: ApiClient) -> None:
     """Remove the mark of a federation that is about to be destroyed, but whose services still run. Raises ApiError."""
     annotations = {RELEASED_UNTIL: format_time(utc_now() + RELEASE_PERIOD)}
     await federation.patch(CLUSTERS, name, {"metadata": {"annotations": annotations}})
-    await give_up(member, await federation_id(federation))
+    if await give_up(member, await federation_id(federation)):
+        for config_map in (fences.NAME, maintenance.NAME):  # the applications go on without a federation
+            with contextlib.suppress(NotFound):
+                await member.delete(resources.CONFIG_MAPS, config_map, namespace=fences.NAMESPACE)
 
 
 async def give_up(member: ApiClient, federation: str, *, previous: Mark | None = None) -> bool:

@@ -24,12 +24,17 @@ def limits_for(named: Object, service: Callable[[str], Object | None], placement
     """
     limits: dict[str, int] = {}
     for placement in placements:
-        services = [named] if named["kind"] == "Service" else map(service, _backends(named))
-        selectors = [selector for obj in services if (selector := ((obj or {}).get("spec") or {}).get("selector"))]
+        selectors = pod_selectors(named, service)
         if any(selector.items() <= labels.items() for labels in _pod_labels(placement) for selector in selectors):
             for cluster, percent in traffic_of(placement).items():
                 limits[cluster] = min(percent, limits.get(cluster, percent))
     return limits
+
+
+def pod_selectors(named: Object, service: Callable[[str], Object | None]) -> list[Object]:
+    """Return the selectors of a Service, or of the Services behind an Ingress or HTTPRoute."""
+    services = [named] if named["kind"] == "Service" else map(service, _backends(named))
+    return [selector for obj in services if (selector := ((obj or {}).get("spec") or {}).get("selector"))]
 
 
 def _pod_labels(placement: Object) -> Iterator[Object]:

@@ -1,0 +1,91 @@
+"""
+The ConfigMap in which a federation tells the nodes of a member which Pods need a lease. Pure.
+
+See federation/decisions/0036-fencing-and-maintenance.md.
+"""
+
+import logging
+from collections.abc import Iterable, Mapping
+from fnmatch import fnmatchcase
+
+import msgspec
+
+from cluster.machinery.labels import Selector
+from cluster.machinery.objects import Key, Object, annotations_of, labels_of
+
+log = logging.getLogger(__name__)
+
+NAMESPACE, NAME = "kube-system", "hanse-fences"
+ENFORCED = "hanse.io/fences"
+"""Node annotation: for each term that the kubelet enforces, why it cannot renew in the bucket, or an empty string."""
+LEASE_SECONDS = 30.0
+"""How long a confirmation lets a node run the Pods."""
+RENEW_SECONDS = 3.0
+MARGIN_SECONDS = 10.0
+"""How much longer the federation waits, for the containers to end and for clocks that run at different rates."""
+_KEY = "fences"
+
+
+class Witness(msgspec.Struct, frozen=True, rename="camel"):
+    """Presigned URLs, which let a node renew its lease without the keys of the bucket."""
+
+    put_lease: str = ""
+    get_revocation: str = ""
+    ca: str = ""
+
+
+class Fence(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
+    """One application."""
+
+    namespace: str
+    name: str
+    """The name of its BackupSchedule."""
+    term: str
+    """Names the objects in the bucket. A revocation ends a term forever."""
+    renewals: int = 0
+    """The federation adds one, on condition that nothing else has changed, each time it confirms the lease."""
+    selectors: tuple[str, ...] = ()
+    claims: tuple[str, ...] = ()
+    """Names or patterns. A Pod that mounts one belongs to the application, unless it has `exempt_label`."""
+    exempt_label: str = ""
+    repository: str = ""
+    secret_name: str = ""
+    witness: Witness = Witness()
+
+    @property
+    def key(self) -> Key:
+        return Key(self.namespace, self.name)
+
+    def covers(self, pod: Object) -> bool:
+        labels = labels_of(pod)
+        if pod["metadata"].get("namespace") != self.namespace or self.exempt_label in labels:
+            return False
+        volumes = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes") or ())
+        mounts_claim = any(fnmatchcase(claim["claimName"], name) for claim in volumes if claim for name in self.claims)
+        return mounts_claim or any(Selector.parse(selector).matches(labels) for selector in self.selectors)
+
+
+def fences_in(config_map: Object | None) -> dict[Key, Fence]:
+    """Raises ValueError if the ConfigMap is damaged."""
+    try:
+        fences = msgspec.json.decode(((config_map or {}).get("data") or {}).get(_KEY, "[]"), type=list[Fence])
+    except msgspec.DecodeError as error:
+        raise ValueError(f"ConfigMap {NAMESPACE}/{NAME} is invalid: {error}") from error
+    for selector in (selector for fence in fences for selector in fence.selectors):
+        Selector.parse(selector)
+    return {fence.key: fence for fence in fences}
+
+
+def config_map_with(before: Object | None, fences: Iterable[Fence]) -> Object:
+    """Return the ConfigMap with the resourceVersion of `before`, so that the update is conditional."""
+    metadata = before["metadata"] if before else {"namespace": NAMESPACE, "name": NAME}
+    data = {_KEY: msgspec.json.encode(sorted(fences, key=lambda fence: fence.key)).decode()}
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
+
+
+def enforced_by(node: Object) -> Mapping[str, str]:
+    try:
+        return msgspec.json.decode(annotations_of(node).get(ENFORCED, "{}"), type=dict[str, str])
+    except msgspec.DecodeError as error:
+        log.warning("annotation %s of node %s is invalid: %s", ENFORCED, node["metadata"]["name"], error)
+        return {}

@@ -1,0 +1,49 @@
+"""How long one node may run the Pods of one application. Pure. All times are on the node's own clock."""
+
+import msgspec
+
+from cluster.fencing.fences import LEASE_SECONDS, Fence
+
+BUCKET_AFTER_SECONDS = 12.0
+"""The age of a confirmation at which the node turns to the bucket. The federation's are up to nine seconds old."""
+
+
+class Lease(msgspec.Struct):
+    fence: Fence
+    deadline: float | None = None
+    """None until the first confirmation after the machine has started."""
+    pods: set[str] = set()
+    """The UIDs of the Pods that the fence covers."""
+    seen: dict[int, float] = {}
+    """For recent values of `renewals`, the start of the last request that returned the value."""
+
+    def is_held(self, now: float) -> bool:
+        return self.deadline is not None and now < self.deadline
+
+    def needs_bucket(self, now: float) -> bool:
+        return self.is_held(now) and not self.is_held(now + LEASE_SECONDS - BUCKET_AFTER_SECONDS)
+
+    def read(self, fence: Fence, requested: float) -> None:
+        """
+        Take the result of a consistent read that began at `requested`.
+
+        The next renewal may have been on its way for any time. The one after it cannot have been decided before the
+        next was stored, so it proves that the federation still agreed after this read began.
+        """
+        if fence.renewals < self.fence.renewals:
+            self.seen.clear()
+        for renewals in [renewals for renewals in self.seen if renewals <= fence.renewals - 2]:
+            self._extend(self.seen.pop(renewals))
+        self.fence, self.seen[fence.renewals] = fence, requested
+
+    def renewed_in_bucket(self, began: float, now: float) -> None:
+        """
+        Take a write of the lease object that began at `began`, after which the node found no revocation.
+
+        It cannot revive an expired lease: the federation may have seen the object unchanged, and failed over.
+        """
+        if self.is_held(now):
+            self._extend(began)
+
+    def _extend(self, confirmed: float) -> None:
+        self.deadline = max(confirmed + LEASE_SECONDS, self.deadline or 0.0)

@@ -1,0 +1,62 @@
+"""Decides when every lease of a cluster has expired. Pure. All times are on the federation's own clock."""
+
+from dataclasses import dataclass
+
+from cluster.fencing.fences import LEASE_SECONDS, MARGIN_SECONDS
+from federation.fencing.gate import Evidence, Replacement, why_not_restore
+
+WAIT_SECONDS = LEASE_SECONDS + MARGIN_SECONDS
+
+
+@dataclass(slots=True)
+class Withdrawal:
+    """Feed it only after the withdrawal is stored, because the federation's last confirmation precedes that."""
+
+    id: str
+    began: float
+    is_expired: bool = False
+    error: str = ""
+    """Why the last request to the bucket failed."""
+    _lease: tuple[bytes | None, float] | None = None
+    """The lease object, and when it was first seen."""
+    _is_renewed: bool = False
+    _revoked: float | None = None
+
+    @property
+    def is_revoked(self) -> bool:
+        return self._revoked is not None
+
+    def saw(self, content: bytes | None, requested: float, answered: float) -> None:
+        """A node must write the object before its lease ends, so one that is unchanged for longer has no holder."""
+        if self._lease is None or self._lease[0] != content:
+            self._is_renewed, self._lease = self._lease is not None, (content, answered)
+        elif requested - self._lease[1] >= WAIT_SECONDS:
+            self.is_expired = True
+
+    def revoked(self, answered: float) -> None:
+        """No renewal succeeds once the revocation is in the bucket."""
+        self._revoked = answered
+
+    def passed(self, now: float) -> None:
+        self.is_expired |= self._revoked is not None and now - self._revoked >= WAIT_SECONDS
+
+    def reasons(self, cluster: str, now: float) -> tuple[str, str]:
+        """Return why the application may still run, and why waiting may not change that."""
+        if self.is_expired:
+            return "", ""
+        if self.error and not self.is_revoked and now - self.began >= WAIT_SECONDS:
+            return "", f"the federation cannot tell whether {cluster} has stopped the application: {self.error}"
+        if self._is_renewed and not self.is_revoked:
+            return f"the nodes of {cluster} still renew their lease in the bucket", ""
+        return f"the lease of {cluster} has not expired yet", ""
+
+
+def must_revoke(replacement: Replacement, evidence: Evidence, *, is_reachable: bool, is_probed: bool) -> bool:
+    """
+    Return whether to stop nodes that still reach the bucket.
+
+    Unless the application has stopped answering, an unreachable cluster may have lost only its API server.
+    """
+    if replacement is not Replacement.AUTOMATIC:
+        return replacement is Replacement.REQUESTED
+    return (is_reachable or is_probed) and not why_not_restore(evidence, replacement)
