@@ -1,0 +1,102 @@
+"""
+Run an S3 server and the test CA Pebble for the tutorial "Survive the loss of a site", until Ctrl-C.
+
+Local machines reach both. The folder gets repository.env, issuer.yaml and services.env. Nothing is kept.
+"""
+
+import argparse
+import contextlib
+import dataclasses
+import ipaddress
+import secrets
+import shlex
+import shutil
+import signal
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import yaml
+
+from provisioner.errors import ProvisionError
+from provisioner.machines.local_network import remove_link
+from provisioner.machines.programs import run_program
+from provisioner.machines.subnets import choose_subnet
+from tests.pebble import Pebble, pebble
+from tests.s3_server import BUCKET, ENVIRONMENT, seaweedfs
+
+FILES = ("repository.env", "issuer.yaml", "services.env")
+
+
+@dataclasses.dataclass(frozen=True)
+class Services:
+    repository: str
+    authority: Pebble
+
+
+@contextlib.contextmanager
+def tutorial_services(folder: Path, dns_server: str, address: str = "") -> Iterator[Services]:
+    """Write FILES to the folder. Pebble asks `dns_server`, as ADDRESS:PORT. By default, both get a new address."""
+    with contextlib.ExitStack() as stack:
+        data = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hanse-tutorial-")))
+        address = address or stack.enter_context(_new_address())
+        repository = f"s3:{stack.enter_context(seaweedfs(data, address))}/{BUCKET}"
+        authority = stack.enter_context(pebble(data, dns_server=dns_server, address=address))
+        credentials = {**ENVIRONMENT, "RESTIC_PASSWORD": secrets.token_hex(16)}
+        variables = {"REPOSITORY": repository, "CURL_CA_BUNDLE": str(authority.root)}
+        contents = (
+            "".join(f"{name}={value}\n" for name, value in credentials.items()),
+            yaml.safe_dump(authority.issuer("acme")),
+            "".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items()),
+        )
+        for name, content in zip(FILES, contents, strict=True):
+            (folder / name).write_text(content)
+            stack.callback((folder / name).unlink, missing_ok=True)
+        yield Services(repository, authority)
+
+
+@contextlib.contextmanager
+def _new_address() -> Iterator[str]:
+    """This machine is the gateway of all local machines, so they reach each of its addresses."""
+    address = ipaddress.IPv4Network(choose_subnet(("10.96.0.0/16", "10.244.0.0/16")))[1]
+    bridge = f"hanse-s3-{address.packed[2]}"
+    run_program(["ip", "link", "add", bridge, "up", "type", "bridge"])
+    try:
+        run_program(["ip", "address", "add", f"{address}/24", "dev", bridge])
+        yield str(address)
+    finally:
+        remove_link(bridge)
+
+
+def _problem(folder: Path) -> str:
+    if not folder.is_dir():
+        return f"{folder} is not a directory"
+    if present := [name for name in FILES if (folder / name).exists()]:
+        return f"{folder} already has {', '.join(present)}; use another directory"
+    if not shutil.which("pebble"):
+        return "Pebble is missing; run `apt-get install pebble`"
+    if not (shutil.which("weed") or shutil.which("micromamba")):
+        return "SeaweedFS is missing; put `weed` on the PATH, or `micromamba` to get it from conda-forge"
+    return ""
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m tests.tutorial_services", description=__doc__)
+    parser.add_argument("folder", type=Path, help="the directory in which you follow the tutorial")
+    parser.add_argument("--dns-server", default="127.0.0.1:10053", help="the federation's name server")
+    options = parser.parse_args()
+    if problem := _problem(options.folder):
+        sys.exit(f"Error: {problem}.")
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    try:
+        with contextlib.suppress(KeyboardInterrupt), tutorial_services(options.folder, options.dns_server):
+            print(f"The bucket and the CA are ready. In {options.folder}, run `. ./services.env`.", flush=True)
+            signal.pause()
+    except ProvisionError as error:
+        sys.exit(f"Error: {error}. This command needs root.")
+
+
+if __name__ == "__main__":
+    main()
