@@ -241,7 +241,7 @@ spec:
               remedies:
                 type: array
                 maxItems: 64
-                description: The active ClusterRemedies.
+                description: The active ClusterRemedies, and the maintenance that the member has announced.
                 items:
                   type: object
                   required: [name, since]
@@ -249,7 +249,9 @@ spec:
                     name: {type: string, maxLength: 253}
                     since: {type: string, format: date-time}
                     traffic: {type: string, enum: [Keep, Drain, Stop]}
-                    failover: {type: string, enum: [Keep, Suspend]}
+                    failover: {type: string, enum: [Keep, SuspendData, Suspend]}
+                    suspendUntil: {type: string, format: date-time}
+                    reason: {type: string, maxLength: 300}
                     taints:
                       type: array
                       maxItems: 16
@@ -261,6 +263,39 @@ spec:
                           value: {type: string, maxLength: 63}
                           effect: {type: string, enum: [NoSchedule, PreferNoSchedule, NoExecute]}
                           timeAdded: {type: string, format: date-time}
+              maintenance:
+                type: array
+                maxItems: 16
+                description: The member's announcements. Each becomes an entry of remedies.
+                items:
+                  type: object
+                  required: [id, reason, seconds]
+                  properties:
+                    id: {type: string, maxLength: 32}
+                    reason: {type: string, maxLength: 300}
+                    seconds: {type: integer, minimum: 1, maximum: 3600}
+              applications:
+                type: array
+                description: The BackupSchedules whose current data is in this cluster.
+                items:
+                  type: object
+                  required: [namespace, name]
+                  properties:
+                    namespace: {type: string, maxLength: 253}
+                    name: {type: string, maxLength: 253}
+                    term: {type: string, maxLength: 253, description: With fencing the name of the lease in the bucket.}
+                    withdrawn: {type: string, maxLength: 32, description: Set while the federation does not confirm the lease.}
+                    probed: {type: boolean, description: The application has answered the federation's probes.}
+              fences:
+                type: array
+                description: The fences in the member.
+                items:
+                  type: object
+                  required: [term]
+                  properties:
+                    term: {type: string, maxLength: 253}
+                    problem: {type: string, maxLength: 1024, description: Why the nodes might not stop the application.}
+                    warning: {type: string, maxLength: 1024, description: Why they might stop it without need.}
               agentConditions:
                 type: array
                 maxItems: 8

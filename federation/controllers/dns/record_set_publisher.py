@@ -25,7 +25,7 @@ from federation.api.resources import DNS_RECORD_SETS
 from federation.controllers.dns.conditions import set_conditions
 from federation.controllers.dns.name_owners import NameOwners
 from federation.controllers.dns.probe_results import ProbeResults
-from federation.controllers.dns.record_sets import RecordSets
+from federation.controllers.dns.record_sets import ProbesByField, RecordSets
 from federation.controllers.dns.zone_publisher import ZonePublisher
 from federation.dns.addresses import ServiceFacts
 from federation.dns.endpoints import READY, SUSPECT, DnsState, FederatedService, MemberFacts, decide, state_from_records
@@ -33,7 +33,7 @@ from federation.dns.host_claims import HostClaims
 from federation.dns.plan import BRAKE_ABOVE
 from federation.dns.policies import DnsPolicy, policy_for
 from federation.dns.probes.reachability import REACHABLE, Reachability, assess
-from federation.dns.probes.targets import Exposure, Probe, listed_networks, probes_of
+from federation.dns.probes.targets import APPLICATION_PROBES, PROBES, Exposure, Probe, listed_networks, probes_of
 from federation.dns.providers.provider import Provider
 from federation.dns.public_addresses import (
     PUBLIC,
@@ -225,6 +225,10 @@ class RecordSetPublisher:
             "limits", lambda placement: [key_of(placement).namespace] if traffic_of(placement) else []
         )
         self._sources.placements.add_handler(None, self._traffic_changed, lambda old: self._traffic_changed(old, None))
+        self._sources.placements.add_index(
+            "data", lambda placement: [key_of(placement).namespace] if "data" in placement["spec"] else []
+        )
+        self._sources.placements.add_handler(lambda new: self._data_changed(None, new), self._data_changed)
         self._sources.clusters.add_handler(everything, cluster_changed, everything)
         for informer in (self._sources.policies, self._sources.cluster_policies):
             informer.add_handler(everything, lambda _, new: everything(new), everything)
@@ -234,6 +238,11 @@ class RecordSetPublisher:
         """Enqueue the names in a namespace when a rollout there changes its limits on traffic."""
         if traffic_of(old) != (traffic_of(new) if new is not None else {}):
             for record_set in self._sources.record_sets.list(key_of(old).namespace):
+                self._controller.enqueue(record_set)
+
+    def _data_changed(self, old: Object | None, new: Object) -> None:
+        if (old is not None and "data" in old["spec"]) != ("data" in new["spec"]):
+            for record_set in self._sources.record_sets.list(key_of(new).namespace):
                 self._controller.enqueue(record_set)
 
     def route_changed(self, route: Object | None) -> None:
@@ -278,7 +287,14 @@ class RecordSetPublisher:
             self._memory.pop(key, None)
             return await self._publish(key, old, (), stored)
         name = FederatedService(key.namespace, key.name, self._settings.federation, self._settings.domain, hosts)
-        reachability = self._reachability(key, service, name, members, policy)
+        reachability = self._reachability(key, service, name, members, policy, field=PROBES)
+        answering = replace(policy, probe=self._application_probe(key, members, policy))
+        probes = {
+            PROBES: reachability.probes,
+            APPLICATION_PROBES: self._reachability(
+                key, service, name, members, answering, field=APPLICATION_PROBES
+            ).probes,
+        }
         decided = decide(
             name,
             reachability.members,
@@ -291,7 +307,7 @@ class RecordSetPublisher:
         self._memory[key] = decided
         records = flattened(decided.records) if self._settings.is_plain_zone else decided.records
         records = self._owners.permitted(key, service, s.policies.list(key.namespace), records)
-        later = await self._publish(key, old, with_shares(records, limits), stored, reachability.probes)
+        later = await self._publish(key, old, with_shares(records, limits), stored, probes)
         await self._owners.report(key, s.record_sets.get(key) if records else None)
         if records and (current := s.record_sets.get(key)):
             warning = private_address_warning(records, is_public_zone=self._settings.is_public_zone)
@@ -301,8 +317,25 @@ class RecordSetPublisher:
             times.append(max(decided.again - self._clock(), MIN_REQUEUE))
         return Requeue(min(times)) if times else None
 
+    def _application_probe(self, key: Key, members: list[MemberFacts], policy: DnsPolicy) -> Probe | None:
+        """An ingress controller accepts connections, and redirects to HTTPS, also when the application is down."""
+        if not self._sources.placements.by_index("data", key.namespace):
+            return None
+        if not route_of(key) or (policy.probe is not None and policy.probe.protocol != "TCP"):
+            return policy.probe or Probe()
+        exposures = (self._exposure(member.cluster, key, policy) for member in members)
+        ports = next((exposure.ports for exposure in exposures if exposure is not None), {})
+        return Probe("HTTPS" if "HTTPS" in ports and ports.get("TCP") != 80 else "HTTP", path="/")
+
     def _reachability(
-        self, key: Key, obj: Object, name: FederatedService, members: list[MemberFacts], policy: DnsPolicy
+        self,
+        key: Key,
+        obj: Object,
+        name: FederatedService,
+        members: list[MemberFacts],
+        policy: DnsPolicy,
+        *,
+        field: str,
     ) -> Reachability:
         if policy.probe is None:
             return Reachability(members)
@@ -313,7 +346,7 @@ class RecordSetPublisher:
         return assess(
             policy.probe._replace(host="" if policy.probe.protocol == "TCP" else host),
             [member for member in members if member.cluster in networks],
-            probes_of(self._sources.record_sets.get(key)),
+            probes_of(self._sources.record_sets.get(key), field),
             exposure_in=lambda cluster: self._exposure(cluster, key, policy),
             networks_of=networks.__getitem__,
             error_of=lambda probe: self._results.error(key, probe),
@@ -390,7 +423,7 @@ class RecordSetPublisher:
         old: tuple[RecordSet, ...],
         new: tuple[RecordSet, ...],
         stored: Object | None,
-        probes: tuple[Probe, ...] = (),
+        probes: ProbesByField | None = None,
     ) -> Requeue | None:
         if self._zone is None:
             await self._record_sets.store(key, new, stored, probes)

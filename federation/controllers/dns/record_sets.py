@@ -6,6 +6,7 @@ namespace would lose the only list of records to remove.
 """
 
 import logging
+from collections.abc import Mapping
 
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object
@@ -17,6 +18,7 @@ from federation.dns.recordsets import RecordSet, to_spec
 log = logging.getLogger(__name__)
 
 FINALIZER = "federation.hanse.io/zone"
+ProbesByField = Mapping[str, tuple[Probe, ...]]
 
 
 class RecordSets:
@@ -27,7 +29,7 @@ class RecordSets:
         self._in_zone = in_zone
 
     async def store(
-        self, key: Key, records: tuple[RecordSet, ...], stored: Object | None, probes: tuple[Probe, ...] = ()
+        self, key: Key, records: tuple[RecordSet, ...], stored: Object | None, probes: ProbesByField | None = None
     ) -> None:
         """Write the DNSRecordSet if it changed, or delete it if there are no records."""
         if not records:
@@ -36,8 +38,7 @@ class RecordSets:
                 await self._delete(key)
             return
         spec = to_spec(records)
-        if probes:
-            spec["probes"] = [probe._asdict() for probe in probes]
+        spec |= {field: [probe._asdict() for probe in listed] for field, listed in (probes or {}).items() if listed}
         finalizers = [FINALIZER] if self._in_zone else []
         if stored is None:
             metadata = {"name": key.name, "namespace": key.namespace, "finalizers": finalizers}

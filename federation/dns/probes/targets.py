@@ -13,6 +13,8 @@ from cluster.machinery.objects import Object
 
 NETWORKS = "federation.hanse.io/probe-networks"
 """Cluster annotation: the comma-separated networks of its load balancers and external IPs."""
+PROBES, APPLICATION_PROBES = "probes", "applicationProbes"
+"""The fields of a DNSRecordSet with its health checks, and with the checks before a failover with data."""
 MAX_PROBES = 1024
 """For one DNSRecordSet."""
 
@@ -52,8 +54,8 @@ class Exposure(NamedTuple):
     """The addresses of the Nodes, if the member opens these ports on them."""
 
 
-def probes_of(record_set: Object | None) -> tuple[Probe, ...]:
-    return tuple(Probe(**probe) for probe in (record_set["spec"].get("probes") or () if record_set else ()))
+def probes_of(record_set: Object | None, field: str = PROBES) -> tuple[Probe, ...]:
+    return tuple(Probe(**probe) for probe in (record_set["spec"].get(field) or () if record_set else ()))
 
 
 def listed_networks(cluster: Object) -> str:
