@@ -90,7 +90,7 @@ data:
     while (my $client = $server->accept) {
       my $request = <$client> or next;
       1 while <$client> =~ /\S/;
-      my $insert = $request =~ m{^POST /([A-Za-z]+) } ? "INSERT INTO guests VALUES ('$1') ON CONFLICT DO NOTHING;" : "";
+      my $insert = $request =~ m{^POST /([A-Za-z0-9]+) } ? "INSERT INTO guests VALUES ('$1') ON CONFLICT DO NOTHING;" : "";
       my $names = `psql -qtAc "$insert SELECT name FROM guests ORDER BY name"`;
       my $status = $? ? "503 Service Unavailable" : "200 OK";
       print $client "HTTP/1.0 $status\r\nContent-Length: ", length($names), "\r\n\r\n$names";

@@ -1,0 +1,254 @@
+"""The guestbook of the tutorial on local clusters, and a client that numbers its writes."""
+
+import contextlib
+import dataclasses
+import http.client
+import json
+import os
+import pathlib
+import socket
+import ssl
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, NamedTuple
+
+from tests.docs.guides import ROOT, Terminal
+from tests.fakes.oci_images import layer_archive
+from tests.machines.conftest import BIN, Done, Kubectl, Operator, address_of, run
+from tests.package_layers import layer_file
+from tests.pebble import Pebble, address_toward, pebble
+from tests.ports import free_ports
+from tests.s3_server import BUCKET, ENVIRONMENT, seaweedfs
+from tests.soak.postgresql import IMAGE, LAYER, PROGRAMS
+from tests.waiting import eventually
+
+PAGE, HOST = "survive-site-loss", "guestbook.fed.example.com"
+IN_NAMESPACE = "--namespace=guestbook"
+CLIENT_MARK = 0x6775
+"""Marks the packets of this module's client, which `blocked` lets through."""
+WITHOUT_POOL = {"--inventory standby.yaml": "--inventory primary.yaml"}
+"""A replacement that gives the standby one machine for everything."""
+IMAGES = "image_archives: [image.tar]\n"
+
+
+def wait_until(condition: Callable[[], object], what: str, timeout: float = 400) -> None:
+    eventually(lambda: condition() or time.sleep(2), what, timeout=timeout)
+    print(f"{time.strftime('%X')} {what}", flush=True)
+
+
+def write_files(operator: Operator, folder: pathlib.Path) -> None:
+    """Write what the tutorial needs, with Debian's PostgreSQL instead of Docker Hub's, and an inventory that has it."""
+    layer = layer_file(operator.home / "cache", LAYER).read_bytes()
+    (folder / "image.tar").write_bytes(layer_archive(IMAGE, layer, path=f"{PROGRAMS}:/usr/bin:/bin"))
+    (folder / "primary.yaml").write_text(IMAGES)
+    manifest = (ROOT / "docs/examples/guestbook.yaml").read_text().replace("docker.io/library/postgres:15", IMAGE)
+    (folder / "guestbook.yaml").write_text(manifest.replace("999", "1001"))
+    secrets = {**ENVIRONMENT, "RESTIC_PASSWORD": "password-of-the-test"}
+    (folder / "repository.env").write_text("".join(f"{name}={value}\n" for name, value in secrets.items()))
+
+
+def visit(tls: ssl.SSLContext, address: str, name: str = "") -> list[str] | None:
+    """Sign the guestbook if a name is given. Return its names, or None if the request failed."""
+    with (
+        contextlib.suppress(OSError, http.client.HTTPException),
+        socket.socket() as plain,
+        contextlib.closing(http.client.HTTPConnection(HOST)) as connection,
+    ):
+        plain.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, CLIENT_MARK)
+        plain.settimeout(10)
+        plain.connect((address, 443))
+        connection.sock = tls.wrap_socket(plain, server_hostname=HOST)
+        connection.request("POST" if name else "GET", f"/{name}")
+        with connection.getresponse() as response:
+            if response.status == 200:
+                return response.read().decode().split()
+    return None
+
+
+class Write(NamedTuple):
+    name: str
+    address: str
+    sent: float
+    acknowledged: float
+
+
+@contextlib.contextmanager
+def writing(tls: ssl.SSLContext, *addresses: str) -> Iterator[list[Write]]:
+    """Offer each address a new name every second, as clients with outdated DNS answers do. Yield those accepted."""
+    accepted: list[Write] = []
+    stop = threading.Event()
+
+    def write(site: int, address: str) -> None:
+        number = 0
+        while not stop.wait(1):
+            number, sent = number + 1, time.time()
+            name = f"n{site}x{number}"
+            if name in (visit(tls, address, name) or ()):
+                accepted.append(Write(name, address, sent, time.time()))
+
+    threads = [threading.Thread(target=write, args=entry) for entry in enumerate(addresses)]
+    for thread in threads:
+        thread.start()
+    try:
+        yield accepted
+    finally:
+        stop.set()
+        for thread in threads:
+            thread.join()
+
+
+@contextlib.contextmanager
+def blocked(address: str, port: int | None = None) -> Iterator[None]:
+    """Drop the packets that this machine sends or forwards to a test's address, or to and from one of its ports."""
+    table = f"hanse_test_blocked_{os.getpid()}_{port or 0}"
+    match = f"ip daddr {address}" + (f" tcp dport {port}" if port else "")
+    chains = "".join(
+        f"chain {hook} {{ type filter hook {hook} priority -300; meta mark {CLIENT_MARK} accept; {match} drop; }}\n"
+        for hook in ("input", "output", "forward")
+    )
+    subprocess.run(["nft", "-f", "-"], input=f"table inet {table} {{\n{chains}}}\n", text=True, check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(["nft", "delete", "table", "inet", table], check=True)
+
+
+@dataclasses.dataclass
+class Site(Kubectl):
+    """A local cluster. `address` is that of its first machine."""
+
+    name: str
+    address: str
+
+    def shell(self, script: str) -> str:
+        home = self.kubeconfig.parent
+        argv = ["ssh", "-i", str(home / "ssh" / "id_ed25519"), f"-oUserKnownHostsFile={home / 'known_hosts'}"]
+        done = run([*argv, f"root@{self.address}", "sh", "-es"], stdin=script, timeout=120)
+        assert done.code == 0, done.err
+        return done.out
+
+    def database(self) -> Any:
+        """Return the status of the database's container."""
+        return self.get("pod/db-0", IN_NAMESPACE)["status"]["containerStatuses"][0]
+
+
+@dataclasses.dataclass
+class Guestbook:
+    """`terminal` runs the tutorial's commands, in which `prod`, `east` and `west` stand for the test's names."""
+
+    operator: Operator
+    terminal: Terminal
+    name: str
+    east: Site
+    west: Site
+    authority: Pebble
+    bucket: tuple[str, int]
+    dns_port: int
+
+    @property
+    def federation(self) -> Kubectl:
+        return Kubectl(self.operator.home / "federations" / self.name / "kubeconfig")
+
+    @property
+    def tls(self) -> ssl.SSLContext:
+        return ssl.create_default_context(cafile=self.authority.root)
+
+    def federate(self, *arguments: str) -> Done:
+        argv = [str(BIN / "federate"), *arguments, f"--federation={self.name}"]
+        return run(argv, env=self.operator.env, timeout=600)
+
+    def status(self) -> str:
+        return self.terminal.run("federate status prod || true")
+
+    def data(self) -> Any:
+        """Return `spec.data` of the schedule's Placement."""
+        placements = self.federation.get("placements", IN_NAMESPACE)["items"]
+        return next((placement["spec"]["data"] for placement in placements if "data" in placement["spec"]), {})
+
+    def member(self, site: Site) -> Any:
+        return self.federation.get("cluster", site.name)["status"]
+
+    def names(self, site: Site) -> set[str]:
+        """Wait until the site serves the guestbook, and return its names."""
+        tls, pages = self.tls, []
+        wait_until(lambda: pages.append(visit(tls, site.address)) or pages[-1] is not None, f"{site.name} serves")
+        return set(pages[-1])
+
+    def deploy(self) -> None:
+        self.terminal.follow(PAGE, "Create the federation", "Set up backups and failover", "Deploy the application")
+        self.names(self.east)
+
+    def wait_for_new_backup(self) -> None:
+        """Wait for a backup that began after this call."""
+        query = ("get", "backupschedule/guestbook", "-ojsonpath={.status.lastBackup.time}", IN_NAMESPACE)
+        now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        wait_until(lambda: self.federation.kubectl(*query) > now, "there is a new backup")
+
+    def wait_for_fence(self, site: Site) -> None:
+        def is_enforced() -> bool:
+            status = self.member(site)
+            grants = [grant for grant in status.get("applications", ()) if "withdrawn" not in grant]
+            return bool(grants) and grants[0].get("probed") and {"term": grants[0]["term"]} in status.get("fences", ())
+
+        wait_until(is_enforced, f"{site.name} enforces the fence")
+
+    def describe(self) -> str:
+        """Return what explains a failure, because the clusters are destroyed at the end."""
+        kinds = "pods,persistentvolumeclaims,backupschedules,volumerestores"
+        results = [
+            self.federation.try_kubectl("get", "dataoperations,backupschedules", IN_NAMESPACE, "-oyaml"),
+            self.federation.try_kubectl("get", "clusters", "-ojsonpath={.items[*].status['applications','fences']}"),
+            *(
+                site.try_kubectl("get", kinds, IN_NAMESPACE, "-owide", "--request-timeout=5s")
+                for site in (self.east, self.west)
+            ),
+        ]
+        logs = sorted(self.federation.kubeconfig.parent.rglob("*controller*.log"))
+        tails = ["\n".join(log.read_text().splitlines()[-60:]) for log in logs]
+        return "\n".join([self.status(), *(done.out + done.err for done in results), *tails])
+
+
+@contextlib.contextmanager
+def tutorial(
+    operator: Operator, folder: pathlib.Path, name: str, replacements: Mapping[str, str] | None = None
+) -> Iterator[Guestbook]:
+    """Create the tutorial's clusters, a bucket and a CA. `replacements` change the tutorial's commands."""
+    write_files(operator, folder)
+    api_port, dns_port = free_ports(2)
+    adapted = {
+        "(?m)^pools:": f"{IMAGES}pools:",
+        "(?m)--ingress$": "--ingress --inventory primary.yaml",
+        "--dns-zone": f"--secure-port {api_port} --dns-port {dns_port} --dns-zone",
+        **(replacements or {}),
+        r"\b(east|west)\b": rf"{name}-\1",
+        r"\bprod\b": name,
+    }
+    terminal, clusters = operator.terminal(folder, adapted), (f"{name}-east", f"{name}-west")
+    with contextlib.ExitStack() as stack:
+        # After the tutorial's own cleanup, nothing exists and these commands fail.
+        for cluster in clusters:
+            stack.callback(operator.provision, "destroy", cluster, "--purge")
+        stack.callback(run, [str(BIN / "federate"), "destroy", name, "--yes"], env=operator.env)
+        terminal.follow(PAGE, "Create the clusters")
+        kubeconfigs = [operator.home / "clusters" / cluster / "kubeconfig" for cluster in clusters]
+        east, west = (
+            Site(path, path.parent.name, address_of(Kubectl(path).get("nodes")["items"][0])) for path in kubeconfigs
+        )
+        (folder / "s3").mkdir()
+        address = address_toward(west.address)
+        endpoint = stack.enter_context(seaweedfs(folder / "s3", address))
+        authority = stack.enter_context(pebble(folder, dns_server=f"127.0.0.1:{dns_port}"))
+        (folder / "issuer.yaml").write_text(json.dumps(authority.issuer("acme")))
+        terminal.run(f"REPOSITORY=s3:{endpoint}/{BUCKET} CURL_CA_BUNDLE={authority.root}")
+        bucket = (address, int(endpoint.rpartition(":")[2]))
+        yield Guestbook(operator, terminal, name, east, west, authority, bucket, dns_port)
+
+
+@contextlib.contextmanager
+def described_on_failure(guestbook: Guestbook, session: Any) -> Iterator[None]:
+    failed = session.testsfailed
+    yield
+    if session.testsfailed > failed:
+        print(guestbook.describe())
