@@ -18,7 +18,7 @@ from cluster.api.resources import DEPLOYMENTS, NAMESPACES, SECRETS
 from cluster.backups.kinds import CLAIMS, RESTORES, SCHEDULES
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, copy_object
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.controllers.placement.effective_policy import REBALANCE
@@ -33,6 +33,7 @@ from federation.placement.data.requests import DATA_IN, RESTORE_IN
 from tests.fakes import virtual_time
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations.simulated.data_network import simulated_network
 from tests.federations.simulated.data_nodes import POOL
 from tests.federations.simulated.data_restic import Storage, simulated_restic
 from tests.federations.simulated.data_sites import (
@@ -307,7 +308,9 @@ class DataHistory:
 
 
 @contextlib.asynccontextmanager
-async def running_application(home: Path, seed: int = 0) -> AsyncIterator[DataHistory]:
+async def running_application(
+    home: Path, seed: int = 0, *, fencing: bool = False, has_probes: bool = False
+) -> AsyncIterator[DataHistory]:
     """Yield a history whose application runs in `east` and has a backup."""
     async with running_apiserver(home) as stack, contextlib.AsyncExitStack() as exits:
         bucket = stack.exits.enter_context(simulated_restic(home))
@@ -316,6 +319,7 @@ async def running_application(home: Path, seed: int = 0) -> AsyncIterator[DataHi
             stack.members[name] = await stack.exits.enter_async_context(FakeMember(name))
         clients = {name: await exits.enter_async_context(ApiClient(stack.members[name].config)) for name in NAMES}
         history = DataHistory(stack, random.Random(seed), clients, bucket)
+        stack.exits.enter_context(simulated_network(bucket, history.sites, has_probes=has_probes))
         for site in history.sites.values():
             await exits.enter_async_context(site.running())
         history.sites["east"].nodes.add_node()
@@ -329,7 +333,7 @@ async def running_application(home: Path, seed: int = 0) -> AsyncIterator[DataHi
         await exits.enter_async_context(history.watching)
         await history.watch_placement()
         await exits.enter_async_context(background(history.run_sites()))
-        await _deploy(stack)
+        await _deploy(stack, fencing=fencing)
         await until(lambda: any(map(_has_numbers, bucket.snapshots())) and history.has_backup(), "the first backup")
         await asyncio.sleep(2)
         yield history
@@ -339,12 +343,14 @@ def _has_numbers(snapshot) -> bool:
     return any(path.endswith(FILE) for path in snapshot.files)
 
 
-async def _deploy(stack: Stack) -> None:
+async def _deploy(stack: Stack, *, fencing: bool) -> None:
     await put(stack.api, NAMESPACES, "", NAMESPACE)
     role = {"apiGroup": BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
     await put(stack.api, BINDINGS, NAMESPACE, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}])
     await asyncio.sleep(5)
-    await put(stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, spec=POLICY)
+    policy = copy_object(POLICY)
+    policy["failover"]["data"] |= {"fencing": True} if fencing else {}
+    await put(stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, spec=policy)
     keys = dict.fromkeys(CREDENTIALS, base64.b64encode(b"secret").decode())
     await put(stack.tenant, SECRETS, NAMESPACE, "repository", data=keys)
     await put(stack.tenant, STATEFUL_SETS, NAMESPACE, NAME, spec=stateful_set(NAME, 1)["spec"])

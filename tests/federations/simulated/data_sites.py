@@ -17,11 +17,12 @@ from unittest import mock
 import orjson
 from yarl import URL
 
-from cluster.api.resources import PODS
+from cluster.api.resources import NODES, PODS
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, definitions
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.backups.controller import BackupController
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
+from cluster.fencing.node import NodeFences
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from tests.fakes.fake_member import FakeMember
@@ -32,6 +33,11 @@ from tests.federations.simulated.data_restic import Storage
 NAMESPACE, NAME, CLAIM, FILE = "shop", "db", "data-db-0", "numbers"
 Volume = tuple[int, ...]
 _site: contextvars.ContextVar["Site | None"] = contextvars.ContextVar("site", default=None)
+
+
+def current_site() -> "Site | None":
+    """Return the site whose program is running."""
+    return _site.get()
 
 
 def numbers_in(content: bytes) -> Volume:
@@ -99,7 +105,10 @@ class Site:
         self._inside = FakeMember(member.name, member.behaves)
         self._inside.api = member.api
         self._process: Mapping = {}
-        """The Pod and the directory of the database, as the node last heard of them."""
+        """The UID of the database's Pod and its directory, while it runs."""
+        self._pod: Object | None = None
+        self._fences: NodeFences | None = None
+        self._boots = 0
         self._programs: dict[str, tuple[asyncio.Task, ApiClient]] = {}
         for definition in definitions():
             member.put(DEFINITIONS, definition)
@@ -143,17 +152,22 @@ class Site:
             with (self._process["folder"] / FILE).open("a") as file:
                 file.write(f"{write.number}\n")
         if self.has_api:
-            self._follow_pod()
+            self._pod = self.member.get(PODS, f"{NAME}-0", NAMESPACE)
+        self._follow_pod()
+        if self.has_api:
             self.nodes.reconcile()
+            self._start_programs()
             if self.publishes_pool and int(asyncio.get_running_loop().time()) % 60 == 0:
                 self.nodes.publish_pool()
 
     def _follow_pod(self) -> None:
-        pod = self.member.get(PODS, f"{NAME}-0", NAMESPACE)
+        """The node knows only what it last heard from its API server."""
+        pod = self._pod
         if pod is None or pod["metadata"].get("deletionTimestamp") or not pod["spec"].get("nodeName"):
             self._process = {}
         elif pod["metadata"]["uid"] != self._process.get("uid"):
-            self._process = {"uid": pod["metadata"]["uid"], "pod": pod, "folder": self.folder(self.claim())}
+            may_start = self._fences and self._fences.synced.is_set() and not self._fences.refusal(pod)
+            self._process = {"uid": pod["metadata"]["uid"], "folder": self.folder(self.claim())} if may_start else {}
 
     # Faults.
 
@@ -167,18 +181,20 @@ class Site:
         await (self._inside.come_back() if is_serving else self._inside.crash())
         await (self.member.come_back() if is_serving and self.is_connected else self.member.crash())
         if had_power and not self.has_power:
+            self._process, self._pod, self._boots = {}, None, self._boots + 1
             await self._kill(*self._programs)
         self._start_programs()
 
-    async def restart_controller(self) -> None:
-        await self._kill("controller")
+    async def restart(self, program: str) -> None:
+        """Kill the `controller` or the `kubelet`. The database keeps running."""
+        await self._kill(program)
         self._start_programs()
 
     def destroy_volume(self) -> None:
         """Lose the disk of the database, and delete its claim and its Pod as an administrator then would."""
         if (claim := self.claim()) and claim["spec"].get("volumeName"):
             (self.folder(claim) / FILE).unlink(missing_ok=True)
-            self._process = {}
+            self._process, self._pod = {}, None
             self.nodes.delete(CLAIMS, claim)
             for pod in self.member.objects(PODS, NAMESPACE):
                 if CLAIM.encode() in orjson.dumps(pod["spec"].get("volumes")):
@@ -189,6 +205,29 @@ class Site:
     def _start_programs(self) -> None:
         if self.has_power:
             self._start("controller", self._control_backups)
+            if self.member.api.store.objects(NODES):
+                self._start("kubelet", self._enforce_fences)
+
+    async def _enforce_fences(self, client: ApiClient) -> None:
+        async def running() -> set[str]:
+            return {self._process["uid"]} if self._process else set()
+
+        async def stop(uids: set[str]) -> None:
+            self._process = {} if self._process.get("uid") in uids else self._process
+
+        self._fences = NodeFences(
+            client,
+            self.name,
+            self._storage.folder / f"{self.name}-fences.json",
+            pods=lambda: [self._pod] if self._pod else [],
+            running=running,
+            stop=stop,
+            boot_id=str(self._boots),
+        )
+        try:
+            await self._fences.run()
+        finally:
+            self._fences = None
 
     async def _control_backups(self, client: ApiClient) -> None:
         await BackupController(Context(client, SharedInformers(client), ManagerSettings())).run()

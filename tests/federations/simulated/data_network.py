@@ -1,0 +1,43 @@
+"""What the federation and the nodes reach besides API servers: the leases in the bucket, and the application."""
+
+import asyncio
+import contextlib
+from collections.abc import Iterator, Mapping
+from unittest import mock
+
+from cluster.fencing import bucket
+from federation.controllers.fencing import answers
+from federation.dns.probes.targets import Probe
+from tests.federations.simulated.data_restic import Storage
+from tests.federations.simulated.data_sites import Site, current_site
+
+
+@contextlib.contextmanager
+def simulated_network(storage: Storage, sites: Mapping[str, Site], *, has_probes: bool) -> Iterator[None]:
+    """With `has_probes`, the application has an address in each site, as it does with an Ingress. None is dialed."""
+    objects: dict[str, bytes] = {}
+
+    async def request(method: str, url: str, _ca: str, body: bytes = b"") -> bytes | None:
+        await asyncio.sleep(0)
+        if storage.is_down or ((site := current_site()) and site.name in storage.cut_off_nodes):
+            await asyncio.sleep(bucket.TIMEOUT)
+            raise bucket.BucketError("the bucket did not answer")
+        if method == "GET":
+            return objects.get(url.partition("?")[0])
+        if storage.is_read_only:
+            raise bucket.BucketError("the bucket answered a PUT request with HTTP status 403")
+        objects[url.partition("?")[0]] = body
+        return b""
+
+    async def listed(own: answers.Answers) -> list[Probe]:
+        return [Probe(cluster=own._cluster, address=own._cluster, port=80)] if has_probes else []
+
+    async def attempt(probe: Probe) -> str:
+        return "" if sites[probe.cluster].has_database and sites[probe.cluster].is_connected else "timed out"
+
+    with (
+        mock.patch.object(bucket, "request", request),
+        mock.patch.object(answers.Answers, "_listed", listed),
+        mock.patch.object(answers, "attempt", attempt),
+    ):
+        yield
