@@ -152,12 +152,12 @@ def _new_holder() -> Object:
     return {"holderIdentity": secrets.token_hex(8), "leaseDurationSeconds": LEASE_SECONDS}
 
 
-async def end_if_abandoned(client: ApiClient, namespace: str, name: str) -> bool:
+async def end_if_abandoned(client: ApiClient, namespace: str, name: str, poll_seconds: float = 1) -> bool:
     """Watch a Lease, and end its session if it expires. Return False if it is renewed. No clocks are compared."""
     try:
         lease, began = await client.get(LEASES, name, namespace=namespace), monotonic()
         while monotonic() - began < LEASE_SECONDS:
-            await asyncio.sleep(1)
+            await asyncio.sleep(poll_seconds)
             if await client.get(LEASES, name, namespace=namespace) != lease:
                 return False
         lease = await client.update(LEASES, {**lease, "spec": _new_holder()})

@@ -2,12 +2,14 @@
 
 import json
 import os
+import shutil
 import subprocess
 
 import pytest
 
 from tests import s3_server
-from tests.machines.conftest import BIN, NAME, WEB, long_run, machine_address, on_host, run
+from tests.allowed_skips import NO_HISTORY
+from tests.machines.conftest import BIN, NAME, ROOT, WEB, long_run, machine_address, on_host, run
 from tests.waiting import eventually
 
 ENVIRONMENT = {"RESTIC_PASSWORD": "a 'pass' $word\\ü", **s3_server.ENVIRONMENT}
@@ -55,6 +57,24 @@ find . -printf '%p %y %m %U:%G %n %l %T@\\n' | sort; find . -type f -exec cksum 
 python3 -c 'import os; print([os.getxattr(path, "user.note") for path in (".", "hard")])'
 test "$(du -k sparse | cut -f1)" -lt 9000
 """
+MAPPED = """
+cat > /run/backup-writer.py <<'END'
+import mmap, os, time
+with open("a [mapped] $file", "w+b") as file:
+    file.truncate(4096)
+    memory, count = mmap.mmap(file.fileno(), 4096), 0
+    while not os.path.exists("stop") and count < 20000:
+        count += 1
+        memory[:8] = b"%08d" % count
+        time.sleep(0.01)
+    memory.flush()
+with open("last", "w") as file:
+    file.write("%08d" % count)
+END
+setsid python3 /run/backup-writer.py </dev/null >/dev/null 2>&1 &
+"""
+WAITS_FOR_WRITER = "trap 'touch /data/stop; until test -s /data/last; do sleep 1; done; exit' TERM; sleep 9999 & wait"
+RELEASED = "46a73a25"
 
 
 class Database:
@@ -82,8 +102,8 @@ class Database:
         eventually(lambda: self.cluster.try_kubectl(*ready).code == 0, "the database runs", timeout=120)
         return self.kubectl("exec", "db-0", "--", "sh", "-ec", script)
 
-    def on_volume(self, script):
-        claim = self.get("pvc", "data-db-0")
+    def on_volume(self, script, name="data-db-0"):
+        claim = self.get("pvc", name)
         path = self.get("pv", claim["spec"]["volumeName"])["spec"]["local"]["path"]
         node = claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"]
         return on_host(self.cluster, int(node.rpartition("-")[2]), f"set -e; cd {path}\n{script}")
@@ -118,6 +138,21 @@ class Database:
                 eventually(condition, f"{verb} has reached the step", timeout=120)
             finally:
                 process.kill()
+
+    def restore_volumes(self, **spec):
+        spec["repository"] = {"url": self.repository, "secretName": "backup-repository"}
+        restore = {"apiVersion": "backup.hanse.io/v1alpha1", "kind": "VolumeRestore", "metadata": {"name": "db"}}
+        self.kubectl("create", "-f", "-", stdin=json.dumps(restore | {"spec": spec}))
+        status = self.wait_for("volumerestore", "db", lambda status: status.get("phase") in ("Completed", "Failed"))
+        self.kubectl("delete", "volumerestore", "db")
+        return status
+
+    def wait_for_reason(self, reason):
+        return self.wait_for(
+            "backupschedule",
+            "backup",
+            lambda status: reason in [each["reason"] for each in status.get("conditions", ())],
+        )
 
     def restic(self, *args):
         done = run(
@@ -177,6 +212,94 @@ def test_schedule_reports_its_failure_and_recovers(database, cluster):
 
     status = source.wait_for("backupschedule", "backup", lambda status: status.get("lastBackup"))
     assert status["lastBackup"]["claims"] == ["data-db-0"]
+
+
+@long_run
+def test_stopped_backup_has_the_last_write_to_a_mapped_file(database):
+    manifest = DATABASE.replace("exec sleep infinity", WAITS_FOR_WRITER).replace("Seconds: 1", "Seconds: 30")
+    source = database("mapped").install(manifest)
+    source.on_volume(MAPPED)
+
+    source.backup("create", "--consistency=stopped")
+
+    path = "/claims/data-db-0/data"
+    mapped, last = (
+        source.restic("dump", f"--path={path}", "latest", f"{path}/{name}") for name in ("a [mapped] $file", "last")
+    )
+    assert mapped[:8] == last == source.sh("cat /data/last")
+
+
+@long_run
+def test_lost_contents_are_reported_and_restored_and_damage_is_found(database, cluster):
+    source = database("history", "claim:store").install()
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "64Mi"}}}
+    store = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "store"}, "spec": spec}
+    source.kubectl("create", "-f", "-", stdin=json.dumps(store))
+    source.sh("head -c 3000000 /dev/urandom > /data/table")
+    source.backup("schedule", "--cron=@yearly", "--keep-last=1")
+    good = source.wait_for_reason("Checked")["lastBackup"]["name"]
+
+    def edit(**spec):
+        source.kubectl("patch", "backupschedule", "backup", "--type=merge", "-p", json.dumps({"spec": spec}))
+
+    source.sh("rm /data/*")
+    edit(schedule="@every 1s")
+    source.wait_for_reason("ClaimEmptied")
+    edit(schedule="@yearly")
+    assert f"The last good backup is {good}" in cluster.provision("status", NAME).out
+    source.sh("echo later > /data/row")
+    restored = source.restore_volumes(existingData="SetAside", stopWorkloads=True, claimTemplates=["data-db"])
+    assert restored["backup"]["name"] == good
+    assert source.sh("cat /data/row") == "first\n"
+    assert source.on_volume("cat row", *restored["setAside"]) == "later\n"
+    source.wait_for_reason("Continuous")
+
+    uid = source.get("pvc", "data-db-0")["metadata"]["uid"]
+    source.kubectl("annotate", "pvc", "data-db-0", f"backup.hanse.io/lost={uid}: its disk has failed")
+    source.on_volume("rm ./*")
+    assert source.backup("restore")["backup"]["name"] == good
+    assert source.sh("cat /data/row") == "first\n"
+
+    source.on_volume(f"rm $(ls -S {source.namespace}/data/*/* | head -1)", "store")
+    assert source.restore_volumes(dryRun=True)["phase"] == "Completed"
+    edit(checkIntervalSeconds=1)
+    source.wait_for_reason("Damaged")
+    edit(checkIntervalSeconds=None, schedule="@every 1s")
+    source.wait_for("backupschedule", "backup", lambda status: status["lastBackup"]["name"] != good)
+    edit(suspend=True)
+    options = {"existingData": "SetAside", "stopWorkloads": True}
+    assert source.restore_volumes(backup=good, **options)["reason"] == "Damaged"
+    assert source.restore_volumes(**options)["phase"] == "Completed"
+    assert source.sh("wc -c < /data/table") == "3000000\n"
+
+
+@long_run
+def test_backups_are_exchanged_with_the_released_version(database, cluster, tmp_path):
+    if run(["git", "-C", str(ROOT), "archive", f"--output={tmp_path}/source.tar", RELEASED]).code:
+        pytest.skip(NO_HISTORY)
+    shutil.unpack_archive(tmp_path / "source.tar", tmp_path / "released")
+    for generated in ROOT.glob("cluster/**/generated"):
+        shutil.copytree(generated, tmp_path / "released" / generated.relative_to(ROOT))
+    source, old, new = database("released").install(), database("by-old"), database("by-new")
+
+    def released(verb, *args):
+        argv = [f"--kubeconfig={cluster.kubeconfig}" if word == NAME else word for word in source.argv(verb, *args)]
+        done = run(argv, env=source.env | {"PYTHONPATH": str(tmp_path / "released")})
+        assert done.code == 0, done.out + done.err
+
+    released("create")
+    assert source.backup("restore", "--into", new.namespace)["backup"]["sequence"] == 0
+    assert new.sh("cat /data/row") == "first\n"
+    source.sh("echo second > /data/row")
+    source.backup("create")
+    released("restore", "--into", old.namespace)
+    assert old.sh("cat /data/row") == "second\n"
+
+    path = "/claims/data-db-0/data"
+    for backup, row in zip(source.backup("list")["backups"], ("first\n", "second\n"), strict=True):
+        target = tmp_path / backup["name"]
+        source.restic("restore", "latest", f"--tag=name={backup['name']}", f"--path={path}", f"--target={target}")
+        assert (target / path[1:] / "row").read_text() == row
 
 
 @long_run

@@ -136,6 +136,6 @@ def last_good(backups: Sequence[Backup], schedule: str, origin: str, generation:
     """Return the backup that a line's next one has to continue."""
     own, current = last_of_lines(backups, schedule).get(origin), current_line(backups, schedule)
     # A line that has been given a new generation takes over from the current one again.
-    if own is None or (current and own.generation < current.last.generation < generation):
+    if own is None or (current and own.sequence and own.generation < current.last.generation < generation):
         return current.last if current else None
     return own

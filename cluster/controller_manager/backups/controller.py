@@ -18,11 +18,13 @@ from cluster.client.served_kinds import ServedKinds
 from cluster.controller_manager.backups.runs import FIRST_RETRY, LAST_RETRY, RestoreRun
 from cluster.controller_manager.backups.schedule_run import ScheduleRun
 from cluster.controller_manager.context import Context
-from cluster.machinery.objects import Key, key_of
+from cluster.fencing.signing import keep_signed
+from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
 
 log = logging.getLogger(__name__)
 
+_POLL_SECONDS = LEASE_SECONDS / 6
 Work = Callable[[], Awaitable[None]]
 
 
@@ -32,16 +34,21 @@ class BackupController:
         self._changed = asyncio.Event()
         self._kinds = ServedKinds(self._client, (SCHEDULES, RESTORES), self._notify)
         self._leases = Informer(self._client, LEASES, label_selector=SESSION)
-        self._leases.add_handler(self._notify, self._notify, self._notify)
+        self._leases.add_handler(self._notify, self._notify_if_replaced, self._notify)
 
     def _notify(self, *_: object) -> None:
         self._changed.set()
+
+    def _notify_if_replaced(self, old: Object, new: Object) -> None:
+        if old["metadata"]["uid"] != new["metadata"]["uid"]:
+            self._notify()
 
     async def run(self) -> None:
         running: dict[tuple[str, Key], tuple[Hashable, asyncio.Task[None]]] = {}
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._kinds.run())
             tasks.create_task(self._leases.run())
+            tasks.create_task(keep_signed(self._client))
             while True:
                 await self._changed.wait()
                 self._changed.clear()
@@ -70,8 +77,8 @@ class BackupController:
         return wanted
 
     async def _guard(self, lease: Key) -> None:
-        while not await end_if_abandoned(self._client, *lease):  # noqa: ASYNC110 - only time tells that it has expired
-            await asyncio.sleep(LEASE_SECONDS / 6)
+        while not await end_if_abandoned(self._client, *lease, _POLL_SECONDS):  # noqa: ASYNC110 - only time tells
+            await asyncio.sleep(_POLL_SECONDS)
 
 
 async def _until_done(name: str, work: Work) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from cluster.api.resources import NAMESPACES, PODS
 from cluster.backups.backup import BackupRequest, Taken, back_up
-from cluster.backups.catalog import check, open_repository, prune
+from cluster.backups.catalog import check, prune
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import ClaimSet
 from cluster.backups.history.continuity import Break, describe_breaks, visible_breaks
@@ -24,6 +24,8 @@ from cluster.backups.schedules import (
     next_time,
 )
 from cluster.backups.selection import list_all, select
+from cluster.backups.session import open_session
+from cluster.backups.volumes import Volumes
 from cluster.client.metrics import Gauge
 from cluster.clock import utc_now
 from cluster.controller_manager.backups.runs import FIRST_RETRY, LAST_RETRY, MESSAGE_LENGTH, Run, line_summary, summary
@@ -102,7 +104,7 @@ class ScheduleRun(Run):
             await self._wait_for_restores()
             taken = await back_up(self._client, await self._request(), self._report)
         except (BackupError, ApiError) as error:
-            if isinstance(error, BackupError) and error.reason is Reason.BUSY:
+            if _reason_of(error) is Reason.BUSY:
                 await asyncio.sleep(FIRST_RETRY)  # another operation has the lock
             else:
                 await self._fail(error)
@@ -160,9 +162,9 @@ class ScheduleRun(Run):
         pruned, reason = self._status.get("lastPruneTime") or format_time(utc_now()), "CheckFailed"
         try:
             repository = (await self._repository()).of(self._namespace)
-            async with open_repository(
-                self._client, self._namespace, repository, self._spec.get("image", "")
-            ) as restic:
+            # With this Lease, the next backup removes the lock of a killed prune.
+            async with open_session(self._client, self._namespace) as session:
+                restic = (await Volumes.mount(session, [], repository, self._spec.get("image", ""))).restic
                 await check(restic)
                 if self._spec.get("retention") and _has_passed(_DAY, pruned):
                     reason = "PruneFailed"
@@ -170,8 +172,10 @@ class ScheduleRun(Run):
                     pruned = format_time(utc_now())
             entry = _condition(INTACT, "Checked")
         except (BackupError, ApiError) as error:
-            if isinstance(error, BackupError) and error.reason is Reason.DAMAGED:
-                entry = _condition(INTACT, error.reason, f"Some backups cannot be restored: {error}")
+            if _reason_of(error) is Reason.BUSY:
+                return
+            if _reason_of(error) is Reason.DAMAGED:
+                entry = _condition(INTACT, Reason.DAMAGED, f"Some backups cannot be restored: {error}")
             else:
                 entry = _condition(INTACT, reason, f"The repository could not be checked or pruned: {error}")
         self._checked = format_time(utc_now())
@@ -236,6 +240,10 @@ class ScheduleRun(Run):
                 self._events.record(self._object, "Warning", entry["reason"], entry["message"])
             updated = with_condition(updated, {**entry, "observedGeneration": self._generation}, utc_now())
         await self._set_status(conditions=updated["status"]["conditions"], **fields)
+
+
+def _reason_of(error: Exception) -> Reason:
+    return error.reason if isinstance(error, BackupError) else Reason.ERROR
 
 
 def _has_passed(seconds: float, since: str | None) -> bool:

@@ -1,0 +1,144 @@
+"""Identities, the order of backups, and the choice among them."""
+
+import datetime as dt
+
+import pytest
+
+from cluster.backups.backup import BackupRequest
+from cluster.backups.errors import BackupError
+from cluster.backups.history.choice import Choice, choose
+from cluster.backups.history.contents import (
+    Contents,
+    Files,
+    contents_of,
+    contents_patch,
+    copy_of,
+    is_lost,
+    lost_patch,
+    was_emptied,
+)
+from cluster.backups.history.lines import Backup, Consistency, current_line, in_order, numbered
+from cluster.backups.history.retention import kept
+from cluster.backups.hooks import claims_without_hooks
+from cluster.backups.kinds import MAY_BE_EMPTIED
+from cluster.backups.repository import Repository, parse_location
+from cluster.backups.schedule_objects import apply_schedule
+from cluster.machinery.patches import merge_patch
+
+CLAIM = {"metadata": {"name": "data", "uid": "1"}, "spec": {"volumeName": "a"}}
+FIRST = Contents("data", "first")
+
+
+def backup(name, hour=0, contents=(FIRST,), **fields):
+    time = dt.datetime(2027, 1, 1, hour, tzinfo=dt.UTC)
+    fields = {"origin": "east", "schedule": "db", "claims": tuple(entry.claim for entry in contents), **fields}
+    return Backup(name=name, time=time, consistency=Consistency.LIVE, contents=contents, **fields)
+
+
+def released(name, hour, **fields):
+    return backup(name, hour, (), claims=("data",), **fields)
+
+
+def written(*backups):
+    """Return the catalog after the backups were written one after the other."""
+    catalog = []
+    for entry in backups:
+        catalog.append(numbered(entry, catalog) if entry.contents or not entry.claims else entry)
+    return in_order(reversed(catalog))
+
+
+@pytest.mark.parametrize("other", [{"metadata": {"uid": "2"}}, {"spec": {"volumeName": "b"}}])
+def test_identity_is_not_inherited_by_another_claim_or_volume(other):
+    restored = merge_patch.apply(CLAIM, contents_patch(CLAIM, copy := copy_of(FIRST, 3)))
+    assert contents_of(restored) == copy
+    assert (copy.has("first", 3), copy.has("first", 4)) == (True, False)
+    recreated = contents_of(merge_patch.apply(restored, other))
+    assert (recreated.id in (copy.id, contents_of(CLAIM).id), recreated.ancestors) == (False, ())
+
+
+def test_lost_mark_is_not_inherited():
+    lost = merge_patch.apply(CLAIM, lost_patch(CLAIM, "its host is gone"))
+    assert (is_lost(lost), is_lost(merge_patch.apply(lost, {"metadata": {"uid": "2"}}))) == (True, False)
+
+
+def small(*sizes, root=1):
+    return Files(len(sizes), sum(size for _, size in sizes), 5, 5, root, sizes)
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "expected"),
+    [
+        pytest.param(small(), small(), False, id="always empty"),
+        pytest.param(small((2, 9)), small(), True, id="no files"),
+        pytest.param(small((2, 9)), small((2, 9), root=7), True, id="another disk"),
+        pytest.param(small((2, 9000)), small((2, 100)), True, id="created again with the same inode"),
+        pytest.param(small((2, 900)), small((3, 100)), True, id="created again"),
+        pytest.param(small((2, 9000)), small((3, 8000)), False, id="saved by renaming"),
+        pytest.param(small((2, 12)), small((2, 2)), False, id="shorter value"),
+        pytest.param(small((2, 8192), (3, 4000000)), small((2, 16384)), False, id="log truncated"),
+        pytest.param(Files(200, 9, 1, 5), Files(200, 9, 6, 7), True, id="initialized again"),
+        pytest.param(Files(200, 9, 1, 5), Files(20, 1, 1, 7), False, id="tables dropped"),
+    ],
+)
+def test_emptied_volume_is_inferred_from_its_files(before, now, expected):
+    assert was_emptied(CLAIM, before, now) is expected
+    assert not was_emptied({"metadata": {"annotations": {MAY_BE_EMPTIED: "true"}}}, before, now)
+
+
+def test_backups_of_an_older_release_keep_their_place_whatever_the_clock_says():
+    catalog = written(
+        released("a", 1), released("b", 20), backup("c", 9), backup("d", 2), released("e", 21), backup("f", 3)
+    )
+    assert [entry.name for entry in catalog] == list("abcdef")
+
+
+def test_later_backups_of_an_older_release_may_be_a_later_line():
+    catalog = written(released("a", 1, origin="north"), backup("b", 2, generation=2))
+    assert not current_line(catalog, "db").rivals
+    catalog = in_order([*catalog, released("c", 3, origin="west")])
+    assert [entry.name for entry in current_line(catalog, "db").rivals] == ["c"]
+
+
+@pytest.mark.parametrize(
+    ("later", "chosen"),
+    [
+        pytest.param(backup("b", schedule=""), "b", id="same contents"),
+        pytest.param(backup("b", contents=(copy_of(FIRST, 1),), schedule=""), "b", id="restored"),
+        pytest.param(backup("b", contents=(Contents("data", "new"),), unrelated=True), "a", id="unrelated"),
+        pytest.param(backup("b", contents=(Contents("data", "new"),), schedule=""), None, id="replaced"),
+        pytest.param(backup("b", contents=(), schedule=""), None, id="no claims"),
+        pytest.param(backup("b", schedule="", selection="1"), None, id="fewer objects"),
+        pytest.param(backup("b", contents=(copy_of(FIRST, 1),), origin="staging"), None, id="rehearsal"),
+        pytest.param(backup("b", contents=(copy_of(FIRST, 1),), origin="west", generation=1), "b", id="failover"),
+    ],
+)
+def test_default_is_a_backup_that_supersedes_all_others(later, chosen):
+    catalog = written(backup("a", 9), later)
+    if chosen:
+        assert choose(catalog, Choice()).name == chosen
+    else:
+        with pytest.raises(BackupError, match=r"several backups .*: b \(origin .*; a \(origin east, claims data\)"):
+            choose(catalog, Choice())
+
+
+@pytest.mark.parametrize(("restored", "names"), [(1, {"b", "c"}), (2, {"c"})])
+def test_contents_expire_only_if_their_last_backup_was_restored(restored, names):
+    catalog = written(backup("a"), backup("b"), backup("c", contents=(copy_of(FIRST, restored),)))
+    assert kept(catalog, catalog[-1], {"last": 1}) == names
+
+
+def test_each_claim_that_a_pod_without_hooks_can_write_to_is_named():
+    def pod(name, **mount):
+        volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": name}}]
+        containers = [{"volumeMounts": [{"name": "v", **mount}]}]
+        return {"metadata": {"name": name}, "spec": {"volumes": volumes, "containers": containers}}
+
+    pods = [pod("redis"), pod("postgres"), pod("web", readOnly=True)]
+    assert claims_without_hooks(pods, pods[:1], ["redis", "postgres", "web"]) == {"postgres": "postgres"}
+
+
+async def test_schedule_rejects_temporary_keys():
+    keys = dict.fromkeys(("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"), "a")
+    request = BackupRequest(namespace="a", repository=Repository(parse_location("s3:http://127.0.0.1/b", keys), "a"))
+    with pytest.raises(BackupError, match="temporary"):
+        await apply_schedule(None, request, "@daily", "UTC")

@@ -1,0 +1,150 @@
+"""The backup controller decides by the history of real files, in clusters without a federation."""
+
+import asyncio
+
+import pytest
+
+from cluster.backups.claims import record_copy
+from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.backups.schedules import problem_of
+from cluster.clock import utc_now
+from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations.simulated.backup_sites import backup_sites, saved
+from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
+
+OWN = {"claimTemplates": ["data-db"]}
+
+
+async def empty_volume(site):
+    await site.stop_database()
+    (site.folder(site.claim()) / FILE).unlink()
+    await site.backups(2)
+    await site.edit(STATEFUL_SETS, replicas=1)
+
+
+async def replace_directory(site):
+    folder = site.folder(site.claim())
+    folder.rename(folder.with_name("old disk"))
+    folder.mkdir()
+
+
+async def replace_claim(site):
+    site.destroy_volume()
+
+
+@pytest.mark.parametrize(
+    ("accident", "reason"),
+    [(replace_claim, "ClaimReplaced"), (empty_volume, "ClaimEmptied"), (replace_directory, "ClaimEmptied")],
+)
+async def test_new_contents_never_displace_the_last_good_backup(tmp_path, accident, reason):
+    async with backup_sites(tmp_path, "east") as (bucket, east):
+        await east.start_database()
+        await east.schedule(retention={"last": 1})
+        await accident(east)
+        await east.backups(4)
+
+        good = east.status["lastBackup"]["name"]
+        assert (east.reason("Continuous"), saved(bucket)[good][0]) == (reason, 0)
+        assert good in problem_of(east.member.get(SCHEDULES, NAME, NAMESPACE), utc_now())
+        assert saved(bucket).keys() == {good, east.status["unrelatedBackup"]["name"]}
+        assert (await east.restore(dryRun=True))["backup"]["name"] == good
+
+        await east.edit(SCHEDULES, replaces=good)
+        await east.backups(3)
+        assert (east.reason("Continuous"), east.status.get("unrelatedBackup")) == ("Continuous", None)
+        assert saved(bucket).keys() == {good, east.status["lastBackup"]["name"]}
+
+        east.destroy_volume()
+        await east.backups(3)
+        assert east.reason("Continuous") == "ClaimReplaced", "the acceptance acts once"
+
+
+async def test_replaced_claim_is_reported_before_the_next_backup_and_until_it_is_restored(tmp_path):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        await east.start_database()
+        first = (await east.schedule(schedule="@yearly"))["lastBackup"]
+        east.destroy_volume()
+        await east.until(lambda: east.reason("Continuous") == "ClaimReplaced")
+
+        status = await east.restore(existingData="SetAside", stopWorkloads=True, **OWN)
+
+        await east.until(lambda: east.reason("Continuous") == "Continuous" and east.has_database)
+        assert (east.volume[0], east.status["lastBackup"]) == (0, first)
+        assert east.claims()[status["setAside"][0]][0] > 0
+
+
+async def test_backup_without_a_needed_claim_is_not_good(tmp_path):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        await east.start_database(replicas=2)
+        await east.schedule()
+        await east.edit(STATEFUL_SETS, replicas=1)
+        await asyncio.sleep(3)
+        east.nodes.delete(CLAIMS, east.claim("data-db-1"))
+        await east.backups(2)
+        assert (east.reason("Continuous"), east.status["lastBackup"]["claims"]) == ("Continuous", [CLAIM])
+
+        await east.stop_database()
+        east.destroy_volume()
+        await east.backups(2)
+        assert (east.reason("Continuous"), east.status["lastBackup"]["claims"]) == ("ClaimMissing", [CLAIM])
+
+
+async def test_clock_that_was_ahead_changes_neither_retention_nor_the_restore(tmp_path):
+    async with backup_sites(tmp_path, "east") as (bucket, east):
+        await east.start_database()
+        east.clock_error = 7200
+        await east.schedule()
+        await east.backups(2)
+        east.clock_error = 0
+        await east.backups(3)
+
+        last = east.status["lastBackup"]
+        assert sorted(saved(bucket).values())[-1] == saved(bucket)[last["name"]]
+        assert len(saved(bucket)) == 2
+        assert (await east.restore(dryRun=True, minSequence=last["sequence"]))["phase"] == "Completed"
+        assert (await east.restore(dryRun=True, minSequence=1000))["reason"] == "Outdated"
+
+
+async def test_repository_says_which_line_is_current(tmp_path):
+    async with backup_sites(tmp_path, "east", "west") as (bucket, east, west):
+        assert (await west.restore(dryRun=True))["reason"] == "NoBackup"
+        await east.start_database()
+        await east.add_claim("cache", "1")
+        assert (await east.schedule(origin="east-1", generation=1, **OWN))["lastBackup"]["claims"] == [CLAIM]
+        await west.restore(**OWN)
+        await west.start_database()
+        await west.schedule(origin="west-2", generation=2, schedule="@yearly", **OWN)
+        await east.backups(2)
+
+        assert (east.reason("Current"), west.reason("Current")) == ("Superseded", "Current")
+        for site, present in ((east, []), (west, [CLAIM])):
+            status = await site.restore(dryRun=True)
+            assert (status["backup"]["origin"], status["presentClaims"]) == ("west-2", present)
+
+        await east.edit(SCHEDULES, origin="east-3", generation=3)
+        await east.until(lambda: east.status.get("unrelatedBackup"))
+        assert east.status["currentLine"]["origin"] == "west-2", "a new origin does not make stale data current"
+
+        await east.edit(SCHEDULES, origin="east-2", generation=2, replaces="west-2")
+        await east.until(lambda: east.reason("Current") == "Forked")
+        assert (await west.restore(dryRun=True))["reason"] == "Ambiguous"
+        assert len(saved(bucket)) > 3
+
+
+async def test_final_backup_has_every_write_and_a_copy_continues_it(tmp_path):
+    async with backup_sites(tmp_path, "east", "west") as (bucket, east, west):
+        await east.start_database()
+        await east.schedule(origin="east-1", generation=1)
+        await east.edit(SCHEDULES, finalBackup="move-1")
+        await asyncio.sleep(30)
+        assert "request" not in east.status["lastBackup"]
+        await east.stop_database()
+        await east.until(lambda: east.status["lastBackup"].get("request") == "move-1")
+        last = east.status["lastBackup"]
+        assert saved(bucket)[last["name"]] == east.volume
+
+        await west.add_claim(CLAIM, (east.folder(east.claim()) / FILE).read_text())
+        await record_copy(west.client, west.claim(), east.claim())
+        assert (await west.schedule(origin="west-2", generation=2))["currentLine"]["origin"] == "west-2"
+        await asyncio.sleep(30)
+        assert east.status["lastBackup"] == last

@@ -1,0 +1,189 @@
+"""Restores of real files touch only what they must, in clusters without a federation."""
+
+import asyncio
+import json
+from pathlib import Path
+
+import pytest
+
+from cluster.api.resources import CONFIG_MAPS, NAMESPACES, SECRETS
+from cluster.backups.backup import BackupRequest, back_up
+from cluster.backups.catalog import list_backups
+from cluster.backups.claims import VOLUMES, set_aside
+from cluster.backups.errors import BackupError
+from cluster.backups.history.contents import contents_of, is_lost, is_retained, lost_patch
+from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.backups.restore import RestoreRequest, restore_application
+from cluster.backups.schedules import problem_of
+from cluster.backups.session import open_session
+from cluster.backups.stopping import start_workloads, stop_workloads
+from cluster.clock import utc_now
+from cluster.machinery.labels import Selector
+from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations.simulated import data_restic
+from tests.federations.simulated.backup_sites import REPOSITORY, backup_sites, saved
+from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
+
+RELEASED = Path(__file__).parents[3] / "released" / "backups-0.2.0.json"
+RESTORE = RestoreRequest(namespace=NAMESPACE, source_namespace=NAMESPACE, repository=REPOSITORY)
+OWN = {"claimTemplates": ["data-db"]}
+
+
+async def test_restore_replaces_a_lost_claim_and_keeps_the_others(tmp_path):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        await east.start_database()
+        await east.add_claim("uploads", "1")
+        await east.schedule(retention={"last": 1})
+        lost = east.claim()
+        provisioned = {"metadata": {"annotations": {"pv.kubernetes.io/provisioned-by": "local.hanse.io"}}}
+        await east.client.patch(VOLUMES, lost["spec"]["volumeName"], provisioned)
+        await east.client.patch(CLAIMS, CLAIM, lost_patch(lost, "its host is gone"), namespace=NAMESPACE)
+        (east.folder(lost) / FILE).unlink()
+        (east.folder(east.claim("uploads")) / FILE).write_text("1 2")
+        await east.backups(3)
+        assert east.reason("Continuous") == "ClaimLost"
+
+        await restore_application(east.client, RESTORE, print)
+
+        await east.until(lambda: east.has_database)
+        assert (east.volume[0], east.claims()["uploads"], is_lost(east.claim())) == (0, (1, 2), False)
+        await east.backups(2)
+        assert (east.reason("Continuous"), east.status["lastBackup"]["claims"]) == ("Continuous", [CLAIM, "uploads"])
+
+
+async def test_restore_touches_only_its_own_claims_and_needs_no_writable_repository(tmp_path):
+    async with backup_sites(tmp_path, "east", "west") as (bucket, east, west):
+        for site, replicas, text in ((east, 1, "1"), (west, 2, "2")):
+            await site.start_database(replicas)
+            await site.add_claim("cache", text)
+            await site.create(SECRETS, "login", data={"password": f"{text}AAA"})
+        await east.add_claim("old", "3", **{"federation.hanse.io/retained": "true"})
+        assert (await east.schedule())["lastBackup"]["claims"] == ["cache", CLAIM]
+        await east.change(power=False)
+        await west.stop_database()
+        stale = west.volume
+        bucket.abandon_lock()
+        bucket.is_read_only = True
+
+        assert "claim cache exists" in (await west.restore(existingData="SetAside"))["message"]
+        status = await west.restore(existingData="SetAside", secrets=["login"], **OWN)
+
+        first, second = sorted(status["setAside"])
+        assert west.claims() == {
+            CLAIM: saved(bucket)[status["backup"]["name"]],
+            "cache": (2,),
+            first: stale,
+            second: (),
+        }
+        assert is_retained(west.claim(first))
+        secrets = [obj for obj in west.member.objects(SECRETS, NAMESPACE) if "password" in obj["data"]]
+        assert {obj["data"]["password"]: obj["metadata"]["name"] == "login" for obj in secrets} == {
+            "1AAA": True,
+            "2AAA": False,
+        }
+
+
+async def test_rehearsal_is_suspended_and_partial_backups_need_a_choice(tmp_path):
+    async with backup_sites(tmp_path, "dev", "staging") as (bucket, dev, staging):
+        await dev.start_database()
+        full = (await dev.schedule(schedule="@yearly"))["lastBackup"]["name"]
+        lines = []
+        await restore_application(staging.client, RESTORE, lines.append)
+        await asyncio.sleep(30)
+        assert (staging.status, list(saved(bucket))) == ({}, [full])
+        assert "BackupSchedule db is suspended" in lines[-1]
+
+        await staging.edit(SCHEDULES, suspend=False)
+        await staging.until(lambda: staging.status.get("lastBackup"))
+        assert (await dev.restore(dryRun=True))["backup"]["name"] == full
+
+        await dev.create(CONFIG_MAPS, "settings")
+        await dev.client.patch(CONFIG_MAPS, "settings", {"metadata": {"labels": {"a": "b"}}}, namespace=NAMESPACE)
+        request = BackupRequest(namespace=NAMESPACE, repository=REPOSITORY, selector=Selector.parse("a=b"))
+        partial = (await back_up(dev.client, request, print)).backup.name
+        with pytest.raises(BackupError, match=f"{partial} .*no claims.*{full} .*{CLAIM}"):
+            await restore_application(dev.client, RESTORE, print)
+
+
+async def test_damage_is_reported_and_the_repository_is_pruned_once_a_day(tmp_path, monkeypatch):
+    prunes, prune = [], data_restic.Process.prune
+    monkeypatch.setattr(data_restic.Process, "prune", lambda process: prunes.append(1) or prune(process))
+    async with backup_sites(tmp_path, "east", "west") as (bucket, east, west):
+        await east.start_database()
+        await east.schedule(checkIntervalSeconds=15)
+        await east.backups(3)
+        assert (east.reason("RepositoryIntact"), prunes) == ("Checked", [])
+        east.clock_error = 86400
+        await east.backups(4)
+        assert prunes == [1]
+
+        await east.edit(SCHEDULES, schedule="@yearly")
+        await asyncio.sleep(10)
+        last = east.status["lastBackup"]["name"]
+        for snapshot in bucket.snapshots():
+            snapshot.is_damaged = f"name={last}" in snapshot.tags
+        await east.until(lambda: east.reason("RepositoryIntact") == "Damaged")
+        assert "cannot be restored" in problem_of(east.member.get(SCHEDULES, NAME, NAMESPACE), utc_now())
+
+        status = await west.restore(existingData="SetAside", **OWN)
+        assert (status["reason"], status["backup"]["name"]) == ("Damaged", last)
+        status = await west.restore(existingData="SetAside", skipBackups=[last], **OWN)
+        assert west.volume == saved(bucket)[status["backup"]["name"]]
+
+
+async def test_backup_waits_for_a_move_and_never_starts_what_it_has_stopped(tmp_path):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        await east.start_database()
+        await east.schedule()
+        workload = east.member.get(STATEFUL_SETS, NAME, NAMESPACE)
+        async with open_session(east.client, NAMESPACE) as backup:
+            await backup.stop([workload])
+            await stop_workloads(east.client, [workload])
+            await asyncio.sleep(100)
+        assert (east.reason("Ready"), east.member.get(STATEFUL_SETS, NAME, NAMESPACE)["spec"]["replicas"]) == (
+            "Completed",
+            0,
+        )
+        await start_workloads(east.client, [workload])
+        await east.until(lambda: east.has_database)
+
+
+async def test_claim_that_names_a_foreign_volume_does_not_release_it(tmp_path):
+    async with backup_sites(tmp_path, "east") as (_, east):
+        await east.add_claim("victim", "1")
+        victim = east.claim("victim")
+        for name in ("stale", "stale-before"):
+            await east.create(CLAIMS, name, spec=victim["spec"])
+
+        assert not await set_aside(east.client, east.claim("stale"), "it is stale", 30, "stale-before")
+        await asyncio.sleep(2)
+        assert east.claims() == {"victim": (1,)}
+
+        kept = await set_aside(east.client, victim, "it is stale", 30)
+        assert (east.claims(), contents_of(east.claim(kept)).id) == ({kept: (1,)}, contents_of(victim).id)
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+async def test_schedule_and_backups_of_0_2_0_are_continued(tmp_path, is_replaced):
+    """The file has the objects and the snapshots that Hanse 0.2.0 left in such a site."""
+    released = json.loads(RELEASED.read_text())
+    async with backup_sites(tmp_path, "east", "west") as (bucket, east, west):
+        repository = bucket.repositories[released["location"]] = data_restic.Repository("a")
+        for fields in released["snapshots"]:
+            files = {path: text.encode() for path, text in fields["files"].items()}
+            repository.snapshots[fields["id"]] = data_restic.Snapshot(**fields | {"files": files})
+        bucket.numbers = iter(range(100, 1000))
+        before, last = saved(bucket), released["objects"][-1]["status"]["lastBackup"]["name"]
+        assert [backup.name for backup in await list_backups(west.client, NAMESPACE, REPOSITORY)] == list(before)
+        await restore_application(west.client, RESTORE, print)
+        assert west.volume[: len(before[last])] == before[last]
+
+        for kind, obj in zip((NAMESPACES, VOLUMES, CLAIMS, STATEFUL_SETS, SCHEDULES), released["objects"], strict=True):
+            east.member.api.store.put(kind, obj)
+        (east.folder(east.claim()) / FILE).write_text("\n".join(map(str, before[last])) + "\n")
+        if is_replaced:
+            east.destroy_volume()
+        await east.backups(4)
+
+        assert east.reason("Continuous") == ("ClaimReplaced" if is_replaced else "Continuous")
+        assert saved(bucket).keys() & before.keys() == (before.keys() if is_replaced else set())
