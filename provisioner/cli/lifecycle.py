@@ -15,6 +15,7 @@ from provisioner.actions.cluster.destroy import destroy_cluster
 from provisioner.actions.cluster.machines import kill_machine, start_machine
 from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options
 from provisioner.actions.hooks import EVENTS, require_playbooks
+from provisioner.actions.maintenance import announced
 from provisioner.actions.nodes.new_inventory import removed_host_warnings
 from provisioner.actions.pools.plan import losses
 from provisioner.actions.reconcile import reconciling
@@ -46,7 +47,7 @@ from provisioner.preflight.results import warnings_of
 from provisioner.progress import Progress
 from provisioner.run import Run
 from provisioner.sharing.link import is_shared
-from provisioner.state import ClusterHome
+from provisioner.state import RECONCILE, ClusterHome
 
 
 def reconcile(
@@ -94,7 +95,8 @@ def reconcile(
             else:
                 if consequences := losses(work.plan):
                     confirm(progress, consequences, sure=sure, as_json=as_json)
-                await work.execute()
+                async with announced(work.run, RECONCILE if known and work.plan.effects else ""):
+                    await work.execute()
             return len(work.plan.effects)
 
     if dry_run:

@@ -7,6 +7,7 @@ The ClusterRemedy that drains the member also records its earlier state, so that
 import asyncio
 import contextlib
 import dataclasses
+import datetime
 import json
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -15,9 +16,10 @@ from typing import TypeVar
 
 from cluster.cli_support.version_checks import format_findings
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic
+from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.timestamps import format_time
 from federation.api.resources import CLUSTER_PLACEMENTS, CLUSTER_REMEDIES, CLUSTERS, DNS_RECORD_SETS, PLACEMENTS
 from federation.errors import FederateError, UnreachableError
 from federation.host import control_plane
@@ -30,6 +32,8 @@ from federation.membership.remedies import DRAIN, SUSPEND
 ResultT = TypeVar("ResultT")
 RECORD = "federation.hanse.io/upgrade"
 """The annotation of a ClusterRemedy that holds a `MemberRecord`."""
+SUSPENSION = datetime.timedelta(hours=1)
+"""How long an upgrade suspends failover, in case it is abandoned. `provision upgrade` also announces itself."""
 POLL_SECONDS = 2.0
 _MAX_RECORDED = 500
 """The length of each list in the record. Annotations are limited to 256 KiB."""
@@ -218,7 +222,12 @@ class MemberUpgrade:
             "apiVersion": CLUSTER_REMEDIES.api_version,
             "kind": CLUSTER_REMEDIES.kind,
             "metadata": {"name": self._remedy, "annotations": {RECORD: json.dumps(dataclasses.asdict(self._record))}},
-            "spec": {"clusterAffinity": {"clusterNames": [self.name]}, "traffic": DRAIN, "failover": SUSPEND},
+            "spec": {
+                "clusterAffinity": {"clusterNames": [self.name]},
+                "traffic": DRAIN,
+                "failover": SUSPEND,
+                "suspendUntil": format_time(utc_now() + SUSPENSION),
+            },
         }
         return call(self._home, lambda api: api.apply(CLUSTER_REMEDIES, remedy, field_manager="federate"))
 
