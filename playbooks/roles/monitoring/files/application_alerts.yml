@@ -27,3 +27,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "a backup of {{ $labels.namespace }}/{{ $labels.schedule }} is overdue"}
+      - alert: ApplicationDataReplaced
+        expr: hanse_backup_contents_unrelated{job="kube-controller-manager"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "a claim of {{ $labels.namespace }}/{{ $labels.schedule }} has lost its data"}
+      - alert: BackupRepositoryCheckFailed
+        expr: hanse_backup_check_failed{job="kube-controller-manager"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "the repository of {{ $labels.namespace }}/{{ $labels.schedule }} failed its check"}
