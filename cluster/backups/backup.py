@@ -295,6 +295,8 @@ async def _read(client: ApiClient, request: BackupRequest, report: Report) -> Ap
 
 
 def _omissions(application: Application, request: BackupRequest) -> Iterator[str]:
+    for name in sorted(set(request.claims.names).difference(map(name_of, application.claims))):
+        yield f"claim {name} does not exist, or is excluded or retained"
     secrets = {name_of(obj) for obj in application.objects if kind_of(obj) == "Secret"}
     for name in sorted(set(request.secrets) - secrets):
         yield f"Secret {name} does not exist or is excluded"

@@ -2,13 +2,16 @@
 
 import contextlib
 
-from cluster.api.resources import named
+from cluster.api.quota import is_terminal
+from cluster.api.resources import PODS, named
 from cluster.backups import kinds
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import Contents, contents_of, contents_patch, copy_of, is_marked_lost, lost_patch
 from cluster.backups.kinds import CLAIMS
 from cluster.backups.objects import cleaned
+from cluster.backups.selection import list_all
 from cluster.backups.waiting import wait_until
+from cluster.backups.workloads import mounted_claims
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
@@ -54,6 +57,7 @@ async def set_aside(client: ApiClient, claim: Object, why: str, seconds: float, 
     namespace, uid = claim["metadata"]["namespace"], claim["metadata"]["uid"]
     with contextlib.suppress(NotFound, Conflict):
         await client.delete(CLAIMS, name_of(claim), namespace=namespace, options={"preconditions": {"uid": uid}})
+    await _delete_finished_pods(client, claim)
 
     async def obstacle() -> str:
         current = await _find(client, namespace, name_of(claim))
@@ -61,6 +65,16 @@ async def set_aside(client: ApiClient, claim: Object, why: str, seconds: float, 
 
     await wait_until(obstacle, seconds)
     return kept
+
+
+async def _delete_finished_pods(client: ApiClient, claim: Object) -> None:
+    """Even the Pod of a completed Job keeps a claim from being deleted."""
+    namespace, name = key_of(claim)
+    for pod in await list_all(client, PODS, namespace):
+        if is_terminal(pod) and name in mounted_claims(pod).values():
+            with contextlib.suppress(NotFound, Conflict):
+                options = {"preconditions": {"uid": pod["metadata"]["uid"]}}
+                await client.delete(PODS, name_of(pod), namespace=namespace, options=options)
 
 
 async def _find(client: ApiClient, namespace: str, name: str) -> Object | None:

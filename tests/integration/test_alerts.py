@@ -118,6 +118,18 @@ STORIES = {
         "a backup of a/b is overdue",
         {"job": "kube-controller-manager", "namespace": "a", "schedule": "b"},
     ),
+    "ApplicationDataReplaced": AlertCase(
+        {"hanse_backup_contents_unrelated" + BACKUP: always(1)},
+        {"hanse_backup_contents_unrelated" + BACKUP: always(0)},
+        "a claim of a/b has lost its data",
+        {"job": "kube-controller-manager", "namespace": "a", "schedule": "b"},
+    ),
+    "BackupRepositoryCheckFailed": AlertCase(
+        {"hanse_backup_check_failed" + BACKUP: always(1)},
+        {"hanse_backup_check_failed" + BACKUP: always(0)},
+        "the repository of a/b failed its check",
+        {"job": "kube-controller-manager", "namespace": "a", "schedule": "b"},
+    ),
     "AddonNotApplied": AlertCase(
         {ADDONS: always(2)},
         {ADDONS: always(0)},

@@ -55,7 +55,10 @@ def choose(backups: Sequence[Backup], choice: Choice, own_origin: str = "") -> B
         raise BackupError(f"there is no matching backup {choice.backup}".strip(), reason=Reason.NO_BACKUP)
     views = [_files_of(entry, choice.claims) if choice.only_files else entry for entry in matching]
     last = {_series(entry): entry for entry in views}
-    *others, chosen = (matching[views.index(entry)] for entry in heads(last.values(), views))
+    found = heads(last.values(), views)
+    own = [entry for entry in found if entry.origin == own_origin]
+    found = [entry for entry in found if entry in own or not any(_began_with(copy, entry) for copy in own)]
+    *others, chosen = (matching[views.index(entry)] for entry in found)
     if others:
         listed = "; ".join(map(describe, (chosen, *reversed(others))[:_SHOWN]))
         why = f"several backups could be the current one: {listed}"
@@ -66,6 +69,12 @@ def choose(backups: Sequence[Backup], choice: Choice, own_origin: str = "") -> B
         )
         raise BackupError(why, reason=Reason.OUTDATED)
     return chosen
+
+
+def _began_with(copy: Backup, original: Backup) -> bool:
+    """Return whether a whole namespace was restored from a backup, and backed up since."""
+    has_all = all(copy.contents_of(entry.claim).has(entry.id, original.sequence) for entry in original.contents)
+    return has_all and bool(original.contents) and not copy.selection and copy.sequence > original.sequence
 
 
 def _generation(backup: Backup) -> int:

@@ -121,6 +121,13 @@ def test_default_is_a_backup_that_supersedes_all_others(later, chosen):
             choose(catalog, Choice())
 
 
+def test_namespace_that_was_restored_prefers_its_own_backups_until_the_original_continues():
+    backups = [backup("a", schedule=""), backup("b", contents=(copy_of(FIRST, 1),), schedule="", origin="new")]
+    assert choose(written(*backups), Choice(), "new").name == "b"
+    with pytest.raises(BackupError, match="several backups"):
+        choose(written(*backups, backup("c", schedule="")), Choice(), "new")
+
+
 @pytest.mark.parametrize(("restored", "names"), [(1, {"b", "c"}), (2, {"c"})])
 def test_contents_expire_only_if_their_last_backup_was_restored(restored, names):
     catalog = written(backup("a"), backup("b"), backup("c", contents=(copy_of(FIRST, restored),)))

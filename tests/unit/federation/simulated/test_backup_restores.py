@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.api.resources import CONFIG_MAPS, NAMESPACES, SECRETS
+from cluster.api.resources import CONFIG_MAPS, NAMESPACES, PODS, SECRETS
 from cluster.backups.backup import BackupRequest, back_up
 from cluster.backups.catalog import list_backups
 from cluster.backups.claims import VOLUMES, set_aside
@@ -159,6 +159,9 @@ async def test_claim_that_names_a_foreign_volume_does_not_release_it(tmp_path):
         await asyncio.sleep(2)
         assert east.claims() == {"victim": (1,)}
 
+        volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "victim"}}]
+        spec = {"nodeName": "east", "containers": [{"name": "main", "image": "job"}], "volumes": volumes}
+        east.member.api.store.put(PODS, await east.create(PODS, "job", spec=spec) | {"status": {"phase": "Succeeded"}})
         kept = await set_aside(east.client, victim, "it is stale", 30)
         assert (east.claims(), contents_of(east.claim(kept)).id) == ({kept: (1,)}, contents_of(victim).id)
 
