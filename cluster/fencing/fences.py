@@ -12,6 +12,7 @@ import msgspec
 
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Key, Object, annotations_of, labels_of
+from cluster.machinery.status_errors import BadRequest
 
 log = logging.getLogger(__name__)
 
@@ -69,10 +70,10 @@ def fences_in(config_map: Object | None) -> dict[Key, Fence]:
     """Raises ValueError if the ConfigMap is damaged."""
     try:
         fences = msgspec.json.decode(((config_map or {}).get("data") or {}).get(_KEY, "[]"), type=list[Fence])
-    except msgspec.DecodeError as error:
+        for selector in (selector for fence in fences for selector in fence.selectors):
+            Selector.parse(selector)
+    except (msgspec.DecodeError, BadRequest) as error:
         raise ValueError(f"ConfigMap {NAMESPACE}/{NAME} is invalid: {error}") from error
-    for selector in (selector for fence in fences for selector in fence.selectors):
-        Selector.parse(selector)
     return {fence.key: fence for fence in fences}
 
 

@@ -6,6 +6,7 @@ from cluster.backups.kinds import CLAIMS, SESSION
 from cluster.fencing.fences import Fence
 from cluster.machinery.labels import Selector, selector_of
 from cluster.machinery.objects import Object, labels_of, name_of
+from cluster.machinery.status_errors import BadRequest
 from federation.fencing.grants import Grant
 from federation.placement.data.claims import claims_of
 from federation.placement.dependencies import dependencies_of
@@ -39,7 +40,7 @@ def pod_selector(template: Object) -> str:
     try:
         is_structured = labels and isinstance(selector, dict) and selector.keys() & {"matchLabels", "matchExpressions"}
         return str(selector_of(selector) if is_structured else Selector.parse(str(Selector.from_labels(labels))))
-    except (ValueError, TypeError, AttributeError):
+    except (BadRequest, ValueError, TypeError, AttributeError):
         return ""  # a custom kind gives these fields another meaning
 
 

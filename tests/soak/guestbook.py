@@ -3,7 +3,6 @@
 import contextlib
 import dataclasses
 import http.client
-import json
 import os
 import pathlib
 import socket
@@ -13,15 +12,16 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
+from urllib.parse import urlsplit
 
 from tests.docs.guides import ROOT, Terminal
 from tests.fakes.oci_images import layer_archive
 from tests.machines.conftest import BIN, Done, Kubectl, Operator, address_of, run
 from tests.package_layers import layer_file
-from tests.pebble import Pebble, address_toward, pebble
+from tests.pebble import Pebble
 from tests.ports import free_ports
-from tests.s3_server import BUCKET, ENVIRONMENT, seaweedfs
 from tests.soak.postgresql import IMAGE, LAYER, PROGRAMS
+from tests.tutorial_services import tutorial_services
 from tests.waiting import eventually
 
 PAGE, HOST = "survive-site-loss", "guestbook.fed.example.com"
@@ -39,14 +39,12 @@ def wait_until(condition: Callable[[], object], what: str, timeout: float = 400)
 
 
 def write_files(operator: Operator, folder: pathlib.Path) -> None:
-    """Write what the tutorial needs, with Debian's PostgreSQL instead of Docker Hub's, and an inventory that has it."""
+    """Write the manifest with Debian's PostgreSQL instead of Docker Hub's, and an inventory that has it."""
     layer = layer_file(operator.home / "cache", LAYER).read_bytes()
     (folder / "image.tar").write_bytes(layer_archive(IMAGE, layer, path=f"{PROGRAMS}:/usr/bin:/bin"))
     (folder / "primary.yaml").write_text(IMAGES)
     manifest = (ROOT / "docs/examples/guestbook.yaml").read_text().replace("docker.io/library/postgres:15", IMAGE)
     (folder / "guestbook.yaml").write_text(manifest.replace("999", "1001"))
-    secrets = {**ENVIRONMENT, "RESTIC_PASSWORD": "password-of-the-test"}
-    (folder / "repository.env").write_text("".join(f"{name}={value}\n" for name, value in secrets.items()))
 
 
 def visit(tls: ssl.SSLContext, address: str, name: str = "") -> list[str] | None:
@@ -78,13 +76,13 @@ class Write(NamedTuple):
 def writing(tls: ssl.SSLContext, *addresses: str) -> Iterator[list[Write]]:
     """Offer each address a new name every second, as clients with outdated DNS answers do. Yield those accepted."""
     accepted: list[Write] = []
-    stop = threading.Event()
+    stop, began = threading.Event(), int(time.time())
 
     def write(site: int, address: str) -> None:
         number = 0
         while not stop.wait(1):
             number, sent = number + 1, time.time()
-            name = f"n{site}x{number}"
+            name = f"n{began}x{site}x{number}"
             if name in (visit(tls, address, name) or ()):
                 accepted.append(Write(name, address, sent, time.time()))
 
@@ -236,13 +234,10 @@ def tutorial(
         east, west = (
             Site(path, path.parent.name, address_of(Kubectl(path).get("nodes")["items"][0])) for path in kubeconfigs
         )
-        (folder / "s3").mkdir()
-        address = address_toward(west.address)
-        endpoint = stack.enter_context(seaweedfs(folder / "s3", address))
-        authority = stack.enter_context(pebble(folder, dns_server=f"127.0.0.1:{dns_port}"))
-        (folder / "issuer.yaml").write_text(json.dumps(authority.issuer("acme")))
-        terminal.run(f"REPOSITORY=s3:{endpoint}/{BUCKET} CURL_CA_BUNDLE={authority.root}")
-        bucket = (address, int(endpoint.rpartition(":")[2]))
+        services = stack.enter_context(tutorial_services(folder, f"127.0.0.1:{dns_port}"))
+        terminal.run(". ./services.env")
+        url = urlsplit(services.repository.removeprefix("s3:"))
+        bucket, authority = (url.hostname, url.port), services.authority
         yield Guestbook(operator, terminal, name, east, west, authority, bucket, dns_port)
 
 

@@ -3,7 +3,7 @@
 import datetime as dt
 from typing import Any
 
-from federation.membership.remedies import active_remedies, is_without_traffic
+from federation.membership.remedies import active_remedies, is_without_traffic, why_data_stays
 from federation.placement.members import member_of
 
 NOW = dt.datetime(2026, 1, 2, 3, 4, 5, tzinfo=dt.UTC)
@@ -59,3 +59,26 @@ def test_remedy_taints_apply_to_the_cluster_and_traffic_stops() -> None:
     assert [one["key"] for one in member_of(reported).taints] == ["dns"]
     assert is_without_traffic(reported)
     assert not is_without_traffic(cluster())
+
+
+def test_announced_maintenance_suspends_only_failovers_with_data_and_expires_once() -> None:
+    def after(seconds: int, *entries: dict[str, Any]) -> dict[str, Any]:
+        member = cluster(*entries)
+        member["status"]["maintenance"] = [{"id": "a1", "reason": "provision upgrade", "seconds": 60}]
+        return cluster(*active_remedies(member, [], NOW + dt.timedelta(seconds=seconds)).entries)
+
+    announced = after(0)
+    expected = "east is under maintenance until 2026-01-02T03:05:05Z (provision upgrade)"
+    assert why_data_stays(announced, NOW) == expected
+    assert not member_of(announced).suspends_failover
+    assert not why_data_stays(announced, NOW + dt.timedelta(seconds=60)), "also before the status is updated"
+    expired = after(60, *announced["status"]["remedies"])
+    assert not why_data_stays(after(61, *expired["status"]["remedies"]), NOW)
+
+
+def test_a_suspension_ends_at_its_time_and_the_other_actions_continue() -> None:
+    upgrade = remedy(failover="Suspend", suspendUntil="2026-01-02T03:05:05Z", traffic="Stop")
+    during = active_remedies(cluster(), [upgrade], NOW)
+    assert (member_of(cluster(*during.entries)).suspends_failover, during.again) == (True, 60)
+    later = cluster(*active_remedies(cluster(*during.entries), [upgrade], NOW + dt.timedelta(seconds=60)).entries)
+    assert (member_of(later).suspends_failover, is_without_traffic(later)) == (False, True)

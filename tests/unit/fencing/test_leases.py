@@ -1,0 +1,175 @@
+"""A node's lease ends before the federation counts it as expired, whatever is delayed or lost."""
+
+import random
+
+import pytest
+
+from cluster.fencing.fences import LEASE_SECONDS, Fence, fences_in
+from cluster.fencing.lease import Lease
+from federation.fencing.application import fence_for, serves
+from federation.fencing.gate import Evidence, Replacement, why_not_restore, why_not_switch
+from federation.fencing.grants import FenceReport, Grant, report_on
+from federation.fencing.withdrawal import WAIT_SECONDS, Withdrawal, must_revoke
+from tests.federations.templates import stateful_set
+
+SCHEDULE = {"spec": {"repository": {"url": "s3:https://s3.example.com/backups", "secretName": "keys"}}}
+
+
+def fence(renewals: int = 0, **fields) -> Fence:
+    return Fence(namespace="shop", name="db", term="one", renewals=renewals, **fields)
+
+
+def pod(*claims: str, namespace: str = "shop", node: str = "", **labels: str) -> dict:
+    volumes = [{"name": "tmp", "emptyDir": {}}, *({"persistentVolumeClaim": {"claimName": name}} for name in claims)]
+    return {"metadata": {"namespace": namespace, "labels": labels}, "spec": {"volumes": volumes, "nodeName": node}}
+
+
+def test_only_the_second_renewal_after_a_read_confirms_and_from_the_time_of_that_read():
+    lease = Lease(fence())
+    lease.read(fence(7), 100)
+    lease.read(fence(7), 103)
+    lease.read(fence(8), 500)
+    assert not lease.is_held(500), "that write may have been on its way since before the withdrawal"
+
+    lease.read(fence(9), 503)
+    assert lease.deadline == 103 + LEASE_SECONDS
+    lease.read(fence(10), 506)
+    assert lease.deadline == 500 + LEASE_SECONDS
+
+
+def test_a_restored_store_that_counts_again_confirms_nothing():
+    lease = Lease(fence())
+    for now, renewals in enumerate((50, 3, 4)):
+        lease.read(fence(renewals), now)
+    assert lease.deadline is None
+
+
+def test_the_bucket_extends_a_lease_but_does_not_revive_one():
+    lease = Lease(fence(), deadline=30)
+    assert [lease.needs_bucket(now) for now in (5, 15, 30)] == [False, True, False]
+    lease.renewed_in_bucket(began=20, now=25)
+    assert lease.deadline == 50
+    lease.renewed_in_bucket(began=49, now=51)
+    assert lease.deadline == 50
+
+
+@pytest.mark.parametrize("seed", range(200))
+def test_no_lease_is_held_once_the_withdrawal_has_expired(seed):
+    """Each step of a request takes any time, and the bucket refuses writes now and then."""
+    chance, now, objects = random.Random(seed), 0.0, {}
+    lease, withdrawal = Lease(fence(), deadline=LEASE_SECONDS), Withdrawal("id", now)
+    revokes = chance.random() < 0.5
+
+    def node():
+        while True:
+            began = now
+            yield
+            if chance.random() < 0.8:
+                objects["lease"] = chance.randbytes(8)
+                yield
+                is_revoked = "revocation" in objects
+                yield
+                if not is_revoked:
+                    lease.renewed_in_bucket(began, now)
+
+    def federation():
+        while True:
+            requested = now
+            yield
+            content = objects.get("lease")
+            yield
+            withdrawal.saw(content, requested, now)
+            if revokes and not withdrawal.is_revoked and chance.random() < 0.1:
+                objects["revocation"] = b""
+                yield
+                withdrawal.revoked(now)
+            withdrawal.passed(now)
+
+    actors, weights = (node(), federation()), (1, 1)
+    for _ in range(600):
+        now += chance.expovariate(1)
+        weights = chance.choice(((1, 1), (0, 1), (1, 0))) if chance.random() < 0.02 else weights
+        next(chance.choices(actors, weights)[0])
+        assert not (withdrawal.is_expired and lease.is_held(now))
+
+
+def test_a_withdrawal_expires_without_a_write_and_says_what_it_waits_for():
+    withdrawal = Withdrawal("id", 0)
+    withdrawal.saw(b"a", 0, 1)
+    withdrawal.saw(b"b", 20, 21)
+    withdrawal.saw(b"b", 20 + WAIT_SECONDS, 70)
+    assert withdrawal.reasons("east", 70) == ("the nodes of east still renew their lease in the bucket", "")
+    withdrawal.error = "no answer"
+    assert "cannot tell whether east has stopped" in withdrawal.reasons("east", 70)[1]
+    withdrawal.saw(b"b", 21 + WAIT_SECONDS, 71)
+    assert withdrawal.reasons("east", 71) == ("", "")
+
+
+@pytest.mark.parametrize(
+    ("replacement", "evidence", "is_probed", "restores", "revokes", "switches"),
+    [
+        (Replacement.AUTOMATIC, Evidence(), True, True, True, True),
+        (Replacement.AUTOMATIC, Evidence(answers="yes"), True, False, False, False),
+        (Replacement.AUTOMATIC, Evidence(maintenance="yes"), True, False, False, False),
+        (Replacement.AUTOMATIC, Evidence(not_fenced="yes"), False, True, False, False),
+        (Replacement.AUTOMATIC, Evidence(cannot_fence="yes"), True, True, True, False),
+        (
+            Replacement.REQUESTED,
+            Evidence(answers="a", maintenance="b", cannot_fence="c"),
+            False,
+            True,
+            True,
+            True,
+        ),
+        (Replacement.REQUESTED, Evidence(not_fenced="yes"), False, True, True, False),
+    ],
+)
+def test_the_gate(replacement, evidence, is_probed, restores, revokes, switches):
+    assert (not why_not_restore(evidence, replacement)) == restores
+    assert must_revoke(replacement, evidence, is_reachable=False, is_probed=is_probed) == revokes
+    assert (not why_not_switch(evidence, replacement)) == switches
+
+
+def test_a_fence_covers_the_pods_of_the_workloads_and_all_that_mount_their_claims():
+    template = {"metadata": {"labels": {"job": "report"}}, "spec": {"containers": []}}
+    cron_job = {"apiVersion": "batch/v1", "kind": "CronJob", "spec": {"jobTemplate": {"spec": {"template": template}}}}
+    custom = {"apiVersion": "example.com/v1", "kind": "Odd", "spec": {"selector": "text", "template": ["list"]}}
+    others = [{**obj, "metadata": {"name": "other", "namespace": "shop"}} for obj in (cron_job, custom)]
+    database = stateful_set("db", 1)
+
+    covering = fence_for(Grant("shop", "db", "one"), SCHEDULE, [database, *others])
+
+    labels = database["spec"]["selector"]["matchLabels"]
+    assert all(map(covering.covers, (pod(**labels), pod("data-db-12"), pod(job="report"))))
+    backup = pod("data-db-0", **{"backup.hanse.io/session": "hanse-backup"})
+    assert not any(map(covering.covers, (backup, pod("data-db-admin"), pod(namespace="other", **labels), pod())))
+
+
+def test_an_ingress_belongs_to_the_application_whose_pods_it_leads_to():
+    database = stateful_set("db", 1) | {"metadata": {"uid": "1"}}
+    services = {"db": {"spec": {"selector": database["spec"]["selector"]["matchLabels"]}}, "blog": {"spec": {}}}
+    for backend, expected in (("db", True), ("blog", False), ("missing", False)):
+        ingress = {
+            "kind": "Ingress",
+            "metadata": {"uid": "2"},
+            "spec": {"defaultBackend": {"service": {"name": backend}}},
+        }
+        assert serves(ingress, [database], services.get) == expected
+
+
+def test_every_node_that_has_or_can_get_a_pod_must_report_the_fence():
+    def node(name: str, ready: str, enforced: str = "{}") -> dict:
+        status = {"conditions": [{"type": "Ready", "status": ready}]}
+        return {"metadata": {"name": name, "annotations": {"hanse.io/fences": enforced}}, "status": status}
+
+    covering, good, down = fence(claims=("data",)), node("a", "True", '{"one": ""}'), node("b", "Unknown")
+    assert report_on(covering, [good, down], [pod("data", node="a")]) == FenceReport("one")
+    assert "node b" in report_on(covering, [good, down], [pod("data", node="b")]).problem
+    assert "node c" in report_on(covering, [good, node("c", "True", "damaged")], []).problem
+    assert "no route" in report_on(covering, [node("a", "True", '{"one": "no route"}')], []).warning
+
+
+@pytest.mark.parametrize("text", ["{", "[1]", '[{"namespace": "a", "name": "b", "term": "c", "selectors": ["a in"]}]'])
+def test_a_damaged_config_map_is_not_taken_for_an_empty_one(text):
+    with pytest.raises(ValueError, match="is invalid"):
+        fences_in({"data": {"fences": text}})
