@@ -14,6 +14,7 @@ from cluster.machinery.objects import Object
 from federation.api import backup_schedules, cluster_profiles
 from federation.api.kinds import SYSTEM_NAMESPACE, definitions
 from federation.apiserver.admission.annotations import FederationAnnotations
+from federation.apiserver.admission.data_operations import DataOperations
 from federation.apiserver.admission.host_claims import claim_times_plugin
 from federation.apiserver.admission.node_ports import SharedNodePorts
 from federation.apiserver.admission.policy_authors import PolicyAuthors
@@ -117,6 +118,7 @@ def profile(
             DeletionProtection,
             FederationAnnotations,
             PolicyAuthors,
+            DataOperations,
             claim_times_plugin(federation, name_servers),
             SharedNodePorts,
             PropagationWarnings,

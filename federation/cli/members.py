@@ -200,7 +200,11 @@ def taint(cluster: str, taints: tuple[str, ...], federation: str | None, as_json
 @FEDERATION
 @JSON
 def leave(cluster: str, force: bool, federation: str | None, as_json: bool) -> None:
-    """Unregister a member cluster. Its workloads are kept, and the federation's credentials are removed from it."""
+    """
+    Unregister a member cluster. Its workloads are kept, and the federation's credentials are removed from it.
+
+    A cluster that has the current data of an application with failover.data cannot leave while it is reachable.
+    """
 
     with report_errors(as_json):
         left = asyncio.run(members.leave(homes.select_home(federation), cluster, force=force))

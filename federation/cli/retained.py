@@ -11,7 +11,7 @@ from federation.errors import UnreachableError, WrongInputError
 from federation.host import home as homes
 from federation.host.fleet import fleet
 from federation.host.kinds import served
-from federation.host.retained import Retained, choose, delete_retained, list_retained
+from federation.host.retained import Retained, choose, choose_all, delete_retained, list_retained
 
 
 @click.group()
@@ -46,7 +46,7 @@ def _table(objects: Sequence[Retained]) -> str:
     now, rows = utc_now(), [("CLUSTER", "NAMESPACE", "NAME", "RETAINED", "REASON")]
     for obj in objects:
         fields = obj.to_json()
-        reason = f"{fields['reason']}; used by {obj.used_by}" if obj.used_by else fields["reason"]
+        reason = "; ".join(filter(None, (fields["reason"], obj.used_by and f"used by {obj.used_by}", obj.unmerged)))
         rows.append((obj.cluster, obj.namespace, obj.title, age(fields["since"], now), reason))
     return "\n".join(format_columns(rows))
 
@@ -55,7 +55,10 @@ def _table(objects: Sequence[Retained]) -> str:
 @click.argument("objects", nargs=-1, metavar="[KIND/NAME]...")
 @click.option("--cluster", required=True, help="Member cluster that has the objects.")
 @click.option("-n", "--namespace", default="", help="Namespace of the objects (default: default; with --all: any).")
-@click.option("--all", "everything", is_flag=True, help="Delete all retained objects that no Pod uses.")
+@click.option(
+    "--all", "everything", is_flag=True, help="Delete all that no Pod uses, except claims with unmerged writes."
+)
+@click.option("--dry-run", is_flag=True, help="Only list the objects that would be deleted.")
 @YES
 @FEDERATION
 @JSON
@@ -64,13 +67,14 @@ def delete(
     cluster: str,
     namespace: str,
     everything: bool,
+    dry_run: bool,
     sure: bool,
     federation: str | None,
     as_json: bool,
 ) -> None:
     """Delete retained objects and their data. A Namespace or CRD is deleted with everything in it."""
 
-    async def run() -> list[Retained]:
+    async def run() -> tuple[list[Retained], list[Retained]]:
         async with fleet(homes.select_home(federation), (cluster,)) as members:
             member = members.member(cluster).client
             listed, errors = await list_retained(members, namespace if everything else "")
@@ -79,15 +83,13 @@ def delete(
                     f"cannot read cluster {cluster}", why=errors[cluster], next_step="Check `federate status`."
                 )
             if everything:
-                used = {obj.namespace for obj in listed if obj.used_by}
-                in_use = {f"namespace/{name}" for name in used}
-                chosen = [obj for obj in listed if not obj.used_by and obj.title not in in_use]
+                chosen = choose_all(listed)
             else:
                 chosen = choose(listed, objects, namespace or "default", await served(member))
-            if chosen and not (sure or as_json):
+            if chosen and not (sure or as_json or dry_run):
                 confirm(f"{_table(chosen)}\nDelete these objects and their data?")
-            await delete_retained(member, chosen)
-            return chosen
+            await delete_retained(member, chosen, dry_run=dry_run)
+            return chosen, [obj for obj in listed if everything and obj.unmerged]
 
     with report_errors(as_json):
         if bool(objects) == everything:
@@ -96,8 +98,16 @@ def delete(
                 why="specify either objects or --all",
                 next_step="List the objects with `federate retained list`.",
             )
-        deleted = asyncio.run(run())
+        deleted, kept = asyncio.run(run())
         if as_json:
-            print_json({"deleted": [obj.to_json() for obj in deleted]})
+            print_json(
+                {
+                    "deleted": [obj.to_json() for obj in deleted],
+                    "kept": [obj.to_json() for obj in kept],
+                    "dryRun": dry_run,
+                }
+            )
             return
-        click.echo("\n".join(f"{obj.title} was deleted in {cluster}." for obj in deleted) or "No retained objects.")
+        lines = [f"{obj.title} {'would be' if dry_run else 'was'} deleted in {cluster}." for obj in deleted]
+        lines += [f"{obj.title} is kept, because {obj.unmerged}. To delete it, name it." for obj in kept]
+        click.echo("\n".join(lines) or "No retained objects.")

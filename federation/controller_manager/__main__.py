@@ -118,7 +118,14 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
                 members.clusters, members.secrets, client.config, isolated=lambda: members.isolated
             )
             tasks.create_task(imports.run(), name="imports")
-        dns = DnsOptions(options.federation_name, options.dns_zone, _provider(options), epoch, options.dns_name_servers)
+        dns = DnsOptions(
+            options.federation_name,
+            options.dns_zone,
+            _provider(options),
+            epoch,
+            options.dns_name_servers,
+            options.dns_zone_server,
+        )
         tasks.create_task(run_certificate_controller(client, dns, options.dns_zone_server), name="certificates")
         if options.dns_zone:
             tasks.create_task(run_dns_controller(client, members, dns), name="names")

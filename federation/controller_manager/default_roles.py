@@ -18,7 +18,13 @@ from federation.controllers.templates import MAX_BACKOFF
 from federation.multicluster.kinds import EXPORTS
 
 CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")
-_POLICIES = (own.DNS_POLICIES, own.OVERRIDE_POLICIES, own.PROPAGATION_POLICIES, own.SCALING_SCHEDULES)
+_POLICIES = (
+    own.DATA_OPERATIONS,
+    own.DNS_POLICIES,
+    own.OVERRIDE_POLICIES,
+    own.PROPAGATION_POLICIES,
+    own.SCALING_SCHEDULES,
+)
 _RULES = {
     "view": (["get", "list", "watch"], (*_POLICIES, own.DNS_RECORD_SETS, own.PLACEMENTS, certificates_in(GROUP))),
     "edit": (["create", "delete", "deletecollection", "patch", "update"], _POLICIES),

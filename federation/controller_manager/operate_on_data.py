@@ -1,6 +1,7 @@
 """Assembles the controller of DataOperations with the steps of each type."""
 
 import asyncio
+from functools import partial
 from pathlib import Path
 
 from cluster.client.informer import Informer
@@ -10,8 +11,11 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.controllers.placement.application_data import ApplicationData
 from federation.controllers.watch_members import ClusterStatusController
 from federation.membership.member_clients import MemberClients, MemberError, secret_name
+from federation.operations.checks import MemberChecks
 from federation.operations.context import Environment, OpenSteps
 from federation.operations.controller import OperationController
+from federation.operations.requests import RequestController
+from federation.operations.steps import open_steps
 from federation.placement.data.operation import Type
 
 CLOSE_SECONDS = 60.0
@@ -34,12 +38,14 @@ async def run_operations(
         return clients.member(cluster, members.secrets.get(Key(SYSTEM_NAMESPACE, secret_name(cluster)))).client
 
     environment = Environment(federation=client, member=member, data=data.state_of, directory=directory)
-    steps: dict[Type, OpenSteps] = {}
+    steps: dict[Type, OpenSteps] = dict.fromkeys((Type.FAILOVER, Type.RESTORE, Type.DECLARE), partial(open_steps, data))
     await members.secrets.wait_synced()
     await data.started.wait()
     try:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(OperationController(environment, operations, steps).run(), name="data operations")
+            tasks.create_task(RequestController(client, data, operations).run(), name="data requests")
+            tasks.create_task(MemberChecks(data, member).run(), name="data checks")
             while True:
                 await asyncio.sleep(CLOSE_SECONDS)
                 await clients.close_unused([cluster["metadata"]["name"] for cluster in members.clusters.list()])

@@ -7,6 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.machinery.objects import Key, Object, key_of
+from federation.placement.data.claims import as_fields
 from federation.placement.data.state import Restore
 from federation.placement.kind_rules import NO_PATHS, KindPaths
 from federation.placement.plans import Assignment
@@ -52,6 +53,12 @@ class ClusterAssignment:
     """The revision and the budgets that the rollout gives this cluster."""
     origin: str = ""
     """For a BackupSchedule: the origin of the current data's backups."""
+    history: Object | None = None
+    """For a BackupSchedule: the fields of its spec that relate these backups to earlier ones."""
+    is_location_unknown: bool = False
+    """For a BackupSchedule: no cluster is known to have the data, so only a restore is written."""
+    claims: tuple[str, ...] = ()
+    """Patterns of the claims that must exist before the object is created."""
     restore: Restore | None = None
     """For a BackupSchedule: the restore that this cluster runs instead."""
 
@@ -76,13 +83,23 @@ def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
         evicting=_entry_for_cluster(spec.get("evicting"), cluster) is not None,
         tombstones=tombstones_of(placement, cluster),
         overwrite=spec.get("conflictResolution") == "Overwrite",
-        suspended=is_data_unknown or bool(spec.get("suspended")) or cluster in (spec.get("suspendedIn") or ()),
+        suspended=(is_data_unknown and restore.get("cluster") != cluster)
+        or bool(spec.get("suspended"))
+        or cluster in (spec.get("suspendedIn") or ()),
         stopped=cluster in (spec.get("stoppedIn") or ()),
         paths=paths_of(spec),
         release=release_of(spec, cluster),
         origin=data.get("origin") or "",
+        history=_history_fields(data) if data else None,
+        is_location_unknown=is_data_unknown,
+        claims=tuple((spec.get("follows") or {}).get("claims") or ()),
         restore=msgspec.convert(restore, Restore) if restore.get("cluster") == cluster else None,
     )
+
+
+def _history_fields(data: Object) -> Object:
+    given = {name: data[name] for name in ("replaces", "finalBackup") if data.get(name)}
+    return {"generation": data.get("generation", 0), **given, **as_fields(data.get("claims") or ())}
 
 
 def tombstones_of(placement: Object, cluster: str) -> tuple[PendingDeletion, ...]:

@@ -6,6 +6,8 @@ from collections.abc import Callable, Coroutine
 from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Key, Object
+from federation.api.refs import ref_of
 from federation.api.resources import (
     CLUSTER_PROPAGATION_POLICIES,
     DATA_OPERATIONS,
@@ -15,6 +17,8 @@ from federation.api.resources import (
 )
 from federation.controllers.end_namespaces import NamespaceDeletionController
 from federation.controllers.expire_jobs import JobTtlController
+from federation.controllers.fencing.caches import schedule_ref
+from federation.controllers.fencing.safeguards import Safeguards
 from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.member_sync.controller import MemberSyncController
 from federation.controllers.member_sync.sources import Sources, informers
@@ -28,6 +32,8 @@ from federation.controllers.status.history import RevisionHistory
 from federation.controllers.status.kind_rules import KindRuleStatuses
 from federation.controllers.templates import MAX_BACKOFF, Templates
 from federation.controllers.watch_members import ClusterStatusController
+from federation.fencing.gate import Replacement, replacement_by
+from federation.placement.record import record_of
 
 TemplateController = Callable[[Sources], Coroutine[None, None, None]]
 DataController = Callable[[ApplicationData, Informer], Coroutine[None, None, None]]
@@ -59,6 +65,8 @@ async def run_propagation(
             ),
             isolated=lambda: members.isolated,
         )
+        safeguards = _safeguards(client, sources, placer)
+        placer.data.evidence = safeguards.evidence
         statuses = StatusController(
             client, templates, sources.placements, sources.cluster_placements, members.clusters, rules
         )
@@ -78,6 +86,7 @@ async def run_propagation(
             for informer in (*read.values(), policies.propagation, policies.cluster_propagation, kind_rules):
                 tasks.create_task(informer.run(), name=informer.resource.qualified)
             tasks.create_task(placer.run(), name="placer")
+            tasks.create_task(safeguards.run(), name="safeguards of data")
             tasks.create_task(operations.run(), name="data operations")
             tasks.create_task(operate(placer.data, operations), name="operate on data")
             tasks.create_task(KindRuleStatuses(client, kind_rules, rules).run(), name="kind rules")
@@ -90,3 +99,23 @@ async def run_propagation(
             tasks.create_task(propagate.run(), name="propagate")
             for run in more:
                 tasks.create_task(run(sources))
+
+
+def _safeguards(client: ApiClient, sources: Sources, placer: PlacementController) -> Safeguards:
+    def is_fenced(schedule: Object, placement: Object) -> bool:
+        return placer.policies.of(ref_of(schedule), schedule, record_of(placement)).failover.fencing
+
+    def replacement(schedule: Key) -> Replacement:
+        if (state := placer.data.state_of(schedule)) is None or state.operation is None:
+            return Replacement.NONE
+        holding = (op for op in placer.data.operations.on(schedule_ref(schedule)) if op.uid == state.operation.uid)
+        return replacement_by(next(holding, None), state.cluster)
+
+    return Safeguards(
+        client,
+        sources,
+        is_fenced=is_fenced,
+        replacement=replacement,
+        changed=lambda schedule: placer.queue.add(schedule_ref(schedule)),
+        started=placer.data.started,
+    )

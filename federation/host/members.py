@@ -227,6 +227,10 @@ async def leave(home: Home, name: str, *, force: bool) -> LeaveResult:
                 why="it is not a member",
                 next_step="List the members with `federate status`.",
             ) from error
+        except leaving.HasDataError as error:
+            raise WrongInputError(
+                f"cluster {name} cannot leave", why=str(error), next_step="Nothing was changed."
+            ) from error
         except leaving.LeaveError as error:
             raise UnreachableError(
                 f"cluster {name} has not left", why=str(error), next_step="Nothing was changed in the federation."

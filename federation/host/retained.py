@@ -2,18 +2,21 @@
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
-from federation.errors import FederateError, WrongInputError
+from federation.api.resources import PLACEMENTS
+from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.host.fleet import Fleet
 from federation.host.kinds import find_kind, served
 from federation.membership.retention.marks import CLAIM, MANAGED, REASON, RETAINABLE_KINDS, RETAINED, SINCE
+from federation.membership.retention.unmerged import UNMERGED
+from federation.placement.data.claims import matches
 
 SECONDS = 20.0
 """Timeout for reading one member."""
@@ -26,6 +29,8 @@ class Retained:
     metadata: Object
     used_by: str = ""
     """What deleting the object would break, such as a Pod that mounts the claim."""
+    unmerged: str = ""
+    """Why it may be, or contain, the only copy of writes. Such an object is deleted only by its name."""
 
     @property
     def namespace(self) -> str:
@@ -39,17 +44,29 @@ class Retained:
         annotations = self.metadata.get("annotations") or {}
         fields = {"cluster": self.cluster, "kind": self.resource.kind, "namespace": self.namespace}
         marks = {"reason": annotations.get(REASON) or "", "since": annotations.get(SINCE) or ""}
-        return {**fields, "name": self.metadata["name"], **marks, "usedBy": self.used_by}
+        return {
+            **fields,
+            "name": self.metadata["name"],
+            **marks,
+            "usedBy": self.used_by,
+            "unmergedWrites": self.unmerged,
+        }
 
 
 async def list_retained(fleet: Fleet, namespace: str = "") -> tuple[list[Retained], dict[str, str]]:
     """Return the retained objects, optionally of one namespace, and the error of each member that cannot be read."""
     errors = dict(fleet.errors)
+    try:
+        placements = (await fleet.federation.list(PLACEMENTS, namespace=namespace)).get("items") or ()
+    except ApiError as error:
+        raise UnreachableError(
+            "cannot read the Placements", why=str(error), next_step="Check `federate status`."
+        ) from error
 
     async def read(name: str) -> list[Retained]:
         try:
             async with asyncio.timeout(SECONDS):
-                return await _read(name, fleet.members[name].client, namespace)
+                return _with_unmerged(await _read(name, fleet.members[name].client, namespace), placements)
         except (ApiError, TimeoutError) as error:
             errors[name] = str(error) or "the request timed out"
             return []
@@ -74,6 +91,41 @@ async def _read(cluster: str, member: ApiClient, namespace: str) -> list[Retaine
             if not metadata.get("deletionTimestamp"):
                 objects.append(Retained(cluster, resource, metadata, used_by))
     return objects
+
+
+def _with_unmerged(objects: Sequence[Retained], placements: Iterable[Object]) -> list[Retained]:
+    """A member that has just returned has no marks yet, so the Placements count too."""
+    specs = [placement["spec"] for placement in placements if "data" in placement["spec"]]
+
+    def why(claim: Retained) -> str:
+        for spec in (spec for spec in specs if spec["template"]["namespace"] == claim.namespace):
+            data, schedule = spec["data"], f"BackupSchedule {spec['template']['name']}"
+            if not data.get("claims") or matches(claim.metadata["name"], data["claims"]):
+                if data.get("cluster", claim.cluster) == claim.cluster and "claims" in data:
+                    return f"it may have the current data of {schedule}"
+                if any(
+                    entry["cluster"] == claim.cluster and "until" not in entry for entry in data.get("unmerged") or ()
+                ):
+                    return f"it may have writes that the application of {schedule} lacks"
+        return ""
+
+    def marked(obj: Retained) -> Retained:
+        is_claim = (obj.resource.group, obj.resource.kind) == CLAIM
+        return (
+            replace(obj, unmerged=(obj.metadata.get("annotations") or {}).get(UNMERGED) or why(obj))
+            if is_claim
+            else obj
+        )
+
+    objects = list(map(marked, objects))
+    holding = {f"namespace/{obj.namespace}": f"it contains {obj.title}" for obj in objects if obj.unmerged}
+    return [replace(obj, unmerged=holding.get(obj.title, obj.unmerged)) for obj in objects]
+
+
+def choose_all(objects: Sequence[Retained]) -> list[Retained]:
+    """Return the objects that `--all` deletes."""
+    in_use = {f"namespace/{obj.namespace}" for obj in objects if obj.used_by}
+    return [obj for obj in objects if not obj.used_by and not obj.unmerged and obj.title not in in_use]
 
 
 async def _claim_users(member: ApiClient, namespace: str) -> dict[str, str]:
@@ -113,10 +165,17 @@ def choose(
                 next_step="Specify KIND/NAME as `federate retained list` prints it.",
             )
         chosen.append(matching)
+    for inner in (obj for obj in objects if obj.unmerged and obj.namespace and obj not in chosen):
+        if any(obj.title == f"namespace/{inner.namespace}" for obj in chosen):
+            raise WrongInputError(
+                "nothing was deleted",
+                why=f"namespace {inner.namespace} contains {inner.title}, and {inner.unmerged}",
+                next_step="Delete that claim by its name first.",
+            )
     return chosen
 
 
-async def delete_retained(member: ApiClient, chosen: Sequence[Retained]) -> None:
+async def delete_retained(member: ApiClient, chosen: Sequence[Retained], *, dry_run: bool = False) -> None:
     """Delete the objects unless one is in use. One that changed since it was listed stays. Raises FederateError."""
     if used := next((candidate for candidate in chosen if candidate.used_by), None):
         raise WrongInputError(
@@ -124,7 +183,7 @@ async def delete_retained(member: ApiClient, chosen: Sequence[Retained]) -> None
             why=f"{used.used_by} uses {used.title}",
             next_step="Delete that Pod's workload first.",
         )
-    for retained in sorted(chosen, key=lambda candidate: not candidate.resource.namespaced):
+    for retained in sorted(() if dry_run else chosen, key=lambda candidate: not candidate.resource.namespaced):
         options = {"preconditions": {name: retained.metadata[name] for name in ("uid", "resourceVersion")}}
         try:
             with contextlib.suppress(NotFound):

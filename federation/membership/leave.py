@@ -7,17 +7,17 @@ unreachable member is removed after five seconds.
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.api.resources import CLUSTERS
+from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.membership import bootstrap_tokens
 from federation.membership.agents import is_pull, lease_name
-from federation.membership.health import LEAVING
+from federation.membership.health import LEAVING, READY, SUSPECT
 from federation.membership.left_behind import left_behind
 from federation.membership.member_clients import MemberClients, MemberError, secret_name
 from federation.membership.member_dns import unconfigure
@@ -38,6 +38,26 @@ class LeaveError(Exception):
     """The cluster is still a member. The message gives the reason and the next step."""
 
 
+class HasDataError(LeaveError):
+    """The member has the current data of an application."""
+
+
+def why_data_stays(cluster: Object, placements: Iterable[Object], *, force: bool) -> str:
+    """Return why the member must not leave. Only a member that is gone may leave its applications to a failover."""
+    name, phase = cluster["metadata"]["name"], (cluster.get("status") or {}).get("phase")
+    if force and phase not in (READY, SUSPECT):
+        return ""
+    for spec in (placement["spec"] for placement in placements):
+        if (spec.get("data") or {}).get("cluster") == name:
+            namespace, schedule = spec["template"]["namespace"], spec["template"]["name"]
+            return (
+                f"it has the current data of BackupSchedule {namespace}/{schedule}, and would keep running the "
+                "application. Move it with `federate migrate move --with-data`, or remove failover.data from its policy"
+                + ("" if phase in (READY, SUSPECT) else ". With --force, a standby restores the last backup")
+            )
+    return ""
+
+
 async def leave(
     federation: ApiClient,
     name: str,
@@ -56,6 +76,8 @@ async def leave(
     Raises LeaveError, or NotFound if there is no such member.
     """
     cluster = await federation.get(CLUSTERS, name)
+    if why := why_data_stays(cluster, (await federation.list(PLACEMENTS)).get("items") or (), force=force):
+        raise HasDataError(why)
     secret = await _secret(federation, cluster)
     left: list[str] = []
     clients = MemberClients(user_agent="hanse-federation-leave")

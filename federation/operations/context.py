@@ -16,7 +16,7 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.operations.table import Outcome
 from federation.placement.data.operation import Operation, Stage, Status, operation_of
 from federation.placement.data.orders import Switch
-from federation.placement.data.state import DataState, Restored
+from federation.placement.data.state import DataState
 
 POLL_SECONDS = 0.25
 """Seconds between reads of the caches while a step waits."""
@@ -123,15 +123,15 @@ class Context:
             if checks_origins and state.origin not in self.operation.spec.replaces:
                 raise Refusal(f"spec.replaces does not name the current data of {schedule}, which is {state.origin}")
 
-    async def switch(self, cluster: str, restored: Restored | None = None) -> None:
+    async def switch(self, cluster: str) -> None:
         """Make the cluster's claims the current data of the held schedules, and wait for that. Can be repeated."""
         order = self.operation.status.order
         switch = order.switch
         if switch is None or switch.cluster != cluster:
-            switch = Switch(switch.number + 1 if switch else 1, cluster, restored)
+            switch = Switch(switch.number + 1 if switch else 1, cluster)
             await self.order(switch=switch)
         for schedule in order.schedules:
             while (state := self.data(schedule)) and (holder := state.operation) and holder.uid == self.operation.uid:
-                if holder.switches >= switch.number:
+                if holder.switches >= switch.number or holder.is_void:
                     break
                 await asyncio.sleep(POLL_SECONDS)

@@ -52,7 +52,12 @@ _FROM_BACKUP: Mapping[Stage, Row] = {
 TABLE: Mapping[Type, Mapping[Stage, Row]] = {
     Type.FAILOVER: _FROM_BACKUP,
     Type.RESTORE: _FROM_BACKUP,
-    Type.DECLARE: {Stage.PLANNING: {Event.DONE: Stage.SWITCHING, **_REJECT}, Stage.SWITCHING: _SWITCH},
+    Type.DECLARE: {
+        Stage.PLANNING: {Event.DONE: Stage.WAITING, **_REJECT},
+        Stage.WAITING: {Event.SOURCE_READY: Stage.STOPPING, Event.DONE: Stage.SWITCHING, **_GIVE_UP},
+        Stage.STOPPING: {Event.DONE: Stage.SWITCHING, Event.SOURCE_LOST: Stage.WAITING, **_GIVE_UP},
+        Stage.SWITCHING: _SWITCH,
+    },
     Type.MOVE: {
         Stage.PLANNING: {Event.DONE: Stage.CLEARING, Event.RESUMED: None, **_REJECT},
         Stage.CLEARING: {Event.DONE: Stage.PREPARING, **_UNDO},

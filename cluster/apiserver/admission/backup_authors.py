@@ -16,7 +16,11 @@ _EXEC = ("create", PODS, "exec")
 _TO_COPY = (("get", SECRETS, ""), ("create", PODS, ""), _EXEC, ("create", kinds.NETWORK_POLICIES, ""))
 _TO_RESTORE = (*_TO_COPY, ("create", kinds.CLAIMS, ""), ("patch", kinds.CLAIMS, ""))
 _TO_BACK_UP = (*_TO_COPY, ("list", SECRETS, ""))
-TO_STOP_AND_BACK_UP = (*_TO_BACK_UP, *(("patch", resource, "") for resource in kinds.WORKLOADS))
+_TO_STOP = tuple(("patch", resource, "") for resource in kinds.WORKLOADS)
+_TO_SET_ASIDE = (("delete", kinds.CLAIMS, ""),)
+_TO_REPLACE_SECRETS = (("create", SECRETS, ""), ("delete", SECRETS, ""))
+TO_STOP_AND_BACK_UP = (*_TO_BACK_UP, *_TO_STOP)
+TO_REPLACE_DATA = (*_TO_RESTORE, *_TO_STOP, *_TO_SET_ASIDE, *_TO_REPLACE_SECRETS)
 
 
 class BackupAuthors(Plugin):
@@ -53,7 +57,13 @@ def _needed(resource: Resource, new: Object, old: Object) -> Iterable[Permission
     if spec_of(new) == spec_of(old):
         return ()
     if resource.qualified == kinds.RESTORES.qualified:
-        return _TO_RESTORE
+        spec = spec_of(new)
+        return (
+            *_TO_RESTORE,
+            *(_TO_SET_ASIDE if spec.get("existingData") == "SetAside" else ()),
+            *(_TO_REPLACE_SECRETS if spec.get("secrets") else ()),
+            *(_TO_STOP if spec.get("stopWorkloads") else ()),
+        )
     return TO_STOP_AND_BACK_UP if spec_of(new).get("consistency") == "Stopped" else _TO_BACK_UP
 
 

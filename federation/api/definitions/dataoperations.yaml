@@ -138,6 +138,11 @@ spec:
                     reason: {type: string}
                     message: {type: string}
                     command: {type: string, description: The command that releases the hold.}
+              lastContact: {type: string, format: date-time, description: When the application was last known to run in the source.}
+              isSourceStopped: {type: boolean, description: Whether the application was seen to stop in the source.}
+              finalBackup: {type: string, description: The backup that was taken after it stopped.}
+              backup: {type: object, x-kubernetes-preserve-unknown-fields: true, description: The backup that is restored.}
+              generation: {type: integer, description: The highest generation of an origin in the repository.}
               restored:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true

@@ -265,7 +265,53 @@ spec:
                 properties:
                   cluster: {type: string, maxLength: 253, description: The cluster that has the current data.}
                   origin: {type: string, maxLength: 253, description: Marks the backups of the current data.}
-                  serial: {type: integer, description: Counts the origins.}
+                  serial: {type: integer, description: Counts the origins and the requests.}
+                  generation: {type: integer, description: Higher than that of every earlier origin in the repository.}
+                  isNew: {type: boolean, description: Whether the application has yet to start for the first time.}
+                  takesOver: {type: boolean, description: Whether the repository may know later origins than the federation.}
+                  replaces: {type: string, maxLength: 253, description: The origin that chosen claims need not continue.}
+                  claims:
+                    type: array
+                    items: {type: string}
+                    description: The application's claims. Those of a StatefulSet end in -*.
+                  backup:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    description: The last known backup that the current data continues.
+                  backupTime: {type: string, format: date-time, description: 'Its time, or an earlier one if a clock was ahead.'}
+                  backupSeen: {type: string, format: date-time, description: When the federation learned of it.}
+                  maxAgeSeconds: {type: integer, description: The policy's limit.}
+                  request:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    description: A DataOperation that has to be created.
+                  stopped: {type: boolean, description: Whether the application's workloads are stopped.}
+                  finalBackup: {type: string, maxLength: 253, description: Asks for a backup of the stopped application.}
+                  isIncomplete: {type: boolean, description: Whether a restore has begun to replace the current claims.}
+                  unmerged:
+                    type: array
+                    description: Claims that may have writes that the application lacks.
+                    items:
+                      type: object
+                      required: [cluster]
+                      properties:
+                        cluster: {type: string, maxLength: 253}
+                        since: {type: string, format: date-time}
+                        until: {type: string, format: date-time, description: When they were first seen unused.}
+                        claims: {type: array, items: {type: string}}
+                  holds: &holds
+                    type: array
+                    description: What holds or would prevent a failover.
+                    items:
+                      type: object
+                      required: [reason, message]
+                      properties:
+                        reason: {type: string}
+                        message: {type: string}
+                        command: {type: string}
+                  warnings: {<<: *holds, description: What would weaken a failover.}
+                  moving: {type: string, maxLength: 1024, description: The value of the annotation moving while it has an effect.}
+                  handled: {type: array, items: {type: string}, description: Digests of the values that the annotations have had.}
                   operation:
                     type: object
                     description: The unfinished DataOperation that may act on the data.
@@ -274,16 +320,24 @@ spec:
                       name: {type: string, maxLength: 253}
                       uid: {type: string, maxLength: 253}
                       switches: {type: integer, description: Counts the times that it has changed the origin.}
+                      type: {type: string}
+                      stage: {type: string}
+                      message: {type: string}
+                      isVoid: {type: boolean, description: Whether it is from before a restore of the federation's store.}
                   restore:
                     type: object
-                    description: An unfinished failover.
+                    description: An unfinished restore.
                     required: [cluster, origin, since]
                     properties:
                       cluster: {type: string, maxLength: 253}
-                      origin: {type: string, maxLength: 253, description: The origin after the failover.}
+                      origin: {type: string, maxLength: 253, description: Identifies the attempt.}
                       since: {type: string, format: date-time}
                       backup: {type: string, maxLength: 512, description: 'If unset, the newest backup of the current data.'}
                       requested: {type: boolean, description: Whether an operator asked for it.}
+                      claims: {type: array, items: {type: string}}
+                      minSequence: {type: integer}
+                      skip: {type: array, items: {type: string}, description: Damaged backups.}
+                      unmerged: {type: boolean, description: Whether the claims that it sets aside have writes that the backup lacks.}
                   restored:
                     type: object
                     description: The failover with which the current data began.
@@ -291,13 +345,17 @@ spec:
                     properties:
                       backup: {type: string, maxLength: 512}
                       backupTime: {type: string, format: date-time}
-                      ageSeconds: {type: integer, description: The backup's age when the failover began.}
+                      ageSeconds: {type: integer, description: The backup's age at the last contact.}
                       previousCluster: {type: string, maxLength: 253}
                       time: {type: string, format: date-time}
                       previousData: {type: string, maxLength: 512, description: The backup that has the files that were replaced.}
+                      lastContact: {type: string, format: date-time}
+                      lossless: {type: boolean, description: Whether the backup was taken after the application had stopped.}
+                      lostSince: {type: string, format: date-time, description: All earlier writes are in the backup.}
+                      emptyClaims: {type: array, items: {type: string}, description: The claims that the backup lacked.}
                   dataIn: {type: string, maxLength: 1024, description: The last handled value of the annotation data-in.}
                   restoreIn: {type: string, maxLength: 1024, description: The last handled value of the annotation restore-in.}
-                  rejected: {type: string, description: Why the last of these had no effect.}
+                  rejected: {type: string, description: Why the last DataOperation had no effect.}
                   message: {type: string, maxLength: 4096}
               follows:
                 type: object
@@ -308,6 +366,7 @@ spec:
                   origin: {type: string, maxLength: 253}
                   cluster: {type: string, maxLength: 253}
                   hasMoved: {type: boolean, description: Whether another cluster may have older data.}
+                  claims: {type: array, items: {type: string}, description: The claims that must exist before the object is created.}
               tombstones:
                 type: array
                 maxItems: 5000
@@ -407,6 +466,17 @@ spec:
                             name: {type: string, maxLength: 512}
                             time: {type: string, format: date-time}
                             claims: {type: array, items: {type: string, maxLength: 253}}
+                            origin: {type: string}
+                            sequence: {type: integer}
+                            request: {type: string}
+                            contents: {type: object, additionalProperties: {type: string}}
+                        currentLine:
+                          type: object
+                          properties:
+                            origin: {type: string}
+                            generation: {type: integer}
+                            backup: {type: string}
+                            rivals: {type: array, items: {type: string}}
                     dropped:
                       type: object
                       description: Fields of a workload that the cluster does not support. It gets no replicas of it.

@@ -39,6 +39,7 @@ from federation.placement.workloads import BACKUP_SCHEDULE, pod_template
 CONFLICT_RECHECK_SECONDS = (
     60.0  # seconds between rechecks of conflicting objects, which are unmanaged and so not watched
 )
+CLAIM_RECHECK_SECONDS = 5.0
 DRIFTS = Counter(
     "hanse_federation_drift_corrections_total", "Changes in member clusters that were reverted.", ("cluster",)
 )
@@ -83,11 +84,16 @@ class Applier:
             return False
         context.memory.pop(ref, None)
         if rendered is None or rendered.fault or part.suspended or part.tombstones:
-            return bool(part.tombstones)  # otherwise the reason is reported as for any copy
+            return bool(part.tombstones) or part.is_location_unknown  # otherwise the reason is reported as for any copy
         if (needed := self._missing_dependency(ref, template)) is not None:
             context.report(ref, part, PENDING, f"waiting for {needed}")
         else:
-            context.report_restore(part, *await context.writer.restores.run(ref, rendered.obj, part.restore))
+            context.report_restore(
+                part,
+                *await context.writer.restores.run(
+                    ref, rendered.obj, part.restore, any_origin=part.is_location_unknown
+                ),
+            )
         context.queue.add_after(ref, POLL_SECONDS)
         return True
 
@@ -114,6 +120,11 @@ class Applier:
         if isinstance(action, Create) and (needed := self._missing_dependency(ref, template)) is not None:
             context.waiting.add(ref, ForObject(needed))
             context.report(ref, part, PENDING, f"waiting for {needed}")
+            return
+        if isinstance(action, Create) and (missing := await context.writer.restores.missing(ref, part.claims)):
+            context.report(ref, part, PENDING, f"waiting for a restore, because the cluster lacks claim {missing}")
+            context.mark_attempted(ref)
+            context.queue.add_after(ref, CLAIM_RECHECK_SECONDS)
             return
         match action:
             case Wait(why):

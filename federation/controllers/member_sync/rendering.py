@@ -11,7 +11,7 @@ from federation.controllers.member_sync.copies import ADOPTED, FIELD_MANAGER, HA
 from federation.controllers.member_sync.decide import Rendered
 from federation.membership.retention.stateful_sets import POLICY, POLICY_FIELD, users_policy, with_claims_retained
 from federation.placement.data.stopping import stopped_copy
-from federation.placement.kind_rules import value_at, with_value
+from federation.placement.kind_rules import value_at
 from federation.placement.members import Member
 from federation.placement.policies import OverridePolicy
 from federation.placement.rendering.overrides import override
@@ -67,7 +67,8 @@ def render_for_member(
             return Rendered({}, "", "the overrides of the cluster's revision no longer apply to it")
     result = replace(result, obj=released_copy(result.obj, part.release))
     if part.origin:
-        result = replace(result, obj=with_value(result.obj, ("spec", "origin"), part.origin))
+        spec = {**result.obj["spec"], "origin": part.origin, **(part.history or {})}
+        result = replace(result, obj={**result.obj, "spec": spec})
     if part.stopped:
         result = replace(result, obj=stopped_copy(result.obj, part.paths))
     result = replace(result, obj=with_claims_retained(result.obj, template))

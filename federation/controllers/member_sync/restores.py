@@ -1,37 +1,62 @@
 """Runs the VolumeRestore that a BackupSchedule's Placement asks of a member. Every method raises ApiError."""
 
 import contextlib
+from collections.abc import Collection
 
 import msgspec
 
 from cluster.backups.kinds import CLAIMS, RESTORES
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, name_of
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.status_errors import Invalid, NotFound
 from federation.api.refs import Ref
 from federation.membership.retention.marks import retain_patch
+from federation.membership.retention.unmerged import mark_unmerged
+from federation.placement.data.claims import as_fields, missing_claims
 from federation.placement.data.state import Restore, RestoreReport
 from federation.placement.rendering.render import hash_of
 
 FAILOVER = "federation.hanse.io/failover"
 """Label of the VolumeRestores that the federation created."""
 POLL_SECONDS = 1.0
+_NEW_FIELDS = ("secrets", "minSequence", "skipBackups")
 
 
 class MemberRestores:
     def __init__(self, member: ApiClient) -> None:
         self._member = member
 
-    async def run(self, ref: Ref, schedule: Object, restore: Restore) -> tuple[RestoreReport, str]:
+    async def run(self, ref: Ref, schedule: Object, restore: Restore, *, any_origin: bool) -> tuple[RestoreReport, str]:
         """Start the restore unless it exists, and return its report and message. `schedule` is rendered."""
-        wanted = _volume_restore(schedule, restore)
+        wanted = _volume_restore(schedule, restore, any_origin=any_origin)
         existing = {name_of(obj): obj for obj in await self._list(ref)}
         for name in existing.keys() - {name_of(wanted)}:
             await self._delete(ref, name)
-        live = existing.get(name_of(wanted)) or await self._member.create(RESTORES, wanted)
+        live = existing.get(name_of(wanted)) or await self._create(wanted)
         status = live.get("status") or {}
+        for name in (status.get("setAside") or ()) if restore.unmerged else ():
+            with contextlib.suppress(NotFound):
+                await mark_unmerged(
+                    self._member, await self._member.get(CLAIMS, name, namespace=ref.namespace), ref.name
+                )
         report = msgspec.convert({**status, "origin": restore.origin}, RestoreReport)
         return report, f"VolumeRestore {name_of(live)}: {status.get('message') or report.phase or 'Pending'}"
+
+    async def _create(self, wanted: Object) -> Object:
+        """A member of an earlier release cannot set claims aside, and backs them up instead."""
+        try:
+            return await self._member.create(RESTORES, wanted)
+        except Invalid:
+            spec = {field: value for field, value in wanted["spec"].items() if field not in _NEW_FIELDS}
+            return await self._member.create(RESTORES, {**wanted, "spec": {**spec, "existingData": "BackUp"}})
+
+    async def missing(self, ref: Ref, patterns: Collection[str]) -> str:
+        """Name a claim that the object needs, and that its creation would replace with an empty one."""
+        if not patterns:
+            return ""
+        listed = (await self._member.list(CLAIMS, namespace=ref.namespace, metadata_only=True)).get("items") or ()
+        names = [name_of(claim) for claim in listed if not claim["metadata"].get("deletionTimestamp")]
+        return next(iter(missing_claims(patterns, names)), "")
 
     async def end(self, ref: Ref, *, is_abandoned: bool) -> None:
         """Delete the schedule's restores. The claims of an abandoned one are marked as retained."""
@@ -56,11 +81,18 @@ class MemberRestores:
             await self._member.delete(RESTORES, name, namespace=ref.namespace)
 
 
-def _volume_restore(schedule: Object, restore: Restore) -> Object:
+def _volume_restore(schedule: Object, restore: Restore, *, any_origin: bool) -> Object:
     """Its spec is immutable, so the name changes with the spec and with each attempt."""
-    spec = {field: schedule["spec"][field] for field in ("repository", "image") if field in schedule["spec"]}
-    spec |= {"schedule": name_of(schedule), "existingData": "BackUp"}
-    spec |= {"backup": restore.backup} if restore.backup else {"origin": schedule["spec"]["origin"]}
+    spec = {field: schedule["spec"][field] for field in ("repository", "image", "secrets") if field in schedule["spec"]}
+    spec |= {"schedule": name_of(schedule), "existingData": "SetAside", **as_fields(restore.claims)}
+    origin = "" if restore.backup or any_origin else schedule["spec"]["origin"]
+    choice = {
+        "backup": restore.backup,
+        "origin": origin,
+        "minSequence": restore.min_sequence,
+        "skipBackups": list(restore.skip),
+    }
+    spec |= {field: value for field, value in choice.items() if value}
     name = f"failover-{hash_of({'attempt': restore.origin, 'spec': spec})[:12]}"
     metadata = {"name": name, "namespace": schedule["metadata"]["namespace"], "labels": {FAILOVER: "true"}}
     return {"apiVersion": RESTORES.api_version, "kind": RESTORES.kind, "metadata": metadata, "spec": spec}

@@ -1,145 +1,296 @@
-"""Gathers the inputs for failover with data from the caches, and replans an application when its data moves."""
+"""Gathers the situation of an application with data from the caches, and replans it when its data moves."""
 
 import asyncio
 import datetime as dt
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 
-from msgspec import structs
+import msgspec
 
 from cluster.api.acme.names import is_managed_secret
+from cluster.api.resources import Resource
 from cluster.backups.kinds import CLAIMS, SCHEDULES
-from cluster.machinery.objects import Key, Object
+from cluster.client.informer import Informer
+from cluster.machinery.objects import Key, Object, name_of
 from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.placement.effective_policy import EffectivePolicies, rebalance_request
 from federation.controllers.placement.fleet import Fleet
 from federation.controllers.placement.operation_index import OperationIndex
+from federation.controllers.placement.policy_index import PolicyIndex
 from federation.controllers.placement.reports import NO_REPORT
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
-from federation.controllers.templates import Templates
-from federation.placement.data.claims import may_have_data, missing_claims, required_claims
-from federation.placement.data.planning import candidates_for, next_following, running_clusters, schedule_plan
-from federation.placement.data.requests import DATA_IN, MOVING, RESTORE_IN, annotation
+from federation.controllers.templates import Change, Templates
+from federation.fencing.gate import Evidence
+from federation.placement.data.claims import (
+    application_claims,
+    is_excluded,
+    is_opaque,
+    may_have_data,
+    replica_claims,
+    required_claims,
+)
+from federation.placement.data.planning import (
+    candidates_for,
+    local_secrets,
+    next_following,
+    running_clusters,
+    schedule_plan,
+)
+from federation.placement.data.risks import with_risks
+from federation.placement.data.situation import Checks, Situation
 from federation.placement.data.state import DataState, Following
-from federation.placement.data.transitions import DataInput, next_state
-from federation.placement.kind_rules import read_as
+from federation.placement.data.transitions import next_state
+from federation.placement.kind_rules import KindPaths, read_as
 from federation.placement.plans import Plan
-from federation.placement.record import MAX_FAULT, MAX_REASON, Record, record_of
-from federation.placement.workloads import QUOTA, demand_of, group_kind, is_divided
+from federation.placement.policies import PropagationPolicy
+from federation.placement.record import Record, record_of
+from federation.placement.rendering.overrides import override
+from federation.placement.workloads import QUOTA, demand_of, group_kind, is_divided, pod_template
 
 RECHECK_SECONDS = 2.0
-"""Seconds between decisions during a failover."""
+"""Seconds between decisions while the cluster with the data is not healthy."""
+_FOLLOWED = ("cluster", "origin", "stopped", "message")
+"""The fields of the data's state that other objects' Placements depend on, besides the claims of its backup."""
 
 
-def _schedule_ref(info: TemplateInfo) -> Ref:
-    return Ref(SCHEDULES.group, SCHEDULES.kind, info.ref.namespace, info.policy.failover.backup_schedule)
+def _ref(schedule: Key) -> Ref:
+    return Ref(SCHEDULES.group, SCHEDULES.kind, *schedule)
+
+
+def _schedule_key(info: TemplateInfo) -> Key:
+    return Key(info.ref.namespace, info.policy.failover.backup_schedule)
 
 
 def is_data_schedule(info: TemplateInfo) -> bool:
     """Return whether the object is the BackupSchedule that its policy names for failover."""
-    return info.ref.kind == SCHEDULES.kind and info.ref == _schedule_ref(info)
+    return info.ref.kind == SCHEDULES.kind and info.ref == _ref(_schedule_key(info))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+def _followed(data: Object | None) -> object:
+    return data and ([data.get(name) for name in _FOLLOWED], (data.get("backup") or {}).get("claims"))
+
+
+@dataclass(slots=True, kw_only=True)
 class ApplicationData:
     templates: Templates
     store: PlacementStore
     fleet: Fleet
+    clusters: Informer
+    index: PolicyIndex
     policies: EffectivePolicies
     rules: KindRuleIndex
     operations: OperationIndex
     now: Callable[[], dt.datetime]
+    enqueue: Callable[[Ref], None]
+    evidence: Callable[[Key], Evidence] = lambda _: Evidence()
     started: asyncio.Event = field(default_factory=asyncio.Event)
+    _checks: dict[Key, Checks] = field(default_factory=dict)
+    """Has an entry for each BackupSchedule whose Placement has `spec.data`."""
 
-    def state_of(self, schedule: Key) -> DataState | None:
-        record = self._record(self.templates.get(Ref(SCHEDULES.group, SCHEDULES.kind, *schedule)))
-        return record.data if record else None
-
-    def start(self, enqueue: Callable[[Ref], None]) -> None:
+    def start(self) -> None:
+        self.store.placements.add_handler(lambda new: self._changed(None, new), self._changed, self._changed)
+        self.templates.listen(self._template_changed)
         self.started.set()
 
-        def changed(old: Object | None, new: Object | None) -> None:
-            before, after = (placement["spec"].get("data") if placement else None for placement in (old, new))
-            if (placement := new or old) is None or not (before or after):
-                return
-            schedule = ref_of_template(placement)
-            enqueue(schedule)
-            for template in self.templates.list(schedule.namespace) if before != after else ():
-                enqueue(ref_of(template))
+    def _changed(self, old: Object | None, new: Object | None = None) -> None:
+        before, after = (placement["spec"].get("data") if placement else None for placement in (old, new))
+        if (placement := new or old) is None:
+            return
+        ref = ref_of_template(placement)
+        if follows := placement["spec"].get("follows"):
+            if old is None or new is None or old["spec"] != new["spec"]:
+                self.checked(Key(ref.namespace, follows["schedule"]))
+        elif before or after:
+            if after:
+                self._checks.setdefault(Key(ref.namespace, ref.name), Checks())
+            else:
+                self._checks.pop(Key(ref.namespace, ref.name), None)
+            self.enqueue(ref)
+            for template in self.templates.list(ref.namespace) if _followed(before) != _followed(after) else ():
+                self.enqueue(ref_of(template))
 
-        self.store.placements.add_handler(lambda new: changed(None, new), changed, lambda old: changed(old, None))
+    def _template_changed(self, ref: Ref, change: Change) -> None:
+        """A schedule decides where its Secret goes."""
+        if ref.kind == SCHEDULES.kind and change in (Change.CHANGED, Change.DELETED):
+            for secret in self.templates.list_kind("", "Secret", ref.namespace):
+                self.enqueue(ref_of(secret))
+
+    # What the operations on data use.
+
+    def schedules(self) -> list[Key]:
+        return list(self._checks)
+
+    def checks_of(self, schedule: Key) -> Checks:
+        return self._checks.get(schedule) or Checks()
+
+    def checked(self, schedule: Key) -> None:
+        if schedule in self._checks:
+            self.enqueue(_ref(schedule))
+
+    def state_of(self, schedule: Key) -> DataState | None:
+        record = self._record(self.templates.get(_ref(schedule)))
+        return record.data if record else None
+
+    def claims_in(self, namespace: str) -> set[str]:
+        """Return the patterns of the claims of all applications in the namespace."""
+        states = (self.state_of(key) for key in self._checks if key.namespace == namespace)
+        return {pattern for state in states if state for pattern in state.claims}
+
+    def situation(self, schedule: Key) -> Situation | None:
+        template = self.templates.get(ref := _ref(schedule))
+        if template is None or (record := self._record(template)) is None or record.data is None:
+            return None
+        return self._situation(template, self.policies.of(ref, template, record), record.data)[0]
+
+    def rendered(self, schedule: Key, cluster: str) -> Object:
+        """Return an existing schedule with the overrides for a member."""
+        template = self.templates.get(_ref(schedule)) or {}
+        result = override(template, self.fleet.members[cluster], self.index.overrides_for(template))
+        return template if result.fault else result.obj
+
+    def stoppable(self, schedule: Key) -> list[tuple[Resource, str, KindPaths]]:
+        refs = (ref_of(template) for template in self._followers(schedule) if _has_pods(template))
+        resources = ((ref, self.templates.resource_of(ref)) for ref in refs)
+        return [(kind, ref.name, self.rules.of(ref.group, ref.kind).paths) for ref, kind in resources if kind]
+
+    def why_not_reported_stopped(self, schedule: Key, cluster: str) -> str:
+        for template in filter(_has_pods, self._followers(schedule)):
+            if (stored := self.store.get(ref_of(template))) is None or cluster not in record_of(stored).holders():
+                continue
+            report = self.store.reports(stored).get(cluster, NO_REPORT)
+            has_pods = any(
+                (report.status or {}).get(count) for count in ("replicas", "active", "currentNumberScheduled")
+            )
+            if has_pods or cluster not in record_of(stored).stopped_in:
+                return f"{template['kind']} {name_of(template)} has not stopped"
+        return ""
+
+    # Planning.
 
     def following(self, info: TemplateInfo) -> Following | str | None:
         """Return where the object's data is, the reason why it must wait, or None if it follows no data."""
         before = info.before
+        if self.policies.schedules_using(info.ref):
+            return None
         if not info.policy.failover.backup_schedule:
             # Removing the policy must not send the application back to older data.
             if before is None or before.follows is None or before.follows.cluster not in self.fleet.members:
                 return None
             is_released = rebalance_request(info.template) not in ("", before.rebalanced)
-            return before.follows if before.follows.has_moved and not is_released else None
+            return (
+                msgspec.structs.replace(before.follows, claims=())
+                if before.follows.has_moved and not is_released
+                else None
+            )
         if not info.ref.namespace or group_kind(info.template) == QUOTA or is_managed_secret(info.template):
             return None
-        schedule = _schedule_ref(info)
-        record = self._record(self.templates.get(schedule))
-        return info.policy.fault or next_following(
-            info.template, before, schedule.name, record.data if record else None
-        )
+        schedule = _schedule_key(info)
+        return info.policy.fault or next_following(info.template, before, schedule.name, self.state_of(schedule))
+
+    def is_stopped(self, info: TemplateInfo) -> bool:
+        if not info.policy.failover.backup_schedule or not _has_pods(info.template):
+            return False
+        state = self.state_of(_schedule_key(info))
+        return state is not None and state.stopped
 
     def plan_schedule(self, info: TemplateInfo) -> tuple[Plan, DataState | None, float | None]:
         """Return the schedule's plan, the state of its data, and the seconds until a recheck."""
         before, held = (info.before.data, info.before.clusters) if info.before is not None else (None, ())
         if info.policy.fault:
             return Plan(held, fault=info.policy.fault), before, None
-        inputs, reasons = self._inputs(info, before)
-        state = next_state(before, inputs)
-        if not state.message and state.restore is None:
-            state = structs.replace(state, message=_weakness(info, state, inputs))
-        state = structs.replace(state, message=state.message[:MAX_FAULT])
-        result = schedule_plan(state, held, reasons | dict.fromkeys(inputs.candidates, "it is a standby"))
+        situation, reasons = self._situation(info.template, info.policy, before)
+        state = next_state(before, situation)
+        if before is not None and state.origin != before.origin:
+            situation = replace(situation, status={})
+        state = with_risks(state, situation)
+        result = schedule_plan(state, held, reasons | dict.fromkeys(situation.candidates, "it is a standby"))
         staying = tuple(copy for copy in result.assignments if copy.cluster not in self.fleet.leaving)
-        is_steady = state.cluster in inputs.healthy and state.restore is None
-        return replace(result, assignments=staying), state, None if is_steady else RECHECK_SECONDS
-
-    def _inputs(self, info: TemplateInfo, before: DataState | None) -> tuple[DataInput, dict[str, str]]:
-        policy, members, workloads = info.policy, list(self.fleet.members.values()), list(self._workloads(info.ref))
-        candidates, reasons = candidates_for(str(info.ref), members, policy, list(map(demand_of, workloads)))
-        with_data = (self._record(workload) for workload in workloads if may_have_data(workload))
-        inputs = DataInput(
-            now=self.now(),
-            candidates=candidates,
-            selected={member.name for member in members if any(group.matches(member) for group in policy.affinities)},
-            healthy={member.name for member in members if member.ready and member.capacity.nodes != 0},
-            lost=self._lost(info, before) if before is not None else (),
-            with_claims=set[str]().union(*map(running_clusters, with_data)),
-            required=required_claims(workloads, self.templates.list_kind("", CLAIMS.kind, info.ref.namespace)),
-            reports={name: report.restore for name, report in info.reports.items() if report.restore is not None},
-            max_age_seconds=policy.failover.max_backup_age_seconds,
-            data_in=annotation(info.template, DATA_IN)[:MAX_REASON],
-            restore_in=annotation(info.template, RESTORE_IN)[:MAX_REASON],
-            moving=annotation(info.template, MOVING)[:MAX_REASON],
-            operations=self.operations.on(info.ref),
+        return (
+            replace(result, assignments=staying),
+            state,
+            None if state.cluster in situation.healthy else RECHECK_SECONDS,
         )
-        return inputs, reasons
 
-    def _lost(self, info: TemplateInfo, state: DataState) -> set[str]:
+    def _situation(
+        self, schedule: Object, policy: PropagationPolicy, state: DataState | None
+    ) -> tuple[Situation, dict[str, str]]:
+        ref, members, state = ref_of(schedule), list(self.fleet.members.values()), state or DataState()
+        key = Key(ref.namespace, ref.name)
+        followers, stored = list(self._followers(key)), self.store.get(ref)
+        demands = [demand_of(template) for template in followers if is_divided(template)]
+        candidates, reasons = candidates_for(str(ref), members, policy, demands)
+        records = [self._record(template) for template in followers if may_have_data(template)]
+        excluded = [
+            name_of(claim) for claim in self.templates.list_kind("", CLAIMS.kind, ref.namespace) if is_excluded(claim)
+        ]
+        reports = self.store.reports(stored) if stored is not None else {}
+        status = reports.get(state.cluster, NO_REPORT).status or {}
+        federated = {name_of(secret) for secret in self.templates.list_kind("", "Secret", ref.namespace)}
+        situation = Situation(
+            key=key,
+            now=self.now(),
+            schedule=schedule,
+            candidates=candidates,
+            selected=[member.name for member in members if any(group.matches(member) for group in policy.affinities)],
+            preferred={member.name for member in members if policy.affinities[0].matches(member)},
+            reachable={member.name for member in members if member.reachable},
+            healthy={member.name for member in members if member.ready and member.capacity.nodes != 0},
+            with_nodes={member.name for member in members if self._status(member.name).get("nodes", {}).get("ready")},
+            silent={member.name for member in members if not member.reachable or member.capacity.nodes == 0},
+            lost=self._lost(policy, state),
+            suspended={member.name for member in members if member.suspends_failover},
+            is_isolated=self.fleet.isolated(),
+            last_contact=self._last_contact(state.cluster),
+            with_claims=set[str]().union(*map(running_clusters, records)),
+            holders={
+                name
+                for record in records
+                if record
+                for name in (*record.holders(), *(gone.cluster for gone in record.tombstones))
+            },
+            claims=application_claims(followers, schedule, excluded),
+            required=required_claims(followers, excluded),
+            replicas=replica_claims(followers),
+            opaque=sorted(f"{template['kind']} {name_of(template)}" for template in followers if is_opaque(template)),
+            local_secrets=local_secrets(followers, schedule, federated),
+            status=status if status.get("origin") == state.origin else {},
+            reports={name: report.restore for name, report in reports.items() if report.restore is not None},
+            messages={name: report.message for name, report in reports.items()},
+            max_age_seconds=policy.failover.max_backup_age_seconds,
+            operations=self.operations.on(ref),
+            ended=self.operations.ended_on(ref),
+            checks=self.checks_of(key),
+            evidence=self.evidence(key),
+        )
+        return situation, reasons
+
+    def _status(self, cluster: str) -> Object:
+        return (self.clusters.get(Key("", cluster)) or {}).get("status") or {}
+
+    def _last_contact(self, cluster: str) -> str:
+        status = self._status(cluster)
+        ready: Object = next((entry for entry in status.get("conditions") or () if entry["type"] == "Ready"), {})
+        return "" if ready.get("status") == "True" else str(ready.get("lastTransitionTime") or "")
+
+    def _lost(self, policy: PropagationPolicy, state: DataState) -> set[str]:
         """A taint is no reason for a restore, because that loses the writes since the last backup."""
-        names, members = {state.cluster, *([state.restore.cluster] if state.restore else [])}, self.fleet.members
-        watched = [name for name in names if name in members and not members[name].suspends_failover]
-        unreachable, _ = self.fleet.lost(replace(info.policy, tolerations=()), watched)
-        without_nodes, _ = self.fleet.idle(watched, info.policy.failover.toleration_seconds)
-        return (names - members.keys()) | unreachable | without_nodes
+        if (member := self.fleet.members.get(state.cluster)) is None or member.suspends_failover:
+            return set() if member else {state.cluster} - {""}
+        unreachable, _ = self.fleet.lost(replace(policy, tolerations=()), [member.name])
+        without_nodes, _ = self.fleet.idle([member.name], policy.failover.toleration_seconds)
+        return {*unreachable, *without_nodes}
 
-    def _workloads(self, schedule: Ref) -> Iterator[Object]:
+    def _followers(self, schedule: Key) -> Iterator[Object]:
+        """Yield the application's objects that may have Pods or claims."""
         for template in self.templates.list(schedule.namespace):
             ref = ref_of(template)
-            workload = read_as(template, self.rules.of(ref.group, ref.kind))
-            if is_divided(workload):
+            read = read_as(template, self.rules.of(ref.group, ref.kind))
+            if _has_pods(read) or is_opaque(read) or ref.kind == CLAIMS.kind:
                 policy = self.policies.of(ref, template, self._record(template))
                 if policy.failover.backup_schedule == schedule.name:
-                    yield workload
+                    yield read
 
     def _record(self, template: Object | None) -> Record | None:
         if template is None or (stored := self.store.get(ref_of(template))) is None:
@@ -148,16 +299,5 @@ class ApplicationData:
         return record if record.uid == template["metadata"]["uid"] else None
 
 
-def _weakness(info: TemplateInfo, state: DataState, inputs: DataInput) -> str:
-    """Return what the operator should know before the cluster with the data is lost, or an empty string."""
-    if info.template["spec"]["repository"]["url"].startswith("claim:"):
-        return "no other cluster can read a repository in a claim; use S3"
-    status = info.reports.get(state.cluster, NO_REPORT).status or {}
-    backup = status.get("lastBackup") if status.get("origin") == state.origin else None
-    if not backup:
-        return f"{state.cluster} has not reported a backup of the current data"
-    if missing := missing_claims(inputs.required, backup.get("claims") or ()):
-        return f"the last backup lacks these claims: {missing}"
-    if state.cluster in inputs.healthy and state.cluster not in inputs.candidates:
-        return f"the application stays in {state.cluster} until you move it with `federate migrate move --with-data`"
-    return "" if set(inputs.candidates) - {state.cluster} else "no standby is available"
+def _has_pods(template: Object) -> bool:
+    return is_divided(template) or pod_template(template) is not None

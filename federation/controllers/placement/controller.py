@@ -108,7 +108,7 @@ class PlacementController:
         self.dependencies, self.reservations = Dependencies(), Reservations()
         self.fleet = Fleet(sources.clusters, isolated, now)
         self.index = PolicyIndex(sources.policies)
-        self.policies = EffectivePolicies(self.index, sources.templates.namespace, lambda: self.fleet.members)
+        self.policies = EffectivePolicies(self.index, sources.templates, lambda: self.fleet.members)
         self.unready_pods = UnreadyPods(self.fleet, now)
         self.related = RelatedObjects(sources.templates, sources.rules)
         self.colocation = Colocation(sources.templates, self.store)
@@ -117,6 +117,9 @@ class PlacementController:
             templates=sources.templates,
             store=self.store,
             fleet=self.fleet,
+            clusters=sources.clusters,
+            index=self.index,
+            enqueue=self.queue.add,
             policies=self.policies,
             rules=sources.rules,
             operations=OperationIndex(sources.operations),
@@ -184,7 +187,7 @@ class PlacementController:
         await self.data.operations.start(self.queue.add)
         self._restore_state()
         self.triggers.start(self.fleet, self.index)
-        self.data.start(self.queue.add)
+        self.data.start()
         self.roles.start(self.queue.add)
         self._sources.rules.listen(self.triggers.kind_changed)
         self.fleet.on_limits(self.queue.add_slow)

@@ -9,9 +9,11 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
 from cluster.api.acme.names import is_managed_secret
-from cluster.machinery.objects import Object
+from cluster.backups.kinds import SCHEDULES
+from cluster.machinery.objects import Object, name_of
 from federation.api.refs import Ref
 from federation.controllers.placement.policy_index import PolicyIndex
+from federation.controllers.templates import Templates
 from federation.placement.affinity import Affinity
 from federation.placement.members import Member
 from federation.placement.policies import DEFAULT_POLICY, PropagationPolicy, propagation_policy_of
@@ -29,10 +31,10 @@ class EffectivePolicies:
     def __init__(
         self,
         index: PolicyIndex,
-        namespace: Callable[[str], Object | None],
+        templates: Templates,
         members: Callable[[], Mapping[str, Member]],
     ) -> None:
-        self._index, self._namespace, self._members = index, namespace, members
+        self._index, self._templates, self._members = index, templates, members
         self._changed: set[Ref] = set()
         """Templates that changed since they were last placed."""
 
@@ -44,7 +46,7 @@ class EffectivePolicies:
 
     def of(self, ref: Ref, template: Object, before: Record | None) -> PropagationPolicy:
         """Return the effective policy, within the clusters that the namespace allows. `before` is the Placement."""
-        namespace = self._namespace(ref.name if (ref.group, ref.kind) == ("", "Namespace") else ref.namespace)
+        namespace = self._templates.namespace(ref.name if (ref.group, ref.kind) == ("", "Namespace") else ref.namespace)
         holders = before.holders() if before is not None else ()
         policy = self._selected(ref, template, before)
         if (ref.group, ref.kind) == QUOTA and is_federation_wide(template):
@@ -52,7 +54,23 @@ class EffectivePolicies:
             policy = replace(policy, tolerations=({"operator": "Exists"},))
         if is_managed_secret(template):
             policy = _with_standbys(policy, self._members().values())
+        if users := self.schedules_using(ref):
+            groups = [group for user in users for group in user.affinities]
+            names = frozenset(
+                name for name, member in self._members().items() if any(group.matches(member) for group in groups)
+            )
+            affinities = (Affinity(names=names),) if names else users[0].affinities
+            policy = replace(policy, affinities=affinities, spread=(), tolerations=({"operator": "Exists"},))
         return restricted(policy, namespace, self._members(), holders)
+
+    def schedules_using(self, ref: Ref) -> list[PropagationPolicy]:
+        """Return the policies of the applications whose repository this Secret opens. Only their clusters get it."""
+        if (ref.group, ref.kind) != ("", "Secret"):
+            return []
+        schedules = self._templates.list_kind(SCHEDULES.group, SCHEDULES.kind, ref.namespace)
+        users = (schedule for schedule in schedules if schedule["spec"]["repository"]["secretName"] == ref.name)
+        policies = ((self._index.policy_for(schedule), name_of(schedule)) for schedule in users)
+        return [policy for policy, name in policies if policy.failover.backup_schedule == name]
 
     def _selected(self, ref: Ref, template: Object, before: Record | None) -> PropagationPolicy:
         metadata = template["metadata"]

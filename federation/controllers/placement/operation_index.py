@@ -38,6 +38,13 @@ class OperationIndex:
         named = (op for op in self._unfinished.get(schedule.namespace, {}).values() if schedule in _named(op))
         return sorted(named, key=lambda operation: (operation.status.start_time, operation.uid))
 
+    def ended_on(self, schedule: Ref) -> list[Operation]:
+        """Return the operations on the BackupSchedule that have ended, the last one last."""
+        stored = self._informer.list(schedule.namespace) if self._informer is not None else ()
+        own = (operation_of(entry) for entry in stored if entry["spec"].get("schedule") == schedule.name)
+        ended = (operation for operation in own if operation.status.result is not None)
+        return sorted(ended, key=lambda operation: (operation.status.completion_time, operation.status.start_time))
+
     def stopped_clusters(self, ref: Ref, assigned: Iterable[str]) -> set[str]:
         names = {
             cluster

@@ -125,10 +125,9 @@ class Planning:
         decision = decide(info.ref, info.template, stored, result, policy, inputs)
         moves = bool(decision.record.evicting) or any(assignment.surge for assignment in decision.record.clusters)
         unplaced_retry = UNPLACED_RETRY_SECONDS if result.unplaced else None
-        assigned = (assignment.cluster for assignment in decision.record.clusters)
-        stopped = tuple(
-            sorted(self.data.operations.stopped_clusters(info.ref, assigned) | {*decision.record.stopped_in})
-        )
+        assigned = [assignment.cluster for assignment in decision.record.clusters]
+        ordered = assigned if self.data.is_stopped(info) else self.data.operations.stopped_clusters(info.ref, assigned)
+        stopped = tuple(sorted({*ordered, *decision.record.stopped_in}))
         record = structs.replace(decision.record, defaults_version=_defaults_version(info), stopped_in=stopped)
         again = _earliest(again, decision.again, until if moves else None, unplaced_retry)
         return replace(decision, record=record, again=again)

@@ -1,4 +1,4 @@
-"""Finds the claims that a workload's data is in. Pure."""
+"""Finds the claims that an application's data is in. A pattern is a claim's name, or ends in `-*` for any ordinal."""
 
 import re
 from collections.abc import Collection, Iterable, Iterator
@@ -6,34 +6,92 @@ from collections.abc import Collection, Iterable, Iterator
 from cluster.backups.kinds import CLAIMS, EXCLUDE
 from cluster.machinery.objects import Object, labels_of, name_of
 from federation.placement.dependencies import dependencies_of
-from federation.placement.workloads import JOB, ReadByRule, group_kind, is_divided, replicas_of
+from federation.placement.workloads import (
+    BACKUP_SCHEDULE,
+    JOB,
+    STATEFUL_SET,
+    ReadByRule,
+    group_kind,
+    is_divided,
+    replicas_of,
+)
+
+_ANY_ORDINAL = "-*"
 
 
 def claims_of(template: Object) -> Iterator[str]:
-    """Yield the claims of a long-running workload. Those of a volumeClaimTemplate end in `-*`."""
-    if not is_divided(template) or group_kind(template) == JOB:
-        return
+    """Yield the patterns of the claims that an object uses or is."""
+    if group_kind(template) == (CLAIMS.group, CLAIMS.kind):
+        yield name_of(template)
     yield from (needed.name for needed in dependencies_of(template) if needed.kind == CLAIMS.kind)
-    for claim in template["spec"].get("volumeClaimTemplates") or ():
-        if not _is_excluded(claim):
-            yield f"{name_of(claim)}-{name_of(template)}-*"
+    for claim in (template["spec"].get("volumeClaimTemplates") or ()) if is_divided(template) else ():
+        if not is_excluded(claim):
+            yield f"{name_of(claim)}-{name_of(template)}{_ANY_ORDINAL}"
+
+
+def is_opaque(template: Object) -> bool:
+    """Return whether an operator may create claims that the object does not name."""
+    group = group_kind(template)[0]
+    is_custom = "." in group and not group.endswith(".k8s.io") and group_kind(template) != BACKUP_SCHEDULE
+    return is_custom or isinstance(template, ReadByRule)
 
 
 def may_have_data(template: Object) -> bool:
-    """An operator may create claims that its custom resource does not name."""
-    return isinstance(template, ReadByRule) or any(claims_of(template))
+    return is_opaque(template) or (_keeps_running(template) and any(claims_of(template)))
 
 
-def required_claims(templates: Iterable[Object], claims: Iterable[Object]) -> frozenset[str]:
-    """Return the claims without which the workloads must not start."""
-    used = frozenset(name for template in templates if replicas_of(template) for name in claims_of(template))
-    return used - {name_of(claim) for claim in claims if _is_excluded(claim)}
+def application_claims(templates: Collection[Object], schedule: Object, excluded: Collection[str]) -> tuple[str, ...]:
+    """Return the patterns of all claims, or nothing if an operator may have claims and the schedule names none."""
+    spec = schedule["spec"]
+    named = {*(spec.get("claims") or ()), *(f"{name}{_ANY_ORDINAL}" for name in spec.get("claimTemplates") or ())}
+    if not named and any(map(is_opaque, templates)):
+        return ()
+    return tuple(sorted(named.union(*map(claims_of, templates)).difference(excluded)))
 
 
-def missing_claims(required: frozenset[str], saved: Collection[str]) -> str:
-    """Name the required claims that a backup lacks. A StatefulSet may have grown since, so one ordinal is enough."""
-    return ", ".join(sorted(required.difference(saved, (re.sub("-[0-9]+$", "-*", name) for name in saved))))
+def required_claims(templates: Iterable[Object], excluded: Collection[str]) -> frozenset[str]:
+    """Return the patterns of the claims without which the workloads must not start."""
+    running = (template for template in templates if _keeps_running(template) and replicas_of(template))
+    return frozenset(name for template in running for name in claims_of(template)).difference(excluded)
 
 
-def _is_excluded(claim: Object) -> bool:
+def replica_claims(templates: Iterable[Object]) -> frozenset[str]:
+    """Return the claims of each Pod of the StatefulSets."""
+    return frozenset(
+        f"{pattern.removesuffix('*')}{(template['spec'].get('ordinals') or {}).get('start', 0) + index}"
+        for template in templates
+        if group_kind(template) == STATEFUL_SET
+        for pattern in claims_of(template)
+        if pattern.endswith(_ANY_ORDINAL)
+        for index in range(replicas_of(template))
+    )
+
+
+def matches(claim: str, patterns: Collection[str]) -> bool:
+    return claim in patterns or _as_pattern(claim) in patterns
+
+
+def missing_claims(patterns: Iterable[str], claims: Collection[str]) -> list[str]:
+    """Return the patterns that no claim matches."""
+    return sorted(set(patterns).difference(claims, map(_as_pattern, claims)))
+
+
+def as_fields(patterns: Collection[str]) -> Object:
+    """Return the fields of a BackupSchedule or a VolumeRestore that name the claims."""
+    fields = {
+        "claims": [name for name in patterns if not name.endswith(_ANY_ORDINAL)],
+        "claimTemplates": [name.removesuffix(_ANY_ORDINAL) for name in patterns if name.endswith(_ANY_ORDINAL)],
+    }
+    return {field: names for field, names in fields.items() if names}
+
+
+def is_excluded(claim: Object) -> bool:
     return labels_of(claim).get(EXCLUDE) == "true"
+
+
+def _as_pattern(claim: str) -> str:
+    return re.sub("-[0-9]+$", _ANY_ORDINAL, claim)
+
+
+def _keeps_running(template: Object) -> bool:
+    return group_kind(template) not in (JOB, (CLAIMS.group, CLAIMS.kind))

@@ -8,7 +8,7 @@ import msgspec
 from cluster.machinery.objects import Key, Object
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.placement.data.orders import Order
-from federation.placement.data.state import Restored
+from federation.placement.data.state import Hold, ReportedBackup, Restored
 from federation.placement.stored import Stored
 
 
@@ -46,15 +46,6 @@ class Result(StrEnum):
     ROLLED_BACK = "RolledBack"
 
 
-class Hold(Stored, frozen=True):
-    """Something that delays or would prevent a failover."""
-
-    reason: str
-    message: str
-    command: str = ""
-    """Releases it."""
-
-
 class Spec(Stored, frozen=True):
     type: Type
     schedule: str = ""
@@ -81,6 +72,15 @@ class Status(Stored, frozen=True):
     target: str = msgspec.field(default="", name="to")
     holds: tuple[Hold, ...] = ()
     order: Order = Order()
+    last_contact: str = ""
+    """When the application was last known to run in the source."""
+    is_source_stopped: bool = False
+    final_backup: str = ""
+    """The backup that was taken after that."""
+    backup: ReportedBackup | None = None
+    """The backup to restore, once it is known."""
+    generation: int = 0
+    """The highest one in the repository."""
     restored: Restored | None = None
     move: dict[str, Any] | None = None
 

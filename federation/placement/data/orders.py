@@ -1,6 +1,6 @@
 """What an unfinished DataOperation asks of the placement controller, in its `status.order`. Pure."""
 
-from federation.placement.data.state import Restore, Restored
+from federation.placement.data.state import ReportedBackup, Restore, Restored
 from federation.placement.stored import Stored
 
 EVERYWHERE = "*"
@@ -23,6 +23,9 @@ class Switch(Stored, frozen=True):
     """Counts the switches of one operation. Each takes effect once."""
     cluster: str
     restored: Restored | None = None
+    backup: ReportedBackup | None = None
+    generation: int = 0
+    """The highest one in the repository."""
 
 
 class Order(Stored, frozen=True):

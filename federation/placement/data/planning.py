@@ -6,9 +6,9 @@ from dataclasses import replace
 from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.objects import Object
 from federation.placement.affinity import Affinity
-from federation.placement.data.claims import may_have_data
-from federation.placement.data.requests import DATA_IN
+from federation.placement.data.claims import claims_of, may_have_data, missing_claims
 from federation.placement.data.state import DataState, Following
+from federation.placement.dependencies import dependencies_of
 from federation.placement.members import Demand, Member
 from federation.placement.plan import plan
 from federation.placement.plans import Assignment, Eviction, Plan, PlanInput
@@ -42,9 +42,9 @@ def candidates_for(
 
 def schedule_plan(state: DataState, held: tuple[Assignment, ...], reasons: Mapping[str, str]) -> Plan:
     """The schedule is in the cluster with the data. In a cluster that restores, a VolumeRestore takes its place."""
-    if not state.cluster:
-        return Plan(held, passed_over=reasons, fault=state.message)
-    wanted = {state.cluster: "it has the current data"}
+    if not state.cluster and state.restore is None:
+        return Plan(() if state.is_new else held, passed_over=reasons, fault=state.message)
+    wanted = {state.cluster: "it has the current data"} if state.cluster else {copy.cluster: copy.why for copy in held}
     if state.restore is not None:
         wanted[state.restore.cluster] = "it restores the data"
     return Plan(
@@ -72,9 +72,17 @@ def next_following(template: Object, before: Record | None, schedule: str, state
     if elsewhere and (old is None or old.schedule != schedule) and may_have_data(template):
         return f"{conflict}; move it there with its data first"
     if elsewhere and old is not None and not old.cluster and old.origin == state.origin:
-        return f"{conflict}; confirm or correct that with the schedule's annotation {DATA_IN}"
+        return f"{conflict}; confirm or correct that with `federate data use`"
     has_moved = state.restored is not None or (old is not None and (old.has_moved or old.cluster != state.cluster))
-    return Following(schedule, state.origin, state.cluster, has_moved)
+    own = set(claims_of(template)).intersection(state.claims) if state.backup is not None else set()
+    saved = own.difference(missing_claims(own, state.backup.claims if state.backup else ()))
+    return Following(schedule, state.origin, state.cluster, has_moved, tuple(sorted(saved)))
+
+
+def local_secrets(templates: Iterable[Object], schedule: Object, federated: Collection[str]) -> list[str]:
+    """Return the Secrets that the Pods use, and that a standby gets neither from the federation nor from a backup."""
+    used = {needed.name for template in templates for needed in dependencies_of(template) if needed.kind == "Secret"}
+    return sorted(used.difference(federated, schedule["spec"].get("secrets") or ()))
 
 
 def follower_policy(policy: PropagationPolicy) -> PropagationPolicy:

@@ -1,33 +1,92 @@
 """What Placements record about an application that fails over with its data. Pure."""
 
+import msgspec
+
 from federation.placement.stored import Stored
 
 
+class Hold(Stored, frozen=True):
+    """Something that delays, would prevent or would weaken a failover."""
+
+    reason: str
+    message: str
+    command: str = ""
+    """Releases it."""
+
+
+class ReportedBackup(Stored, frozen=True):
+    name: str
+    time: str
+    claims: tuple[str, ...] = ()
+    origin: str = ""
+    sequence: int = 0
+    request: str = ""
+    """The request for a final backup that it answers."""
+    contents: dict[str, str] = msgspec.field(default_factory=dict)
+    """The identity of each claim's contents."""
+
+
+class Line(Stored, frozen=True):
+    """The origin that is current according to the repository."""
+
+    origin: str = ""
+    generation: int = 0
+    backup: str = ""
+    rivals: tuple[str, ...] = ()
+    """Other origins that could be current too."""
+
+
 class Restore(Stored, frozen=True):
-    """An attempt to restore the data in another cluster."""
+    """An attempt to restore the data in a cluster."""
 
     cluster: str
     origin: str
-    """The origin of that cluster's backups if the attempt succeeds. It also identifies the attempt."""
+    """Identifies the attempt."""
     since: str
-    """When the failover began. RFC 3339."""
+    """RFC 3339."""
     backup: str = ""
-    """If empty, the newest backup of the current origin."""
+    """If empty, the newest backup of the current origin, or of the repository's if the federation knows none."""
     requested: bool = False
-    """An operator asked for it, so it continues while the current cluster is healthy."""
+    claims: tuple[str, ...] = ()
+    """Patterns, as in DataState."""
+    min_sequence: int = 0
+    skip: tuple[str, ...] = ()
+    """Damaged backups."""
+    unmerged: bool = False
+    """The claims that it sets aside have writes that the backup lacks."""
 
 
 class Restored(Stored, frozen=True):
-    """The backup that the current data began with."""
+    """The restore that the current data began with."""
 
     backup: str
     backup_time: str
     age_seconds: int
-    """The backup's age when the failover began."""
+    """The backup's age at the last contact."""
     previous_cluster: str
     time: str
+    """When the application was switched to the restored claims."""
     previous_data: str = ""
-    """The backup that has the files that the restore replaced."""
+    """The backup that has the files that the restore replaced, in a member that cannot set claims aside."""
+    last_contact: str = ""
+    lossless: bool = False
+    """The backup was taken after the application had stopped."""
+    lost_since: str = ""
+    """All earlier writes are in the backup, even if the member's clock was ahead."""
+    empty_claims: tuple[str, ...] = ()
+    """The claims that the backup lacked."""
+
+
+class Unmerged(Stored, frozen=True):
+    """Claims of a cluster that may have writes that the application lacks."""
+
+    cluster: str
+    since: str = ""
+    """Empty if it is not known when the copies began to differ."""
+    until: str = ""
+    """When they were first seen unused. Empty while the cluster may still accept writes."""
+    claims: tuple[str, ...] = ()
+    """Empty until the cluster has been read."""
 
 
 class Holder(Stored, frozen=True):
@@ -37,6 +96,21 @@ class Holder(Stored, frozen=True):
     uid: str
     switches: int = 0
     """The number of its last Switch that has taken effect."""
+    type: str = ""
+    stage: str = ""
+    message: str = ""
+    is_void: bool = False
+    """It is from before a restore of the federation's store, so its order has no effect."""
+
+
+class Request(Stored, frozen=True):
+    """A DataOperation that has to be created."""
+
+    name: str
+    type: str
+    replaces: str
+    cluster: str = ""
+    force: bool = False
 
 
 class DataState(Stored, frozen=True):
@@ -45,19 +119,48 @@ class DataState(Stored, frozen=True):
     cluster: str = ""
     """The only cluster that has the current data. Empty while that is not known."""
     origin: str = ""
-    """Marks that cluster's backups. It is never reused, so that a former cluster's backups are never the newest."""
+    """Identifies the current data, and marks its backups. It is never reused."""
     serial: int = 0
-    """Counts the origins."""
+    """Counts the origins and the requests."""
+    generation: int = 0
+    """Higher than that of every earlier origin in the repository."""
+    is_new: bool = False
+    """No application has had this data yet, as far as the federation knows."""
+    takes_over: bool = False
+    """The repository may know later origins than the federation does. Ends with the first backup."""
+    replaces: str | None = None
+    """Set while a person's choice of claims awaits its first backup: the origin that they need not continue."""
+    claims: tuple[str, ...] = ()
+    """The application's claims. Those of a StatefulSet end in `-*`. Empty if they are not known."""
+    backup: ReportedBackup | None = None
+    """The last known backup that the current data continues. It may be of an earlier origin."""
+    backup_time: str = ""
+    """The time of that backup, or an earlier one if the member's clock was ahead."""
+    backup_seen: str = ""
+    """When the federation learned of that backup, or began the origin."""
+    max_age_seconds: int | None = None
     operation: Holder | None = None
+    request: Request | None = None
+    stopped: bool = False
+    final_backup: str = ""
     restore: Restore | None = None
+    is_incomplete: bool = False
+    """A restore has begun to replace the claims in the current cluster, so the application must not start on them."""
     restored: Restored | None = None
+    unmerged: tuple[Unmerged, ...] = ()
     data_in: str = ""
     restore_in: str = ""
-    """The last values of the two annotations that were handled."""
+    """The current values of the two annotations."""
+    moving: str = ""
+    """The unfinished move of an earlier release."""
+    handled: tuple[str, ...] = ()
+    """Digests of the values that these three annotations have had."""
     rejected: str = ""
-    """Why the last of them had no effect."""
+    """Why the last DataOperation had no effect."""
     message: str = ""
-    """What a failover waits for, or why the application is not protected."""
+    """Why no cluster has the data, or that a move has paused the failover."""
+    holds: tuple[Hold, ...] = ()
+    warnings: tuple[Hold, ...] = ()
 
 
 class Following(Stored, frozen=True):
@@ -69,12 +172,8 @@ class Following(Stored, frozen=True):
     """Empty after `federate recover` found the object in other clusters than the store had recorded."""
     has_moved: bool = False
     """Whether another cluster may have older data."""
-
-
-class ReportedBackup(Stored, frozen=True):
-    name: str
-    time: str
     claims: tuple[str, ...] = ()
+    """Patterns of the object's claims that have a backup. It is not created in a cluster that lacks them."""
 
 
 class RestoreReport(Stored, frozen=True):
@@ -85,3 +184,4 @@ class RestoreReport(Stored, frozen=True):
     reason: str = ""
     backup: ReportedBackup | None = None
     previous_data: str = ""
+    current_line: Line | None = None

@@ -1,148 +1,185 @@
 """
-Decides which cluster has an application's current data, and when to restore it in another. Pure.
+Records which cluster has an application's current data, and carries out the orders of DataOperations. Pure.
 
-The data changes its cluster only after a complete restore or by an operator's declaration. See
+After the first start, only an operation's Switch or a recovery of the store changes the cluster. See
 federation/decisions/0032-failover-with-data.md.
 """
 
 import datetime as dt
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable
 
+import msgspec
 from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, parse_time
-from federation.placement.data.claims import missing_claims
-from federation.placement.data.operation import Operation
-from federation.placement.data.requests import DATA_IN, RESTORE_IN, paused_message, requested_cluster
-from federation.placement.data.state import DataState, Holder, Restore, Restored, RestoreReport
+from federation.placement.data.operation import Operation, Result, Type
+from federation.placement.data.orders import Order, Switch
+from federation.placement.data.requests import paused_message, requested, with_requests, without_requests
+from federation.placement.data.situation import Situation
+from federation.placement.data.state import DataState, Holder, Line, ReportedBackup, Unmerged
 
-COMPLETED, NO_BACKUP = "Completed", "NoBackup"
-"""A phase and a reason of a VolumeRestore."""
-_DECLARE = f"set the annotation {DATA_IN} of the BackupSchedule to the cluster that has the current data"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DataInput:
-    now: dt.datetime
-    candidates: Sequence[str]
-    """The clusters that can take the application now, the best first."""
-    selected: Collection[str]
-    """The clusters that the policy selects, in any condition."""
-    healthy: Collection[str]
-    lost: Collection[str]
-    """Clusters that have left, or have been unreachable or without nodes for longer than is tolerated."""
-    with_claims: Collection[str]
-    """The clusters to which the application's workloads with claims are assigned."""
-    required: frozenset[str]
-    reports: Mapping[str, RestoreReport]
-    max_age_seconds: int | None
-    data_in: str
-    restore_in: str
-    moving: str = ""
-    operations: Sequence[Operation] = ()
+_MAX_UNMERGED = 64
 
 
-def next_state(before: DataState | None, inputs: DataInput) -> DataState:
-    # Annotations that a new schedule already has come from an exported manifest, and are no requests.
-    state = replace(before or DataState(data_in=inputs.data_in, restore_in=inputs.restore_in), message="")
-    holding = [operation for operation in inputs.operations if operation.status.order.schedules]
-    held = state.operation
-    if own := next((op for op in holding if held and op.uid == held.uid), next(iter(holding), None)):
-        held = held if held and held.uid == own.uid else Holder(own.key.name, own.uid)
-        if (switch := own.status.order.switch) and switch.number > held.switches:
-            state, held = _declared(state, switch.cluster, inputs.now), replace(held, switches=switch.number)
-        return replace(state, operation=held, restore=None)
-    state = _with_requests(replace(state, operation=None), inputs)
-    if not state.cluster:
-        return _first_cluster(state, inputs)
-    restore = state.restore
-    if restore is not None and state.cluster in inputs.healthy and not restore.requested:
-        return replace(state, restore=None)  # nothing has run elsewhere, so its data is still the newest
-    if restore is not None and restore.cluster in inputs.selected and restore.cluster not in inputs.lost:
-        return _continued(state, restore, inputs)
-    if inputs.moving:
-        return replace(state, restore=None, message=paused_message(inputs.moving))
-    if state.cluster not in inputs.lost:
-        return replace(state, restore=None)
-    target = next((name for name in inputs.candidates if name != state.cluster), None)
-    if target is None:
-        return replace(state, restore=None, message=f"{state.cluster} is lost, and no other cluster can take the data")
-    return _attempt(state, Restore(target, "", restore.since if restore else format_time(inputs.now)), inputs.now)
+def next_state(before: DataState | None, situation: Situation) -> DataState:
+    state = before or without_requests(_begun(DataState(), "", situation.now), situation.schedule)
+    state = _begun(state, "", situation.now) if not state.origin else state
+    state = replace(state, is_new=True) if before is None or not before.origin else state
+    if state.restore is not None and state.restore.requested and state.operation is None:
+        state = requested(state, situation.schedule, Type.RESTORE, state.restore.cluster)  # of an earlier release
+    state = replace(state, claims=situation.claims, max_age_seconds=situation.max_age_seconds)
+    state = _with_order(_with_kept_claims(_with_backup(state, situation), situation), situation)
+    if not state.cluster and state.is_new and not situation.operations:
+        state = _first_cluster(state, situation)
+    state = _with_requests(state, situation)
+    return replace(state, message=paused_message(state.moving) if state.moving else "")
+
+
+def needs_failover(state: DataState, situation: Situation) -> bool:
+    return bool(state.cluster) and (state.cluster in situation.lost or situation.has_lost_claims(state))
 
 
 def recovered(state: DataState, running: Collection[str], held: Collection[str], now: dt.datetime) -> DataState:
     """Correct the state of a restored store. `running` has the clusters with the schedule; `held` were surveyed."""
-    others = set(running) - {state.cluster}
-    if not others and state.cluster not in held:
-        return replace(state, restore=None)
-    if len(running) == 1:
-        return _declared(state, min(running), now)
-    return replace(state, cluster="", restore=None, restored=None)
-
-
-def _with_requests(state: DataState, inputs: DataInput) -> DataState:
-    """Handle each new value once. One that waited for its cluster could take effect days later."""
-    if inputs.data_in != state.data_in:
-        state, cluster = replace(state, data_in=inputs.data_in, rejected=""), requested_cluster(inputs.data_in)
-        if cluster and cluster == state.cluster and cluster not in inputs.healthy:
-            state = replace(state, restore=None)  # a new origin would hide its backups
-        elif cluster in inputs.selected:
-            state = _declared(state, cluster, inputs.now)
-        elif inputs.data_in:
-            state = replace(state, rejected=f"{DATA_IN} had no effect: the policy selects no cluster {cluster!r}")
-    if inputs.restore_in != state.restore_in:
-        state, cluster = replace(state, restore_in=inputs.restore_in, rejected=""), requested_cluster(inputs.restore_in)
-        if cluster and inputs.moving:
-            state = replace(state, rejected=f"{RESTORE_IN} had no effect: a move had not finished")
-        elif cluster in inputs.candidates and state.cluster not in ("", cluster):
-            state = _attempt(state, Restore(cluster, "", format_time(inputs.now), requested=True), inputs.now)
-        elif inputs.restore_in:
-            state = replace(state, rejected=f"{RESTORE_IN} had no effect: {cluster!r} is not an available standby")
-        elif state.restore is not None and state.restore.requested:
-            state = replace(state, restore=None)
-    return state
-
-
-def _first_cluster(state: DataState, inputs: DataInput) -> DataState:
-    if state.origin:
-        return replace(state, message=f"the federation's restored store does not show where the data is; {_DECLARE}")
-    if len(inputs.with_claims) > 1:
-        names = ", ".join(sorted(inputs.with_claims))
-        return replace(state, message=f"its workloads have claims in {names}; move them into one cluster first")
-    if cluster := next(iter(inputs.with_claims or inputs.candidates), ""):
-        return _declared(state, cluster, inputs.now)
-    return replace(state, message="no cluster can take the application")
-
-
-def _continued(state: DataState, restore: Restore, inputs: DataInput) -> DataState:
-    report = inputs.reports.get(restore.cluster)
-    if report is None or report.origin != restore.origin or restore.cluster not in inputs.healthy:
+    holder = state.operation
+    if holder is not None and holder.type != Type.MOVE:  # a move compares its record with the members
+        holder = replace(holder, is_void=True)
+    state = replace(state, operation=holder, request=None, restore=None, stopped=False, final_backup="")
+    if not set(running) - {state.cluster} and state.cluster not in held:
         return state
-    if report.reason == NO_BACKUP and not restore.backup and state.restored is not None:
-        # The cluster was lost before its first backup. Later backups of its predecessor have abandoned writes.
-        return _attempt(state, replace(restore, backup=state.restored.backup), inputs.now)
-    if report.phase != COMPLETED or (backup := report.backup) is None:
+    cluster = min(running) if len(running) == 1 else ""
+    left = {state.cluster, *running} - {cluster, ""}
+    state = replace(_begun(state, cluster, now), is_new=False, takes_over=True, restored=None, is_incomplete=False)
+    # The last backup that the store knows may be older than those of an origin that it does not know.
+    return _with_unmerged(replace(state, backup=None, backup_time=""), left if cluster else (), "")
+
+
+def _begun(state: DataState, cluster: str, now: dt.datetime) -> DataState:
+    """Begin an origin. The time keeps its name unique when a schedule is recreated or the store is restored."""
+    origin = f"{cluster[:32] or 'unknown'}-{state.serial + 1}-{now:%Y%m%d%H%M%S}"
+    state = replace(state, cluster=cluster, origin=origin, serial=state.serial + 1, backup_seen=format_time(now))
+    return replace(state, generation=state.generation + bool(cluster), replaces=None)
+
+
+def _first_cluster(state: DataState, situation: Situation) -> DataState:
+    """Start where the workloads already are, or else where they would not be empty although backups exist."""
+    if len(situation.with_claims) > 1 or not (cluster := next(iter(situation.with_claims or situation.candidates), "")):
         return state
-    if missing := missing_claims(inputs.required, backup.claims):
-        return replace(state, message=f"backup {backup.name} lacks these claims: {missing}")
-    age = max(0, int((parse_time(restore.since) - parse_time(backup.time)).total_seconds()))
-    if inputs.max_age_seconds is not None and age > inputs.max_age_seconds:
-        return replace(state, message=f"backup {backup.name} was {age} seconds old, which exceeds maxAgeSeconds")
-    restored = Restored(backup.name, backup.time, age, state.cluster, format_time(inputs.now), report.previous_data)
-    return replace(state, cluster=restore.cluster, origin=restore.origin, restore=None, restored=restored)
+    if not situation.with_claims and not situation.schedule["spec"]["repository"]["url"].startswith("claim:"):
+        found = situation.checks.first.get(cluster)
+        if found is None or found.error or (found.backup is not None and not found.is_present):
+            return state
+    return replace(_begun(state, cluster, situation.now), is_new=False, takes_over=True)
 
 
-def _attempt(state: DataState, restore: Restore, now: dt.datetime) -> DataState:
-    restore = replace(restore, origin=_new_origin(state, restore.cluster, now))
-    return replace(state, serial=state.serial + 1, restore=restore)
+def _with_backup(state: DataState, situation: Situation) -> DataState:
+    """Remember the last backup, because the report is gone when its cluster is."""
+    line = msgspec.convert(situation.status.get("currentLine") or {}, Line)
+    rival = next((origin for origin in (line.origin, *line.rivals) if origin not in ("", state.origin)), "")
+    if rival:
+        if state.takes_over:
+            state = replace(state, generation=max(state.generation, line.generation + 1))
+        if state.replaces is not None:
+            state = replace(state, replaces=rival)
+    backup, known = situation.reported("lastBackup"), state.backup
+    if backup is None:
+        if known is None and (restored := state.restored) is not None:  # of an earlier release
+            return replace(
+                state, backup=ReportedBackup(restored.backup, restored.backup_time), backup_time=restored.backup_time
+            )
+        return state
+    if not rival:
+        state = replace(state, takes_over=False, replaces=None)
+    if known is not None and (
+        known.name == backup.name or (known.origin == state.origin and known.sequence > backup.sequence > 0)
+    ):
+        return state
+    is_ahead = parse_time(backup.time) > situation.now
+    time = (state.backup_seen or format_time(situation.now)) if is_ahead else backup.time
+    backup = replace(backup, origin=state.origin)
+    return replace(state, backup=backup, backup_time=time, backup_seen=format_time(situation.now))
 
 
-def _declared(state: DataState, cluster: str, now: dt.datetime) -> DataState:
-    origin = _new_origin(state, cluster, now)
-    return replace(state, cluster=cluster, origin=origin, serial=state.serial + 1, restore=None, restored=None)
+def _with_order(state: DataState, situation: Situation) -> DataState:
+    """The first operation that asks for the data keeps it until it ends."""
+    asking = [operation for operation in situation.operations if situation.key.name in operation.status.order.schedules]
+    holder, order = state.operation, Order()
+    operation = next((other for other in asking if holder and other.uid == holder.uid), next(iter(asking), None))
+    if operation is None:
+        holder = None
+    else:
+        if holder is None or holder.uid != operation.uid:
+            holder = Holder(operation.key.name, operation.uid, type=operation.spec.type.value)
+        holder = replace(holder, stage=str(operation.status.stage or ""), message=operation.status.message)
+        order = order if holder.is_void else operation.status.order
+        if order.switch is not None:
+            if order.switch.number > holder.switches:
+                state = _switched(state, operation, order.switch, situation)
+            holder, order = replace(holder, switches=order.switch.number), Order()
+    is_incomplete = state.is_incomplete or (order.restore is not None and order.restore.cluster == state.cluster)
+    return replace(
+        state,
+        operation=holder,
+        stopped=order.stops_application or is_incomplete,
+        final_backup=order.final_backup,
+        restore=order.restore,
+        is_incomplete=is_incomplete,
+    )
 
 
-def _new_origin(state: DataState, cluster: str, now: dt.datetime) -> str:
-    """The time keeps it unique when a schedule is recreated or the store is restored."""
-    return f"{cluster[:32]}-{state.serial + 1}-{now:%Y%m%d%H%M%S}"
+def _switched(state: DataState, operation: Operation, switch: Switch, situation: Situation) -> DataState:
+    before, restored, move = state, switch.restored, operation.spec.move or {}
+    state = replace(state, generation=max(state.generation, switch.generation), is_new=False, is_incomplete=False)
+    state = replace(_begun(state, switch.cluster, situation.now), restored=restored)
+    left = {before.cluster} if before.cluster else set(situation.selected)
+    if restored is not None:
+        state = replace(state, backup=switch.backup, backup_time=restored.lost_since or restored.backup_time)
+        return _with_unmerged(state, () if restored.lossless else left, restored.lost_since if before.cluster else "")
+    is_copy = operation.spec.type == Type.MOVE and not move.get("leaveData")
+    if is_copy and not move.get("resumes"):
+        return replace(state, replaces=before.replaces)
+    # The claims need not continue any backup. An earlier release records no history in the claims that it copies.
+    replaces = before.backup.origin if before.backup else before.replaces or ""
+    state = replace(state, backup=None, backup_time="", takes_over=True, replaces=replaces)
+    return _with_unmerged(state, () if is_copy or before.moving else left - {switch.cluster}, "")
+
+
+def _with_unmerged(state: DataState, clusters: Iterable[str], since: str) -> DataState:
+    entries = {entry.cluster: entry for entry in state.unmerged}
+    for cluster in sorted(clusters):
+        earlier = entries.pop(cluster, Unmerged(cluster, since))
+        entries[cluster] = Unmerged(cluster, min(earlier.since, since), claims=earlier.claims)
+    return replace(state, unmerged=tuple(entries.values())[-_MAX_UNMERGED:])
+
+
+def _with_kept_claims(state: DataState, situation: Situation) -> DataState:
+    """Forget a cluster's claims only after they were seen to be deleted or used again."""
+    entries, known = [], {entry.cluster for entry in state.unmerged}
+    found = (
+        name for name, kept in sorted(situation.checks.kept.items()) if kept.claims and kept.origin == state.origin
+    )
+    for entry in (
+        *state.unmerged,
+        *(Unmerged(name, until=format_time(situation.now)) for name in found if name not in known),
+    ):
+        if (kept := situation.checks.kept.get(entry.cluster)) is None or kept.origin != state.origin:
+            entries.append(entry)
+            continue
+        is_idle = kept.is_unused and (entry.cluster == state.cluster or entry.cluster not in situation.holders)
+        until = entry.until or (format_time(situation.now) if is_idle else "")
+        if kept.claims or not until:
+            entries.append(replace(entry, until=until, claims=kept.claims))
+    return replace(state, unmerged=tuple(entries))
+
+
+def _with_requests(state: DataState, situation: Situation) -> DataState:
+    names = {operation.key.name for operation in (*situation.operations, *situation.ended)}
+    if state.request is not None and state.request.name in names:
+        state = replace(state, request=None)
+    state = with_requests(state, situation.schedule)
+    if not (state.request or state.moving or situation.operations) and needs_failover(state, situation):
+        state = requested(state, situation.schedule, Type.FAILOVER)
+    last = situation.ended[-1] if situation.ended and not situation.operations else None
+    if last is None or last.status.result not in (Result.REJECTED, Result.FAILED):
+        return replace(state, rejected="")
+    return replace(state, rejected=f"{last.title} had no effect: {last.status.message}")

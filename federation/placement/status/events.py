@@ -140,7 +140,8 @@ def _data_events(placement: Object) -> Iterator[EventEntry]:
     if not (data := placement["spec"].get("data")):
         return
     if message := restored_message(data):
-        yield EventEntry(NORMAL, "DataRestored", f"{data['cluster']}: {message}", data["restored"]["time"])
+        kind = NORMAL if data["restored"].get("lossless") else WARNING
+        yield EventEntry(kind, "DataRestored", f"{data['cluster']}: {message}", data["restored"]["time"])
     if message := data_warning(placement):
         reason = "RestoringData" if "restore" in data else "DataAtRisk"
         yield EventEntry(WARNING, reason, message, _last_write_time(placement))

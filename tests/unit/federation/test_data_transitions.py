@@ -1,99 +1,242 @@
-"""When an application's data changes its cluster, and when it does not."""
+"""When an application's data changes its cluster, what a restore chooses, and what the status says about it."""
 
 import datetime as dt
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
-from federation.placement.data.claims import required_claims
-from federation.placement.data.planning import next_following
-from federation.placement.data.state import DataState, ReportedBackup, RestoreReport
-from federation.placement.data.transitions import DataInput, next_state, recovered
+from cluster.machinery.objects import Key
+from federation.fencing.gate import Evidence
+from federation.operations.restoring import Decider
+from federation.operations.table import TABLE, Event
+from federation.placement.data.claims import application_claims, may_have_data, replica_claims, required_claims
+from federation.placement.data.operation import Operation, Result, Spec, Stage, Status, Type
+from federation.placement.data.orders import Order, Switch
+from federation.placement.data.planning import local_secrets, next_following
+from federation.placement.data.requests import DATA_IN, MOVING, RESTORE_IN
+from federation.placement.data.risks import with_risks
+from federation.placement.data.situation import Checks, Inspection, Situation, Source
+from federation.placement.data.state import DataState, Hold, Holder, Line, ReportedBackup, RestoreReport
+from federation.placement.data.transitions import next_state, recovered
 from federation.placement.plans import Assignment
 from federation.placement.record import PlacedTemplate, Record
+from federation.placement.status.data import data_lines, data_summary
 from tests.federations.templates import stateful_set
 from tests.integration.federation.members import deployment
 
-NOW = dt.datetime(2027, 1, 1, 12, 1, tzinfo=dt.UTC)
-NAMES = ("east", "west", "north")
-IN_EAST = DataState("east", "east-1", 1)
-BACKUP = ReportedBackup("noon", "2027-01-01T12:00:00Z", ("data-db-0",))
+NOW, NOON = dt.datetime(2027, 1, 1, 12, 1, tzinfo=dt.UTC), "2027-01-01T12:00:00Z"
+NAMES, DATABASE = ("east", "west", "north"), stateful_set("db", 1)
+BACKUP = ReportedBackup("noon", NOON, ("data-db-0",), "east-1", 7)
+IN_EAST = DataState("east", "east-1", 1, 1, claims=("data-db-*",), backup=BACKUP, backup_time=NOON, backup_seen=NOON)
+CUSTOM = {"apiVersion": "db.example.com/v1", "kind": "Database", "metadata": {"name": "db"}, "spec": {}}
 
 
-def step(state, *lost, **changes):
+def schedule(annotations=None, **spec):
+    spec = {"repository": {"url": "s3:bucket", "secretName": "repository"}, "consistency": "Hooks", **spec}
+    return {"metadata": {"name": "db", "annotations": annotations or {}}, "spec": spec}
+
+
+def situation(*lost, **changes):
     healthy = [name for name in NAMES if name not in lost]
-    inputs = {"candidates": healthy, "healthy": healthy, "selected": NAMES, "with_claims": (), "reports": {}}
-    inputs |= {"required": required_claims([stateful_set("db", 2)], []), "max_age_seconds": None}
-    return next_state(state, DataInput(now=NOW, lost=lost, **{"data_in": "", "restore_in": "", **inputs, **changes}))
+    facts = {"key": Key("shop", "db"), "now": NOW, "schedule": schedule(), "selected": NAMES, "preferred": ["east"]}
+    facts |= {"candidates": healthy, "healthy": healthy, "lost": lost, "silent": lost, "claims": ("data-db-*",)}
+    facts |= {"required": required_claims([DATABASE], []), "replicas": replica_claims([DATABASE])}
+    return Situation(**facts | {"checks": Checks(Source(origin="east-1"))} | changes)
 
 
-def completed(state, backup=BACKUP):
-    return {state.restore.cluster: RestoreReport(state.restore.origin, "Completed", backup=backup)}
+def operation(kind=Type.FAILOVER, status=None, **spec):
+    status = status or Status(Stage.RESTORING, start_time=NOON, last_contact="2027-01-01T12:00:20Z")
+    return Operation(Key("shop", "op"), "uid", Spec(kind, "db", ("east-1",), **spec), status)
 
 
-RESTORING = step(IN_EAST, "east")
-IN_WEST = step(RESTORING, "east", reports=completed(RESTORING))
+def decider(*lost, state=IN_EAST, op=None, **changes):
+    return Decider(op or operation(), replace(state, operation=Holder("op", "uid")), situation(*lost, **changes))
 
 
-def test_data_moves_with_a_complete_restore_and_stays_when_its_cluster_returns():
-    assert (RESTORING.cluster, IN_WEST.cluster, IN_WEST.restored.age_seconds) == ("east", "west", 60)
-    assert IN_WEST.origin != IN_EAST.origin
-    assert step(IN_WEST) == IN_WEST
+def summary(state, now=NOW):
+    return data_summary({"spec": {"data": state.as_json(), "template": {"namespace": "shop", "name": "db"}}}, now)
 
 
-def test_return_cancels_the_restore_and_its_report_does_not_complete_the_next():
-    canceled = step(RESTORING, reports=completed(RESTORING))
-    assert (canceled.origin, canceled.restore) == (IN_EAST.origin, None)
-    assert step(step(canceled, "east"), "east", reports=completed(RESTORING)).cluster == "east"
-
-
-def test_another_standby_replaces_a_lost_one():
-    assert step(RESTORING, "east", "west").restore.cluster == "north"
-    assert "no other cluster" in step(RESTORING, *NAMES).message
-
-
-def test_cluster_that_is_lost_before_its_first_backup_passes_on_the_one_it_began_with():
-    state = step(IN_WEST, "west")
-    reports = {"east": RestoreReport(state.restore.origin, "Failed", "NoBackup")}
-    assert step(state, "west", reports=reports).restore.backup == BACKUP.name
+@pytest.mark.parametrize("kind", Type)
+def test_every_stage_is_reached_and_leads_to_a_result(kind):
+    rows = TABLE[kind]
+    assert {Stage.PLANNING, *(to for row in rows.values() for to in row.values() if isinstance(to, Stage))} == set(rows)
+    for stage in rows:
+        seen, following = set(), stage
+        while not isinstance(following, Result):
+            assert following not in seen
+            seen.add(following)
+            following = rows[following][Event.DONE]
 
 
 @pytest.mark.parametrize(
-    ("backup", "limit", "why"), [(BACKUP, 59, "60 seconds old"), (replace(BACKUP, claims=("logs",)), 60, "data-db-*")]
+    ("found", "with_claims", "cluster"),
+    [
+        (None, (), ""),
+        (Inspection(error="the bucket is down"), (), ""),
+        (Inspection(backup=BACKUP), (), ""),
+        (Inspection(backup=BACKUP, is_present=True), (), "east"),
+        (Inspection(), (), "east"),
+        (Inspection(is_outdated=True), (), "east"),
+        (None, ["north"], "north"),
+        (Inspection(), NAMES, ""),
+    ],
 )
-def test_old_or_incomplete_backup_starts_nothing(backup, limit, why):
-    state = step(RESTORING, "east", reports=completed(RESTORING, backup), max_age_seconds=limit)
-    assert (state.cluster, why in state.message) == ("east", True)
+def test_first_start_is_never_empty_while_backups_may_exist(found, with_claims, cluster):
+    facts = situation(
+        checks=Checks(first={"east": found}), with_claims=with_claims, schedule=schedule({DATA_IN: "west"})
+    )
+    state = with_risks(next_state(None, facts), facts)
+    assert (state.cluster, state.request) == (cluster, None)
+    assert cluster or state.holds[0].command.startswith("federate data")
 
 
-@pytest.mark.parametrize(("with_claims", "cluster"), [((), "east"), (["north"], "north"), (NAMES, "")])
-def test_data_begins_where_the_claims_are(with_claims, cluster):
-    assert step(None, with_claims=with_claims, data_in="west").cluster == cluster
+@pytest.mark.parametrize("key", [DATA_IN, RESTORE_IN])
+def test_each_value_of_an_annotation_is_requested_once(key):
+    state, requests = IN_EAST, []
+    for value in ("west", "west", "north/1", "west", "", "north/1", "west/2"):
+        state = next_state(replace(state, request=None), situation(schedule=schedule({key: value})))
+        requests += [state.request.cluster] if state.request else []
+    assert requests == ["west", "north", "west"]
 
 
-def test_no_restore_begins_during_a_move():
-    paused = step(IN_EAST, "east", moving="1", restore_in="west")
-    assert (paused.restore, "paused" in paused.message, "a move" in paused.rejected) == (None, True, True)
-    assert step(paused, "east").restore.cluster == "west"
-    assert step(RESTORING, "east", moving="1") == RESTORING
+def test_move_of_an_earlier_release_pauses_failovers_once():
+    moving = situation("east", schedule=schedule({MOVING: "1"}))
+    paused = next_state(IN_EAST, moving)
+    assert (paused.request, "paused" in paused.message) == (None, True)
+    assert next_state(paused, situation(schedule=schedule({MOVING: "1", DATA_IN: "west/1"}))).request.force
+    assert next_state(next_state(paused, situation()), moving).request.type == Type.FAILOVER
 
 
-def test_request_acts_once_or_never():
-    declared = step(IN_EAST, data_in="west/1")
-    assert (declared.cluster, step(declared, data_in="west/1")) == ("west", declared)
-    assert "no cluster 'south'" in step(IN_EAST, data_in="south").rejected
-    assert step(step(IN_EAST, "west", restore_in="west"), restore_in="west").restore is None
-    drill = step(IN_EAST, restore_in="north")
-    assert step(drill, restore_in="north", reports=completed(drill)).cluster == "north"
-    assert step(drill).restore is None
+def test_switch_takes_effect_once_and_not_after_a_restore_of_the_store():
+    declaring = operation(Type.DECLARE, Status(order=Order(("db",), switch=Switch(1, "west"))), target="west")
+    facts = situation(operations=[declaring])
+    state = next_state(IN_EAST, facts)
+    assert (state.cluster, state.generation, state.replaces, state.unmerged[0].cluster) == ("west", 2, "east-1", "east")
+    assert next_state(state, facts) == state
+    outdated = replace(IN_EAST, operation=Holder("op", "uid", type="Declare"))
+    assert next_state(recovered(outdated, ["east"], NAMES, NOW), facts).cluster == "east"
 
 
 @pytest.mark.parametrize(("running", "cluster"), [(["east"], "east"), (["west"], "west"), (["east", "west"], "")])
 def test_restored_store_does_not_guess(running, cluster):
-    assert step(recovered(IN_EAST, running, NAMES, NOW), with_claims=["east"]).cluster == cluster
+    assert next_state(recovered(IN_EAST, running, NAMES, NOW), situation(with_claims=["east"])).cluster == cluster
 
 
-def test_workload_with_claims_elsewhere_does_not_join_the_application():
+def test_restored_store_does_not_restore_an_origin_that_the_repository_has_left_behind():
+    report = RestoreReport("", current_line=Line("west-2", 2, "later"))
+    assert decider("east").restored(report, BACKUP).command == "federate data restore db -n shop --backup later"
+
+
+@pytest.mark.parametrize(("intact", "is_restored"), [((), True), (("data-db-1",), False)])
+def test_lost_claim_is_restored_unless_that_would_discard_an_intact_one(intact, is_restored):
+    facts = situation(checks=Checks(Source(origin="east-1", lost=("data-db-0",), intact=intact)))
+    state = with_risks(next_state(IN_EAST, facts), facts)
+    assert (state.request is not None, state.holds[0].reason) == (is_restored, "ClaimsChanged")
+
+
+@pytest.mark.parametrize("evidence", [Evidence(answers="it answers"), Evidence(maintenance="it reboots")])
+def test_only_a_person_gives_up_the_writes_of_a_site_that_may_be_alive(evidence):
+    assert decider("east", evidence=evidence).before_restoring().command == "federate data restore db -n shop"
+    assert decider("east", evidence=evidence, op=operation(Type.RESTORE)).before_restoring().event == Event.DONE
+
+
+def test_only_force_skips_fencing():
+    evidence = Evidence(not_fenced="the lease runs")
+    assert decider("east", evidence=evidence, op=operation(Type.RESTORE)).gate(switching=True).reason == "NotFenced"
+    assert decider("east", evidence=evidence, op=operation(Type.RESTORE, force=True)).gate(switching=True) is None
+
+
+def test_age_is_measured_at_the_last_contact():
+    late = NOW + dt.timedelta(hours=1)
+    restored = decider("east", now=late, max_age_seconds=20).restored(RestoreReport(""), BACKUP)
+    assert (restored.age_seconds, restored.lost_since, restored.time) == (20, NOON, "2027-01-01T13:01:00Z")
+    assert decider("east", max_age_seconds=19).restored(RestoreReport(""), BACKUP).reason == "BackupTooOld"
+
+
+def test_clock_that_is_ahead_hides_no_loss():
+    ahead = ReportedBackup("later", "2099-01-01T00:00:00Z", BACKUP.claims, "east-1", 8)
+    facts = situation(status={"lastBackup": ahead.as_json()})
+    state = with_risks(next_state(IN_EAST, facts), facts)
+    assert (summary(state)["backupAgeSeconds"], state.warnings[0].reason) == (60, "ClockAhead")
+    assert decider("east", state=state).attempt("west", state.backup).min_sequence == 8
+    assert decider("east", state=state).restored(RestoreReport(""), ahead).lost_since == NOON
+
+
+def test_backup_without_a_claim_starts_nothing_and_missing_replicas_are_named():
+    assert decider("east").restored(RestoreReport(""), replace(BACKUP, claims=("logs",))).reason == "ClaimsNotBackedUp"
+    three = replica_claims([stateful_set("db", 3)])
+    assert decider("east", replicas=three).restored(RestoreReport(""), BACKUP).empty_claims == (
+        "data-db-1",
+        "data-db-2",
+    )
+    assert "data-db-1, data-db-2" in with_risks(IN_EAST, situation(replicas=three)).holds[0].message
+
+
+LACKS = Hold("StandbyLacksStorageClass", "it lacks one")
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"schedule": schedule(suspend=True)}, "ScheduleSuspended"),
+        ({"schedule": schedule(repository={"url": "claim:backups"})}, "LocalRepository"),
+        ({"max_age_seconds": 59}, "BackupTooOld"),
+        ({"candidates": ["east"]}, "NoStandby"),
+        ({"checks": Checks(standbys={"west": LACKS, "north": LACKS})}, LACKS.reason),
+        ({"status": {"conditions": [{"type": "RepositoryIntact", "status": "False"}]}}, "RepositoryDamaged"),
+        ({"silent": ["east"], "is_isolated": True}, "FederationIsolated"),
+        ({"suspended": ["east"]}, "FailoverSuspended"),
+        ({"evidence": Evidence(cannot_fence="a node is outdated")}, "CannotFence"),
+    ],
+)
+def test_status_names_what_would_prevent_a_failover(changes, reason):
+    assert summary(with_risks(IN_EAST, situation()))["state"] == "Protected"
+    facts = situation(**changes)
+    shown = summary(with_risks(next_state(IN_EAST, facts), facts))
+    assert (shown["state"], shown["holds"][0]["reason"]) == ("AtRisk", reason)
+    assert shown["holds"][0]["message"] in data_lines(shown)
+
+
+def test_state_of_an_earlier_release_continues():
+    restored = {"backup": "noon", "backupTime": NOON, "ageSeconds": 5, "previousCluster": "north", "time": NOON}
+    drill = {"cluster": "west", "origin": "west-3", "since": NOON, "requested": True}
+    stored = {"cluster": "east", "origin": "east-1", "serial": 3, "dataIn": "north", "restoreIn": "west"}
+    stored |= {"restore": drill, "restored": {**restored, "previousData": "replaced-1"}}
+    before = msgspec.convert(stored, DataState)
+    assert (before.as_json(), "replaced-1" in summary(before)["message"]) == (stored, True)
+    state = next_state(before, situation(schedule=schedule({DATA_IN: "north", RESTORE_IN: "west"})))
+    assert (state.origin, state.backup.name, state.request.type, state.request.cluster) == (
+        "east-1",
+        "noon",
+        "Restore",
+        "west",
+    )
+    assert next_state(replace(state, request=None), situation(schedule=schedule({DATA_IN: "north"}))).request is None
+
+
+def test_every_kind_that_may_have_claims_stays_where_it_runs():
+    pod = {"spec": {"containers": [{"envFrom": [{"secretRef": {"name": "password"}}]}]}}
+    pod["spec"]["volumes"] = [{"persistentVolumeClaim": {"claimName": "files"}}]
+    daemons = {"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "d"}, "spec": {"template": pod}}
+    cron = {
+        **daemons,
+        "apiVersion": "batch/v1",
+        "kind": "CronJob",
+        "spec": {"jobTemplate": {"spec": {"template": pod}}},
+    }
     before = Record(PlacedTemplate("apps/v1", "StatefulSet", "db"), clusters=(Assignment("west", 1),))
-    assert "move it there with its data" in next_following(stateful_set("db", 1), before, "shop", IN_EAST)
+    for template in (DATABASE, CUSTOM, daemons, cron):
+        assert may_have_data(template)
+        assert "move it there with its data" in next_following(template, before, "shop", IN_EAST)
     assert next_following(deployment("web"), before, "shop", IN_EAST).cluster == "east"
+    assert required_claims([daemons], []) == required_claims([cron], []) == {"files"}
+    assert application_claims([DATABASE, CUSTOM], schedule(), []) == ()
+    assert application_claims([DATABASE, CUSTOM], schedule(claims=["own"]), []) == ("data-db-*", "own")
+    assert local_secrets([cron], schedule(), []) == ["password"]
+    assert (
+        local_secrets([cron], schedule(secrets=["password"]), [])
+        == local_secrets([cron], schedule(), ["password"])
+        == []
+    )

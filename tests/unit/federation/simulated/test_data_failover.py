@@ -38,7 +38,7 @@ async def test_data_follows_through_empty_standbys_and_never_returns_to_an_older
 
         await history.break_backups()
         await history.fail_over()
-        assert (history.data["cluster"], "previousData" in history.data["restored"]) == ("east", True)
+        assert (history.data["cluster"], len(east.claims())) == ("east", 2)
         await history.calm_down()
 
         web = east.member.get(DEPLOYMENTS, "web", NAMESPACE)

@@ -1,0 +1,69 @@
+"""
+Admission plugin for requests that replace or abandon an application's data.
+
+The controller of DataOperations acts with the federation's credentials, so their authors need its permissions too.
+"""
+
+from collections.abc import Iterable
+
+from cluster.apiserver.admission.backup_authors import TO_REPLACE_DATA, Permission, missing_permission
+from cluster.apiserver.admission.plugin import Plugin, spec_of
+from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, refuse
+from cluster.backups.kinds import SCHEDULES
+from cluster.machinery.json_values import json_equal
+from cluster.machinery.objects import Object
+from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PLACEMENTS, PROPAGATION_POLICIES
+from federation.apiserver.admission.annotations import annotation_of
+from federation.membership.leave import why_data_stays
+from federation.placement.data.operation import Type, operation_of
+from federation.placement.data.requests import DATA_IN, MOVING, RESTORE_IN
+
+_CHANGEABLE = ("cancel", "force")
+
+
+class DataOperations(Plugin):
+    name = "DataOperations"
+    operations = frozenset({CREATE, UPDATE, DELETE})
+    resources = frozenset({DATA_OPERATIONS.qualified, SCHEDULES.qualified, CLUSTERS.qualified})
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        new, old, kind = request.obj, request.old, request.resource.qualified
+        if kind == CLUSTERS.qualified:
+            if (
+                request.operation == DELETE
+                and old
+                and (why := why_data_stays(old, self.reader.list(PLACEMENTS), force=True))
+            ):
+                raise refuse(request, why)
+        elif kind == SCHEDULES.qualified:
+            keys = (DATA_IN, RESTORE_IN, MOVING)
+            if new and old and any(annotation_of(new, key) != annotation_of(old, key) for key in keys):
+                await self._require(request, request.namespace, TO_REPLACE_DATA)
+        elif request.subresource:
+            # The status orders the placement controller, and lets a move write in the members.
+            await self._require(request, "", [("update", DATA_OPERATIONS, "status")])
+        elif request.operation == DELETE:
+            if old is not None and "result" not in (old.get("status") or {}):
+                await self._require_rights_of(request, old)
+        elif new is not None and (old is None or not json_equal(spec_of(new), spec_of(old))):
+            if old is not None and not json_equal(_fixed(new), _fixed(old)):
+                raise refuse(request, "only spec.cancel and spec.force can be changed")
+            if old is not None and "cancel" in spec_of(old) and "cancel" not in spec_of(new):
+                raise refuse(request, "a cancellation cannot be withdrawn")
+            await self._require_rights_of(request, new)
+
+    async def _require_rights_of(self, request: AdmissionRequest, stored: Object) -> None:
+        operation = operation_of({**stored, "metadata": {"uid": "", "name": "", "namespace": request.namespace}})
+        policies = [("patch", PROPAGATION_POLICIES, "")] if operation.spec.type == Type.MOVE else []
+        needed = [*TO_REPLACE_DATA, ("patch", SCHEDULES, ""), *policies]
+        await self._require(request, operation.namespace, needed)
+
+    async def _require(self, request: AdmissionRequest, namespace: str, needed: Iterable[Permission]) -> None:
+        if missing := await missing_permission(self.plugin_context.authorizer, request.user, namespace, needed):
+            scope = f'the namespace "{namespace}"' if namespace else "all namespaces"
+            why = f'user "{request.user.name}" cannot {missing} in {scope}'
+            raise refuse(request, f"the federation acts on the data for the author, and {why}")
+
+
+def _fixed(operation: Object) -> Object:
+    return {name: value for name, value in spec_of(operation).items() if name not in _CHANGEABLE}

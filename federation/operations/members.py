@@ -1,0 +1,81 @@
+"""Reads an application's claims, Pods and repository in a member. Every function raises ApiError."""
+
+import asyncio
+import contextlib
+from collections.abc import Collection, Iterable
+
+import msgspec
+
+from cluster.api.resources import PODS, Resource
+from cluster.backups.kinds import RESTORES
+from cluster.backups.selection import list_all
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object, name_of
+from cluster.machinery.status_errors import BadRequest, Invalid, NotFound
+from federation.placement.data.claims import matches
+from federation.placement.data.situation import Inspection
+from federation.placement.data.state import RestoreReport
+from federation.placement.data.stopping import stopped_copy
+from federation.placement.kind_rules import KindPaths
+from federation.placement.rendering.render import hash_of
+
+POLL_SECONDS = 0.5
+
+
+async def used_claims(member: ApiClient, namespace: str) -> dict[str, str]:
+    """Return a Pod that can still write to the claim, for each claim that has one."""
+    return {
+        volume["persistentVolumeClaim"]["claimName"]: name_of(pod)
+        for pod in await list_all(member, PODS, namespace)
+        if (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed")
+        for volume in pod["spec"].get("volumes") or ()
+        if "persistentVolumeClaim" in volume and not volume["persistentVolumeClaim"].get("readOnly")
+    }
+
+
+async def why_running(
+    member: ApiClient, namespace: str, workloads: Iterable[tuple[Resource, str, KindPaths]], claims: Collection[str]
+) -> str:
+    """Return what may still write to the claims, or to any claim if none is named."""
+    for resource, name, paths in workloads:
+        with contextlib.suppress(NotFound):
+            live = await member.get(resource, name, namespace=namespace)
+            if stopped_copy(live, paths) != live:
+                return f"{resource.kind} {name} was not stopped"
+    used = await used_claims(member, namespace)
+    return next(
+        (f"Pod {pod} uses claim {name}" for name, pod in used.items() if not claims or matches(name, claims)), ""
+    )
+
+
+async def inspect_repository(member: ApiClient, schedule: Object, *, backup: str = "", origin: str = "") -> Inspection:
+    """Let the member choose a backup without restoring it. `schedule` is rendered for the member."""
+    namespace = schedule["metadata"]["namespace"]
+    spec = {field: schedule["spec"][field] for field in ("repository", "image") if field in schedule["spec"]}
+    spec |= {"schedule": name_of(schedule), "dryRun": True} | ({"backup": backup} if backup else {})
+    spec |= {"origin": origin} if origin else {}
+    metadata = {
+        "name": f"check-{hash_of({'schedule': name_of(schedule), 'backup': backup})[:12]}",
+        "namespace": namespace,
+    }
+    wanted = {"apiVersion": RESTORES.api_version, "kind": RESTORES.kind, "metadata": metadata, "spec": spec}
+
+    async def delete() -> None:
+        with contextlib.suppress(NotFound):
+            await member.delete(RESTORES, metadata["name"], namespace=namespace)
+
+    await delete()
+    try:
+        # A member that does not know dryRun would drop the field, and restore.
+        live = await member.create(RESTORES, wanted, params={"fieldValidation": "Strict"})
+    except (BadRequest, Invalid):
+        return Inspection(is_outdated=True)
+    while (status := live.get("status") or {}).get("phase") not in ("Completed", "Failed"):
+        await asyncio.sleep(POLL_SECONDS)
+        live = await member.get(RESTORES, metadata["name"], namespace=namespace)
+    await delete()
+    report = msgspec.convert({**status, "origin": ""}, RestoreReport)
+    is_answer = report.phase == "Completed" or report.reason == "NoBackup"
+    is_present = report.backup is not None and set(report.backup.claims) <= set(status.get("presentClaims") or ())
+    error = "" if is_answer else status.get("message") or report.reason
+    return Inspection(error=error, backup=report.backup, line=report.current_line, is_present=is_present)
