@@ -20,6 +20,7 @@ from provisioner.actions.etcd.restore_release import find_release
 from provisioner.actions.etcd.restored_nodes import reconcile_in_place
 from provisioner.actions.etcd.salvage import salvage
 from provisioner.actions.etcd.status import as_json as status_as_json, lines, read_members, snapshots_of
+from provisioner.actions.lost_data.restore import restore_lost_claims
 from provisioner.cli.frame import (
     ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS,
@@ -218,7 +219,7 @@ def restore_elsewhere(
 
     Uses the cluster state on this machine, and by default the newest snapshot here or in the off-site copy. Surviving
     workers keep their Pods and volumes. Of the machines that Hanse created, the masters are deleted and re-created, and
-    so are the workers if none is running.
+    so are the workers if none is running. Claims whose files are lost are restored from their schedules' backups.
     """
     connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with working_on(name, as_json, connection) as work:
@@ -249,7 +250,9 @@ def restore_elsewhere(
         message = f"Cluster {name} was restored from {file.name} on {added}."
         if kept:
             message += f" It kept {pluralize(len(kept), 'worker')}."
-        work.print_result(message, snapshot=str(file), deleted_nodes=list(gone), kept=[host.name for host in kept])
+        claims = work.finish(run, restore_lost_claims(run))
+        facts = {"deleted_nodes": list(gone), "kept": [host.name for host in kept], **dataclasses.asdict(claims)}
+        work.print_result("\n".join([message, *claims.lines()]), snapshot=str(file), **facts)
 
 
 @etcd.command()

@@ -84,6 +84,7 @@ async def claims_to_delete(kubeconfig: Path, leaving: Collection[str], *, wanted
         raise ProvisionError(
             "data would be lost with the hosts",
             why=f"the data of these claims exists only on these hosts: {reported}",
-            next_step="Copy the data you need, then run this again with --delete-volumes. Nothing has been changed.",
+            next_step="Copy the data you need, then run this again with --delete-volumes. For a dead host, "
+            "`provision backup restore-lost` with --dead restores claims from their backups. Nothing has been changed.",
         )
     return names

@@ -1,4 +1,4 @@
-"""Make the Nodes of a restored snapshot match the hosts that the cluster has now."""
+"""Make the Nodes of a restored snapshot match the cluster's hosts, and mark the claims whose files are lost."""
 
 import contextlib
 from collections.abc import Collection
@@ -10,6 +10,7 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.pki import vouching
 from inventory.model import ClusterSpec, Role
 from provisioner.actions.action_log import admin_client
+from provisioner.actions.lost_data.find import find_losses, mark_losses
 from provisioner.errors import ProvisionError
 from provisioner.phases.join_nodes import label_nodes
 from provisioner.polling import still_pending
@@ -24,7 +25,10 @@ async def reconcile_on_new_hosts(run: Run, kept: Collection[str]) -> list[str]:
     if not run.spec.with_role(Role.NODE):
         return []
     async with admin_client(run) as client:
-        return await _delete_vanished(run, client, run.spec, only_own=False)
+        new = [host.name for host in run.spec.hosts if host.name not in kept]
+        gone = await _delete_vanished(run, client, run.spec, only_own=False)
+        await mark_losses(run, client, await find_losses(run, client, new=new))
+    return gone
 
 
 async def reconcile_in_place(run: Run, whole: ClusterSpec) -> list[str]:
@@ -36,6 +40,7 @@ async def reconcile_in_place(run: Run, whole: ClusterSpec) -> list[str]:
             async with admin_client(run) as client:
                 gone = await _delete_vanished(run, client, whole, only_own=True)
                 await _label_registered(run, client)
+                await mark_losses(run, client, await find_losses(run, client))
     except ApiError as error:
         raise ProvisionError(
             "the snapshot was restored, but its Nodes could not be compared with the hosts",

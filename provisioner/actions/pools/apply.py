@@ -12,6 +12,7 @@ from inventory.pools.model import MemberState, NodePool, NodePools, PoolMember
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_placement
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
+from provisioner.actions.lost_data.find import find_losses, mark_losses
 from provisioner.actions.nodes.add import add_nodes
 from provisioner.actions.nodes.master_taints import master_taint_steps
 from provisioner.actions.nodes.plan import plan_removal
@@ -228,7 +229,7 @@ class PoolUpdater:
         return stored is not None and stored.state is MemberState.READY
 
     async def leave(self, member: PoolMember, *, is_lost: bool = False) -> None:
-        """Remove a member. If the autoscaler removes a lost one, its claims stay for the operator to decide on."""
+        """Remove a member. If the autoscaler removes a lost one, its claims stay, and are marked as lost."""
         data = {} if is_lost and member.cause else await self._find_data(self.record, [member])
         self._require_consent([member], data)
         if member.state is MemberState.READY:
@@ -239,6 +240,10 @@ class PoolUpdater:
             if after.quorum_formed:
                 may_be_dead = member.cause or member.state is MemberState.JOINING
                 is_dead = is_lost or bool(may_be_dead and await self.find_down(self.record, [member]))
+                if is_lost and member.cause:
+                    async with admin_client(run) as client:
+                        losses = await find_losses(run, client, dead=[member.name], connects=False)
+                        await mark_losses(run, client, losses)
                 if may_be_dead and is_dead:
                     # The machine may be half created, or may still run the Pods that are about to be force-deleted.
                     await run.provider.remove(leaving, run.progress.line)

@@ -43,7 +43,7 @@ def advise(status: ClusterStatus) -> list[Advice]:
         *_resumptions(status),
         *(() if lost_members else _stopped(status)),
     ]
-    advice = advice or list(_other_faults(status))
+    advice = [*advice, *_lost_claims(status)] or list(_other_faults(status))
     advice += _upkeep(status)
     by_command: dict[str, Advice] = {}
     for entry in advice:
@@ -190,6 +190,16 @@ def _stopped(status: ClusterStatus) -> Iterator[Advice]:
         yield Advice(status.command(RECONCILE), f"{_names(off)} {are(len(off))} not running.")
     elif idle := [host for host in status.hosts if host.idle_units]:
         yield Advice(status.command(RECONCILE), f"Services are not running on {_names(idle)}.")
+
+
+def _lost_claims(status: ClusterStatus) -> Iterator[Advice]:
+    if restorable := [claim.name for claim in status.lost_claims if not claim.obstacle]:
+        reason = f"It restores {', '.join(restorable)} from backups. Later writes are lost."
+        yield Advice(status.command("backup restore-lost"), reason)
+    if others := [claim for claim in status.lost_claims if claim.obstacle]:
+        reason = " ".join(f"Claim {claim.name} cannot be restored: {claim.obstacle}." for claim in others)
+        manual_step = "Restore the data in another way. To start without it, delete the claims and their Pods."
+        yield Advice(status.command("status"), reason, manual_step)
 
 
 def _other_faults(status: ClusterStatus) -> Iterator[Advice]:

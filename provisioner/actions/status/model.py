@@ -71,6 +71,15 @@ class UnsupportedComponent:
     """The last day of upstream's support, as YYYY-MM-DD; empty if unknown."""
 
 
+@dataclass(frozen=True, slots=True)
+class LostClaim:
+    name: str
+    """NAMESPACE/NAME."""
+    reason: str
+    obstacle: str
+    """Why it cannot be restored; empty if a schedule may have a backup."""
+
+
 @dataclass(slots=True)
 class ClusterStatus:
     name: str
@@ -107,6 +116,9 @@ class ClusterStatus:
     """Why the node autoscaler that Hanse has installed is not scaling."""
     backup_problems: list[str] = field(default_factory=list)
     """The BackupSchedules that have failed or are overdue. They do not make the cluster unhealthy."""
+    lost_claims: list[LostClaim] = field(default_factory=list)
+    """The claims whose files were lost with a host."""
+    nodes_without_host: list[str] = field(default_factory=list)
     expiring_authorities: list[str] = field(default_factory=list)
     """The CAs that expire before a new certificate would."""
     unsupported_components: list[UnsupportedComponent] = field(default_factory=list)

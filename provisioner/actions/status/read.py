@@ -17,12 +17,14 @@ from cluster.pki.validity import read_validity
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.offsite.layout import location_of
 from inventory.model import HostSpec, Role
+from provisioner.actions.action_log import admin_client
 from provisioner.actions.autoscaler import status as autoscaler_status
 from provisioner.actions.certs.status import invalid_authorities, read_certificates
 from provisioner.actions.status.backups import read_backup_problems
 from provisioner.actions.status.controllers import read_stuck_controllers
 from provisioner.actions.status.end_of_life import unsupported_components
-from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus
+from provisioner.actions.status.lost_data import nodes_without_host, read_lost_claims
+from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus, LostClaim
 from provisioner.actions.status.offsite import OffsiteStatus, summarize_copy
 from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import unfinished_work
@@ -80,6 +82,7 @@ async def read_status(run: Run) -> ClusterStatus:
             node = next((node for node in nodes or () if node["metadata"]["name"] == host.name), None)
             add_node_status(status, node)
             status.has_outdated_labels = node is not None and _has_outdated_labels(node, host)
+    lost_claims = [] if nodes is None else await _lost_claims(run, backup_problems)
     await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     healthy = all(
         not s.reachable
@@ -107,7 +110,7 @@ async def read_status(run: Run) -> ClusterStatus:
         run.spec.name,
         run.spec.kind,
         run.spec.provider.value,
-        healthy,
+        healthy and not lost_claims,
         members,
         list(hosts),
         monitoring=monitored,
@@ -133,9 +136,21 @@ async def read_status(run: Run) -> ClusterStatus:
         lacks_backup=not has_copy and not (kept and run.spec.etcd.snapshot_interval),
         offsite=_offsite(run, copies, now),
         backup_problems=backup_problems,
+        lost_claims=lost_claims,
+        nodes_without_host=[] if open_work else nodes_without_host(nodes or (), [host.name for host in hosts]),
         autoscaler_problem="" if nodes is None else await _autoscaler_problem(run),
         unsupported_components=unsupported_components(hosts, now.date(), monitoring=bool(run.spec.monitoring)),
     )
+
+
+async def _lost_claims(run: Run, problems: list[str]) -> list[LostClaim]:
+    """If the check fails, add that to `problems`."""
+    try:
+        async with asyncio.timeout(CHECKS_TIMEOUT), admin_client(run) as client:
+            return await read_lost_claims(run, client)
+    except (ApiError, ProvisionError, ExceptionGroup, OSError) as error:
+        problems.append(f"The files of the claims were not checked: {str(error) or 'no response'}")
+        return []
 
 
 async def _autoscaler_problem(run: Run) -> str:

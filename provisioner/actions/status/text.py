@@ -54,6 +54,8 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *snapshots,
         *([status.offsite.said] if status.offsite else []),
         *status.backup_problems,
+        *(f"The files of claim {claim.name} are lost: {claim.reason}." for claim in status.lost_claims),
+        *(f"Node {name} has no host. Run `kubectl delete node {name}`." for name in status.nodes_without_host),
         *(work.said for work in status.unfinished),
         *(["What to do:", *advice] if advice else []),
     ]

@@ -182,3 +182,28 @@ class SimulatedCluster:
 
     def restart_autoscaler(self) -> None:
         self.history = History.from_json(json.loads(json.dumps(self.history.to_json())))
+
+
+def add_volume(cluster, key, values, name="data", driver="example.com"):
+    """Add a bound claim, and return the fields of a Pod that uses it."""
+    term = {"matchExpressions": [{"key": key, "operator": "In", "values": values}]}
+    claim = {"name": name, "namespace": "default", "uid": name}
+    spec = {
+        "csi": {"driver": driver, "volumeHandle": name},
+        "claimRef": claim,
+        "storageClassName": "local",
+        "capacity": {"storage": "8Gi"},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
+    }
+    cluster.objects.setdefault("volumes", []).append({"metadata": {"name": name}, "spec": spec})
+    cluster.objects.setdefault("volume_claims", []).append(
+        {"metadata": {**claim, "annotations": {"pv.kubernetes.io/bind-completed": "yes"}}, "spec": {"volumeName": name}}
+    )
+    return {"volumes": [{"name": name, "persistentVolumeClaim": {"claimName": name}}]}
+
+
+def with_one_movable_pod():
+    cluster = SimulatedCluster(pool())
+    busy, idle = cluster.add_nodes(2)
+    cluster.add_pods(1, "2", app="busy", nodeName=busy)
+    return cluster, idle, cluster.add_pods(nodeName=idle)[0]

@@ -11,7 +11,16 @@ from cluster.node_autoscaler.local_data import CLOUD_DISK_ZONES
 from cluster.node_autoscaler.model import Cause, Policy
 from cluster.scheduler.node_info import HOSTNAME_LABEL, ZONE_LABEL
 from provisioner.machines.registry import clouds
-from tests.unit.node_autoscaler.simulated_cluster import GPU, SIZE, SimulatedCluster, apart, pool, spread
+from tests.unit.node_autoscaler.simulated_cluster import (
+    GPU,
+    SIZE,
+    SimulatedCluster,
+    add_volume,
+    apart,
+    pool,
+    spread,
+    with_one_movable_pod,
+)
 
 PREFIX = "cluster-autoscaler.kubernetes.io/"
 HOUR = 3600
@@ -27,24 +36,6 @@ def removed(decision):
 
 def explanation(decision):
     return " ".join(decision.explanations["web"])
-
-
-def add_volume(cluster, key, values, name="data", driver="example.com"):
-    """Add a bound claim, and return the fields of a Pod that uses it."""
-    term = {"matchExpressions": [{"key": key, "operator": "In", "values": values}]}
-    claim = {"name": name, "namespace": "default", "uid": name}
-    spec = {
-        "csi": {"driver": driver, "volumeHandle": name},
-        "claimRef": claim,
-        "storageClassName": "local",
-        "capacity": {"storage": "8Gi"},
-        "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
-    }
-    cluster.objects.setdefault("volumes", []).append({"metadata": {"name": name}, "spec": spec})
-    cluster.objects.setdefault("volume_claims", []).append(
-        {"metadata": {**claim, "annotations": {"pv.kubernetes.io/bind-completed": "yes"}}, "spec": {"volumeName": name}}
-    )
-    return {"volumes": [{"name": name, "persistentVolumeClaim": {"claimName": name}}]}
 
 
 # --- growing ---
@@ -262,13 +253,6 @@ def test_a_malformed_history_is_rejected(stored):
 
 
 # --- shrinking ---
-
-
-def with_one_movable_pod():
-    cluster = SimulatedCluster(pool())
-    busy, idle = cluster.add_nodes(2)
-    cluster.add_pods(1, "2", app="busy", nodeName=busy)
-    return cluster, idle, cluster.add_pods(nodeName=idle)[0]
 
 
 SCRATCH = {"volumes": [{"name": "tmp", "emptyDir": {}}]}

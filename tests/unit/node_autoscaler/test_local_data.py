@@ -6,8 +6,7 @@ from cluster.api.storage.annotations import PROVISIONED_BY, USED_ON
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.snapshots import MANAGED_BY
 from cluster.scheduler.node_info import HOSTNAME_LABEL
-from tests.unit.node_autoscaler.simulated_cluster import SimulatedCluster, pool
-from tests.unit.node_autoscaler.test_autoscaling_decisions import PREFIX, add_volume, with_one_movable_pod
+from tests.unit.node_autoscaler.simulated_cluster import SimulatedCluster, add_volume, pool, with_one_movable_pod
 
 
 def as_host_path(volume):
@@ -95,7 +94,7 @@ def test_data_keeps_an_unneeded_node(change, holder):
 
 def test_a_host_path_volume_can_be_declared_disposable():
     cluster, idle = cluster_with(host_path_used_earlier)
-    cluster.objects["volumes"][0]["metadata"]["annotations"][f"{PREFIX}safe-to-evict"] = "true"
+    cluster.objects["volumes"][0]["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "true"
 
     assert [removal.member for removal in cluster.run(1500).removals] == [idle]
 

@@ -1,33 +1,14 @@
 """Which claims lose their data with a host, and that they are handled before Pods are evicted."""
 
-from typing import Any
-
 from cluster.machinery.objects import Object
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.nodes.plan import plan_removal
 from provisioner.operations.node_volumes import data_on
-
-
-def node(name: str, zone: str = "a") -> Object:
-    return {"metadata": {"name": name, "labels": {"kubernetes.io/hostname": name, "zone": zone}}}
-
-
-def volume(name: str, key: str, value: str, **spec: Any) -> Object:
-    expression = {"key": key, "operator": "In", "values": [value]}
-    affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [expression]}]}}
-    holder = {"namespace": "shop", "name": name, "uid": f"uid-{name}"}
-    return {"metadata": {"name": name, "uid": name}, "spec": {"nodeAffinity": affinity, "claimRef": holder, **spec}}
-
-
-def claim(name: str, **metadata: str) -> Object:
-    return {"metadata": {"namespace": "shop", "name": name, "uid": f"uid-{name}", **metadata}}
+from tests.unit.provisioner.volume_objects import HOST, claim, node, volume
 
 
 def names(obj: Object) -> dict[str, list[str]]:
     return {host: [str(change) for change in kept] for host, kept in obj.items()}
-
-
-HOST = "kubernetes.io/hostname"
 
 
 def test_data_is_lost_if_no_remaining_node_can_access_it() -> None:

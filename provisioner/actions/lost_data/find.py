@@ -1,0 +1,133 @@
+"""Compare the local claims and snapshots with the hosts' disks, and mark those whose files are lost."""
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from cluster.api import resources
+from cluster.api.storage import snapshots
+from cluster.api.storage.claims import annotation
+from cluster.backups.history.contents import is_marked_lost, is_retained, lost_patch
+from cluster.backups.kinds import CLAIMS, LOST
+from cluster.backups.selection import list_all
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object, key_of, name_of
+from cluster.machinery.status_errors import Conflict, NotFound
+from cluster.node_autoscaler.local_data import VOLUMES
+from cluster.node_autoscaler.snapshot import is_ready
+from cluster.node_autoscaler.volume_snapshots import list_contents
+from cluster.wording import printable
+from inventory.model import HostSpec
+from provisioner.actions.describe import describe_record
+from provisioner.actions.lost_data.locations import Location, locations
+from provisioner.errors import ProvisionError
+from provisioner.execution.fan_out import for_each
+from provisioner.machines.base import MachineState
+from provisioner.phases.connect import connect_reachable_hosts
+from provisioner.run import Run
+
+_LIST_MISSING = """
+import json, os, sys
+def is_missing(path, needs_files):
+    try:
+        os.stat(path)
+    except (FileNotFoundError, NotADirectoryError):
+        return True
+    return needs_files and os.path.isdir(path) and not set(os.listdir(path)) - {"lost+found"}
+print(json.dumps([path for path, needs_files in json.load(sys.stdin) if is_missing(path, needs_files)]))
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Losses:
+    claims: list[tuple[Object, str]]
+    """Each lost claim with the reason, including those that are marked already."""
+    contents: list[tuple[Object, str]]
+    """The VolumeSnapshotContents that are lost and not marked yet."""
+    dead_nodes: set[str]
+    """The Nodes that still exist, although their hosts do not."""
+
+
+async def find_losses(
+    run: Run, client: ApiClient, *, dead: Collection[str] = (), new: Collection[str] = (), connects: bool = True
+) -> Losses:
+    """
+    Return what is known to be lost. The files on a host that does not respond are not.
+
+    Args:
+        dead: The hosts that are permanently lost, although they are still part of the cluster.
+        new: The hosts on which no Pod has run yet, so that an empty directory is not the volume's own.
+        connects: Whether to check the hosts that `run` is not connected to.
+    """
+    volumes, contents = await list_all(client, VOLUMES), await list_contents(client)
+    claims = [claim for claim in await list_all(client, CLAIMS) if not is_retained(claim)]
+    nodes = await list_all(client, resources.NODES)
+    has_host_paths = any(volume["spec"].get("hostPath") for volume in volumes)
+    pods = await list_all(client, resources.PODS) if has_host_paths else []
+    found = list(locations(nodes, volumes, claims, contents, pods))
+    named = {node for location in found for node in location.nodes}
+    record = run.home.read_record()
+    whole = describe_record(run.home, record) if record else run.spec  # a restore may have left hosts out
+    gone = named - {*map(name_of, nodes), *(host.name for host in whole.hosts)} | set(dead)
+    gone |= await _deleted_machines(run, named - gone - {name_of(node) for node in nodes if is_ready(node)})
+    hosts = [host for host in run.spec.hosts if host.name in named - gone]
+    if connects:
+        await connect_reachable_hosts(run, [host for host in hosts if host.name not in run.transports])
+    reached = [host for host in hosts if host.name in run.transports]
+    paths = await for_each(reached, lambda host: _missing_paths(run, host, found, is_new=host.name in new))
+    missing = {(host, path) for host in paths for path in paths[host]}
+    reasons = {location.holder["metadata"]["uid"]: location.loss(gone, missing) for location in found}
+    return Losses(
+        [(claim, why) for claim in claims if (why := _marked_loss(claim) or reasons.get(claim["metadata"]["uid"]))],
+        [
+            (content, why)
+            for content in contents
+            if (why := reasons.get(content["metadata"]["uid"])) and not annotation(content, snapshots.FILES_LOST)
+        ],
+        gone & set(map(name_of, nodes)),
+    )
+
+
+async def _deleted_machines(run: Run, not_ready: Collection[str]) -> set[str]:
+    """The API must agree with the provider, because the credentials may be for another account."""
+    hosts = [host for host in run.spec.hosts if host.name in not_ready and run.spec.provider.makes_machines]
+    states = await asyncio.to_thread(run.provider.observe, hosts) if hosts else {}
+    return {name for name, state in states.items() if state is MachineState.ABSENT}
+
+
+def _marked_loss(claim: Object) -> str:
+    """A claim in the phase Lost does not count, because its volume may be created again with the same files."""
+    if not is_marked_lost(claim) or claim["metadata"].get("deletionTimestamp"):
+        return ""
+    return (annotation(claim, LOST) or "").partition(":")[2].strip() or "it is marked as lost"
+
+
+async def _missing_paths(run: Run, host: HostSpec, found: Sequence[Location], *, is_new: bool) -> list[str]:
+    asked = [(entry.path, is_new and not entry.is_provisioned) for entry in found if host.name in entry.nodes]
+    result = await run.transport(host).run(["python3", "-I", "-c", _LIST_MISSING], stdin=json.dumps(asked).encode())
+    if result.exit_code != 0:
+        raise ProvisionError(
+            "cannot check whether the host has the files of its volumes",
+            why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
+            next_step="Check the host's disks, then run this again.",
+            host=host.name,
+        )
+    return list(json.loads(result.stdout))
+
+
+async def mark_losses(run: Run, client: ApiClient, losses: Losses) -> None:
+    """No Pod starts on a marked claim, and its schedule keeps the last good backup."""
+    for claim, why in losses.claims:
+        if not _marked_loss(claim):
+            namespace, name = key_of(claim)
+            run.progress.line(printable(f"warning: the files of claim {namespace}/{name} are lost: {why}"))
+            with contextlib.suppress(NotFound, Conflict):  # it was deleted or replaced meanwhile
+                await client.patch(CLAIMS, name, lost_patch(claim, why), namespace=namespace)
+    for content, why in losses.contents:
+        ref = content["spec"]["volumeSnapshotRef"]
+        run.progress.line(printable(f"warning: VolumeSnapshot {ref.get('namespace')}/{ref.get('name')} is lost: {why}"))
+        with contextlib.suppress(NotFound):
+            patch = {"metadata": {"annotations": {snapshots.FILES_LOST: why}}}
+            await client.patch(snapshots.CONTENTS, name_of(content), patch)

@@ -1,0 +1,150 @@
+"""Restore the lost claims with VolumeRestores, which continue in the cluster if the command is interrupted."""
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from cluster.backups.errors import Reason
+from cluster.backups.kinds import RESTORES, SCHEDULES
+from cluster.backups.selection import list_all
+from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
+from cluster.machinery.objects import Object, key_of
+from cluster.machinery.status_errors import ApiError, BadRequest, NotFound
+from cluster.wording import printable
+from inventory.model import Role
+from provisioner.actions.action_log import admin_client
+from provisioner.actions.lost_data.find import find_losses, mark_losses
+from provisioner.actions.lost_data.plan import LABEL, claims_of, plan_restores
+from provisioner.errors import ProvisionError
+from provisioner.operations.drain import force_delete_pods
+from provisioner.phase_status import current_phase
+from provisioner.run import Run
+
+VERB = "backup restore-lost"
+PATIENCE = 180.0
+"""Seconds for which a restore may keep failing. The nodes of a rebuilt cluster have only just started."""
+POLL_INTERVAL = 1.0  # seconds
+
+
+@dataclass(slots=True)
+class Outcome:
+    """The field names are keys of JSON output."""
+
+    restored_claims: dict[str, Object] = field(default_factory=dict)
+    """The name and the time of the backup, by NAMESPACE/NAME."""
+    lost_claims: dict[str, str] = field(default_factory=dict)
+    """Why each of the others was not restored."""
+
+    def lines(self) -> list[str]:
+        restored = [
+            f"Restored claim {claim} from backup {backup['name']}. What was written after {backup['time']} is lost."
+            for claim, backup in sorted(self.restored_claims.items())
+        ]
+        lost = [f"Claim {claim} was not restored: {why}." for claim, why in sorted(self.lost_claims.items())]
+        advice = ["No Pod starts on a lost claim. To start without its data, delete the claim and its Pods."]
+        return [printable(line) for line in (*restored, *lost, *(advice if lost else ()))]
+
+
+async def restore_lost_claims(run: Run, dead: Sequence[str] = ()) -> Outcome:
+    """Mark the lost claims, restore them, and wait for the result. `dead` names hosts that are permanently lost."""
+    outcome = Outcome()
+    if not run.spec.with_role(Role.NODE):
+        return outcome
+    try:
+        async with admin_client(run) as client:
+            losses = await find_losses(run, client, dead=dead)
+            running = await unfinished_restores(client)
+            if losses.claims or losses.contents or running:
+                with run.progress.phase("Restore the lost claims"):
+                    await mark_losses(run, client, losses)
+                    for node in sorted(losses.dead_nodes):
+                        await force_delete_pods(client, node)
+                    await _restore(run, client, [claim for claim, _ in losses.claims], running, outcome)
+    except ApiError as error:
+        raise ProvisionError(
+            "cannot restore the lost claims", why=str(error), next_step=f"Run `{run.home.command(VERB)}`."
+        ) from error
+    return outcome
+
+
+async def list_schedules(client: ApiClient) -> list[Object]:
+    try:
+        return await list_all(client, SCHEDULES)
+    except NotFound:  # an older release
+        return []
+
+
+async def unfinished_restores(client: ApiClient) -> list[Object]:
+    try:
+        restores = await list_all(client, RESTORES, selector=LABEL)
+    except NotFound:  # an older release
+        return []
+    return [restore for restore in restores if (restore.get("status") or {}).get("phase") != "Completed"]
+
+
+async def _restore(
+    run: Run, client: ApiClient, lost: Sequence[Object], running: Sequence[Object], outcome: Outcome
+) -> None:
+    plan, started = plan_restores(lost, await list_schedules(client), running), list(running)
+    outcome.lost_claims |= {str(claim): why for claim, why in plan.obstacles.items()}
+    for restore in plan.restores:
+        try:
+            await _create(client, restore)
+            started.append(restore)
+        except BadRequest:
+            why = await _suspend_schedule(run, client, restore)
+            outcome.lost_claims |= {str(claim): why for claim in claims_of(restore)}
+    for restore in started:
+        status = await _result(client, restore)
+        for claim in map(str, claims_of(restore)):
+            if status["phase"] == "Completed":
+                outcome.restored_claims[claim] = {key: status["backup"][key] for key in ("name", "time")}
+            else:
+                outcome.lost_claims[claim] = status["message"].rstrip(".")
+
+
+async def _create(client: ApiClient, restore: Object) -> None:
+    """Raises BadRequest if the cluster's release does not know a field."""
+    namespace, name = key_of(restore)
+    with contextlib.suppress(NotFound):  # a completed one, if a claim that was restored in place is lost again
+        await client.delete(RESTORES, name, namespace=namespace)
+    await client.create(RESTORES, restore, params={"fieldValidation": "Strict"})
+
+
+async def _suspend_schedule(run: Run, client: ApiClient, restore: Object) -> str:
+    """An older release would back up an empty replacement, and then delete the good backups."""
+    namespace, name = key_of(restore).namespace, restore["spec"]["schedule"]
+    await client.patch(SCHEDULES, name, {"spec": {"suspend": True}}, namespace=namespace)
+    return (
+        f"the cluster's release cannot replace a lost claim, so BackupSchedule {name} was suspended. Run "
+        f"`{run.home.command('upgrade')}` and `{run.home.command(VERB)}`, and then resume the schedule"
+    )
+
+
+async def _result(client: ApiClient, restore: Object) -> Object:
+    """Wait for a VolumeRestore, and return its status. A copy has no time limit."""
+    (namespace, name), phase = key_of(restore), current_phase()
+    failing_since: float | None = None
+    while True:
+        try:
+            status = (await client.get(RESTORES, name, namespace=namespace)).get("status") or {}
+        except NotFound:
+            return {"phase": "Failed", "message": f"VolumeRestore {name} was deleted"}
+        if status.get("phase") == "Completed":
+            return status
+        if status.get("phase") != "Failed":
+            failing_since = None
+        elif status.get("reason") == Reason.NO_BACKUP:  # it would block the schedule's other claims forever
+            await client.delete(RESTORES, name, namespace=namespace)
+            return status
+        elif failing_since is None:
+            failing_since = monotonic()
+        elif monotonic() - failing_since > PATIENCE:
+            return {
+                **status,
+                "message": f"VolumeRestore {name} goes on in the cluster after this error: {status.get('message')}",
+            }
+        phase.waiting_for = f"VolumeRestore {namespace}/{name}"
+        await asyncio.sleep(POLL_INTERVAL)

@@ -1,0 +1,33 @@
+"""Find the claims whose files are lost, and the Nodes that have no host."""
+
+from collections.abc import Collection, Iterable
+
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object, key_of, labels_of, name_of
+from cluster.node_autoscaler.snapshot import is_ready
+from cluster.pki import vouching
+from cluster.wording import printable
+from provisioner.actions.lost_data.find import find_losses
+from provisioner.actions.lost_data.plan import claims_of, plan_restores
+from provisioner.actions.lost_data.restore import list_schedules, unfinished_restores
+from provisioner.actions.status.model import LostClaim
+from provisioner.run import Run
+
+
+async def read_lost_claims(run: Run, client: ApiClient) -> list[LostClaim]:
+    """Check the hosts that `run` is connected to."""
+    losses, running = await find_losses(run, client, connects=False), await unfinished_restores(client)
+    reasons = {key_of(claim): why for claim, why in losses.claims}
+    reasons |= {
+        key: f"VolumeRestore {name_of(entry)} has not completed" for entry in running for key in claims_of(entry)
+    }
+    if not reasons:
+        return []
+    obstacles = plan_restores([claim for claim, _ in losses.claims], await list_schedules(client), running).obstacles
+    return [LostClaim(str(key), printable(why), obstacles.get(key, "")) for key, why in sorted(reasons.items())]
+
+
+def nodes_without_host(nodes: Iterable[Object], hosts: Collection[str]) -> list[str]:
+    """A Node that is Ready has a host, which the autoscaler may have added since this machine's last command."""
+    own = (node for node in nodes if vouching.LABEL in labels_of(node))
+    return [name_of(node) for node in own if name_of(node) not in hosts and not is_ready(node)]
