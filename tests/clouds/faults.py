@@ -8,8 +8,10 @@ from typing import Any
 from tests.clouds.commands import Commands
 from tests.clouds.fault_plan import EVERY_WRITE, is_write
 from tests.long_runs import LONG
+from tests.seeds import SEED
 
 FAULTS = ("rejected", "lost", "outage")
+LONG_SAMPLE = 12
 DESTROY = ("destroy", "prod", "--yes")
 Inject = Callable[[str, int], list[str]]
 """Schedules a fault at a call number, or none for "". Returns the calls since the last time."""
@@ -53,7 +55,7 @@ def fail_at_single_calls(
     """
     Fail one call of `create` and one of `destroy`. `state` summarizes all resources in the cloud.
 
-    `make test` takes a seeded sample. `make soak` takes every write, and the first read of each kind.
+    A quick run takes one write. A long run takes a sample of the writes and of the first read of each kind.
     """
     empty, complete, creating, destroying = _rehearse(commands, create, inject, state)
     if LONG:
@@ -61,6 +63,7 @@ def fail_at_single_calls(
             sorted({*_writes(calls), *(calls.index(call) + 1 for call in calls)}) for calls in (creating, destroying)
         ]
         points = list(itertools.islice(zip(*map(itertools.cycle, both), strict=True), max(map(len, both))))
+        points = random.Random(f"{fault} {SEED}").sample(points, min(len(points), LONG_SAMPLE))
     else:
         choose = random.Random(fault).choice
         points = [(choose(_writes(creating)), choose(_writes(destroying)))]

@@ -5,10 +5,11 @@ import random
 
 import pytest
 
+from tests import seeds
 from tests.fakes.controller_stories import STORIES, Story, differences, run_story
 from tests.fakes.memory_api import Faults
 
-SEED = int(os.environ.get("HANSE_CONTROLLERS_SEED", "1"))
+SEED = int(os.environ.get("HANSE_CONTROLLERS_SEED", seeds.SEED))
 CONNECTIONS = 100
 
 

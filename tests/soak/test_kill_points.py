@@ -5,9 +5,10 @@ import pathlib
 
 import pytest
 
+from tests import seeds
 from tests.kill_points.rounds import play
 
-SEED = int(os.environ.get("HANSE_KILL_SEED", "1"))
+SEED = int(os.environ.get("HANSE_KILL_SEED", seeds.SEED))
 HOME = pathlib.Path(os.environ.get("HANSE_KILL_HOME", "/var/tmp/hanse-kill-points"))
 SECONDS = 60 * float(os.environ.get("HANSE_KILL_MINUTES", "8"))
 """No further cluster lifecycle starts after this time. Each has about 12 kill points."""

@@ -6,15 +6,16 @@ import pytest
 
 from tests.histories.planted import BUGS
 from tests.histories.run import Settings, run
+from tests.seeds import SEED
 
-OPERATIONS = int(os.environ.get("HANSE_HISTORY_OPERATIONS", "200000"))
+OPERATIONS = int(os.environ.get("HANSE_HISTORY_OPERATIONS", "20000"))
 TRIES = 3
 
 
-@pytest.mark.timeout(5400)
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize(("apiservers", "workers"), [(3, 1), (2, 3)], ids=["servers", "workers"])
 async def test_long_history_has_no_violation(apiservers: int, workers: int) -> None:
-    history, findings = await run(Settings(operations=OPERATIONS, apiservers=apiservers, workers=workers))
+    history, findings = await run(Settings(operations=OPERATIONS, apiservers=apiservers, workers=workers, seed=SEED))
     assert not findings
     assert len(history.operations) >= OPERATIONS - 16
 

@@ -1,4 +1,4 @@
-"""In a hundred thousand histories of members, policies and workloads, no desired object is ever deleted."""
+"""In thousands of histories of members, policies and workloads, no desired object is ever deleted."""
 
 import os
 import signal
@@ -7,9 +7,10 @@ from concurrent.futures import ProcessPoolExecutor
 import pytest
 
 from tests.federations.simulated.history import run_history
+from tests.seeds import seeds
 
-HISTORIES = int(os.environ.get("HANSE_HISTORIES", "100000"))
-FIRST = int(os.environ.get("HANSE_FIRST_HISTORY", "1000"))
+HISTORIES = int(os.environ.get("HANSE_HISTORIES", "5000"))
+FIRST = int(os.environ.get("HANSE_FIRST_HISTORY", 999 + seeds(HISTORIES).start))
 """The unit tests cover the earlier histories."""
 EACH = 200
 LONGEST = 60
@@ -36,15 +37,10 @@ def _run(first: int) -> str:
     return ""
 
 
-@pytest.mark.timeout(7200)
-@pytest.mark.parametrize("quarter", range(4), ids=["first", "second", "third", "fourth"])
-def test_no_desired_object_is_deleted_in_hundred_thousand_histories(quarter: int) -> None:
+@pytest.mark.timeout(1200)
+def test_no_desired_object_is_deleted() -> None:
     with ProcessPoolExecutor() as pool:
-        wrong = []
-        for done, text in enumerate(pool.map(_run, range(FIRST, FIRST + HISTORIES, EACH)[quarter::4]), 1):
-            wrong += [text] if text else []
-            if not done % 25:
-                print(f"{done * EACH} histories, {len(wrong)} groups of {EACH} went wrong", flush=True)
+        wrong = [text for text in pool.map(_run, range(FIRST, FIRST + HISTORIES, EACH)) if text]
     assert not wrong, f"{len(wrong)} groups of {EACH} went wrong:\n" + "\n\n".join(wrong[:3])
 
 

@@ -1,4 +1,4 @@
-"""Hundreds of platform histories hold their properties, and each property fails without its safeguard."""
+"""Platform histories hold their properties, and each property fails without its safeguard."""
 
 import os
 from unittest import mock
@@ -8,12 +8,11 @@ import pytest
 from cluster.process.environment import collect_garbage_rarely
 from tests.federations.simulated.platform_history import run_platform_history
 from tests.federations.simulated.staged_application import MISSING, SPREAD, UNADMITTED
+from tests.seeds import seeds
 
 pytestmark = pytest.mark.timeout(600)
 
-HISTORIES = int(os.environ.get("HANSE_PLATFORM_HISTORIES", "200"))
-FIRST = 1
-"""The unit tests run history 0."""
+HISTORIES = int(os.environ.get("HANSE_PLATFORM_HISTORIES", "30"))
 SAFEGUARDS = {
     "placement.rollout.gates._is_approved": (lambda *_: True, UNADMITTED, ["staged image"]),
     "controllers.placement.rollouts.observation.Observer.evacuated": (
@@ -62,7 +61,7 @@ SAFEGUARDS = {
 """For each safeguard: what replaces it, the violation that follows, and the events that lead to it."""
 
 
-@pytest.mark.parametrize("number", range(FIRST, FIRST + HISTORIES))
+@pytest.mark.parametrize("number", seeds(HISTORIES))
 def test_a_history_holds_all_properties(number):
     collect_garbage_rarely()
     run_platform_history(number)

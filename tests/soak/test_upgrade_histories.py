@@ -7,13 +7,14 @@ import pytest
 
 from federation.host.lifecycle.member_upgrade import MemberUpgrade
 from tests.federations.simulated.upgrade_history import run_upgrade_history
+from tests.seeds import seeds
 
 pytestmark = pytest.mark.timeout(600)
 
 HISTORIES = int(os.environ.get("HANSE_UPGRADE_HISTORIES", "4"))
 
 
-@pytest.mark.parametrize("number", range(1, 1 + HISTORIES))
+@pytest.mark.parametrize("number", seeds(HISTORIES))
 def test_a_history_holds_all_properties(number):
     run_upgrade_history(number)
 
