@@ -45,9 +45,9 @@ def password_in(folder: pathlib.Path) -> Iterator[Password]:
         del os.environ[VARIABLE]
 
 
-def unpack_sudo(folder: pathlib.Path) -> pathlib.Path:
+def unpack_sudo(folder: pathlib.Path, suite: str = "bookworm") -> pathlib.Path:
     """Unpack Debian's sudo, which machines lack. The `usr` and `etc` directories are to be copied to a host."""
-    unpack_packages({"bookworm": ("sudo",)}, folder / "apt", folder / "sudo")
+    unpack_packages({suite: ("sudo",)}, folder / "apt", folder / "sudo")
     return folder / "sudo"
 
 

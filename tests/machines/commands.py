@@ -1,15 +1,10 @@
 """
-Run the machine tests and check that they use every command: `python -m tests.machines.commands COMMAND...`.
+Find the commands of `provision` and `federate` in the command lines that a group of tests has run.
 
 Commands that a runbook, a guide or another command starts count too. A dry run does not.
 """
 
 import inspect
-import json
-import os
-import subprocess
-import sys
-import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
@@ -25,15 +20,19 @@ EXEMPT = {
 }
 
 
-def unused_commands(command_lines: Iterable[Sequence[str]]) -> list[str]:
-    """A command that serves both clusters and federation hosts, such as `certs rotate`, counts once."""
+def used_commands(command_lines: Iterable[Sequence[str]]) -> list[str]:
+    """A command that serves both clusters and federation hosts, such as `certs rotate`, counts for both."""
     used = {_implementation(command) for argv in command_lines if (command := _command_of(argv))}
-    return [
-        name
-        for program in (provision, federate)
-        for name, command in _leaves(program, program.name)
-        if _implementation(command) not in used and name.replace(" federation ", " ") not in EXEMPT
-    ]
+    return [name for name, command in _all_commands() if _implementation(command) in used]
+
+
+def unused_commands(command_lines: Iterable[Sequence[str]]) -> list[str]:
+    used = used_commands(command_lines)
+    return [name for name, _ in _all_commands() if name not in used and name.replace(" federation ", " ") not in EXEMPT]
+
+
+def _all_commands() -> list[tuple[str, click.Command]]:
+    return [leaf for program in (provision, federate) for leaf in _leaves(program, program.name)]
 
 
 def _command_of(argv: Sequence[str]) -> click.Command | None:
@@ -57,18 +56,3 @@ def _leaves(command: click.Command, name: str) -> Iterator[tuple[str, click.Comm
 
 def _implementation(command: click.Command) -> object:
     return inspect.unwrap(command.callback).__code__
-
-
-def main(command: list[str]) -> int:
-    with tempfile.NamedTemporaryFile("r", prefix="hanse-commands-") as log:
-        recording = {"HANSE_COMMAND_LOG": log.name, "PYTHONPATH": str(Path(__file__).with_name("recording"))}
-        if code := subprocess.call(command, env=os.environ | recording):
-            return code
-        unused = unused_commands(map(json.loads, log))
-    if unused:
-        print("FAILED: no machine test runs these commands:", *unused, sep="\n    ")
-    return int(bool(unused))
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))

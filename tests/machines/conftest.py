@@ -2,10 +2,9 @@
 Fixtures for a real cluster of five local machines, which `provision cluster` creates once per session.
 
 The tests that use it run in order and are marked `story`. The last one destroys the cluster and checks for leftovers.
-The other tests create their own machines and run concurrently.
+The other tests create their own machines. tests/groups/table.py says which run together.
 
-Where each failure is tested. `make soak` runs all of them, and `make test` the quick ones. `I` is
-tests/integration:
+Where each failure is tested. `I` is tests/integration:
 
     containerd killed                       I/kubelet/test_termination.py
     kubelet's host out of memory            I/kubelet/test_service.py, with simulated readings
@@ -14,9 +13,9 @@ tests/integration:
     etcd: disk slow, hung                   I/etcd/test_disks.py
     etcd: disk full, quota reached          test_7_runbooks.py
     etcd: log and database damaged          test_7_runbooks.py
-    files cut short or changed by hand      test_5_cut_off.py, test_7_runbooks.py
-    provisioner killed anywhere             tests/kill_points, test_4_trouble.py, test_5_cut_off.py
-    SSH cut, silent, refused                I/test_lost_connections.py, test_4_trouble.py
+    files cut short or changed by hand      existing/test_2_interruptions.py, test_7_runbooks.py
+    provisioner killed anywhere             tests/kill_points, existing/test_2_interruptions.py
+    SSH cut, silent, refused                I/test_lost_connections.py, existing/test_2_interruptions.py
     masters lost, all hosts without power   test_3_master_loss.py, test_7_runbooks.py
     certificates expired, CAs rotated       test_7_rotations.py
     a node cut off, most nodes silent       test_6_node_faults.py

@@ -1,26 +1,28 @@
 """Fixtures for a second operator and two plain machines that represent existing hosts."""
 
-import asyncio
 import contextlib
 import dataclasses
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import pytest
 
-from inventory.sources.nspawn import local_cluster
 from provisioner.machines.base_image import DEFAULT_IMAGE, BaseImage
-from provisioner.machines.nspawn import NspawnMachines
-from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
 from tests.machines.conftest import Done, Operator
-from tests.machines.plain_hosts import Hosts
+from tests.machines.plain_hosts import Hosts, booted_hosts
 
 OTHER = "other"
 
 
 @pytest.fixture(scope="module")
 def person(operator: Operator) -> Iterator[Operator]:
+    with second_operator(operator) as other:
+        yield other
+
+
+@contextlib.contextmanager
+def second_operator(operator: Operator) -> Iterator[Operator]:
     """A second operator on this machine, who shares only the cache with the main one."""
     home = operator.home.with_name(f"{operator.home.name}-trouble")
     home.mkdir(parents=True, exist_ok=True)
@@ -28,18 +30,10 @@ def person(operator: Operator) -> Iterator[Operator]:
     with contextlib.suppress(FileExistsError):
         (home / "cache").symlink_to(operator.home / "cache")
     other = dataclasses.replace(operator, home=home)
-    remove_remains(other)
+    other.provision("destroy", OTHER, "--forget-unreachable")  # left by an interrupted test run
     yield other
-    remove_remains(other)
+    other.provision("destroy", OTHER, "--forget-unreachable")
     shutil.rmtree(home)
-
-
-def remove_remains(person: Operator) -> None:
-    """Remove the test clusters, including those left by an interrupted test run."""
-    person.provision("destroy", OTHER, "--forget-unreachable")
-    plain = ClusterHome(person.home, "plain")
-    asyncio.run(NspawnMachines(plain, "10.89.255.0/24").destroy(print))  # uses the journal; the subnet is ignored
-    plain.remove()
 
 
 @pytest.fixture(scope="module")
@@ -50,20 +44,17 @@ def hosts(person: Operator) -> Iterator[Hosts]:
 
 @contextlib.contextmanager
 def plain_machines(person: Operator, image: BaseImage, count: int = 2) -> Iterator[Hosts]:
-    home = ClusterHome(person.home, "plain")
-    subnet = choose_subnet(("10.96.0.0/16", "10.244.0.0/16"))
-    spec = local_cluster("plain", count, subnet, str(home.ssh_key))
-    machines = NspawnMachines(home, subnet, share_releases=False, image=image)
-    try:
-        asyncio.run(machines.create(spec.hosts, print))
-        plain_hosts = Hosts(spec, machines, home)
-        for number in range(count):
-            plain_hosts.await_boot(number)
-            # Set a restrictive umask, as hardening guides recommend. Services must still be able to read their files.
-            plain_hosts.sh(number, "echo 'session optional pam_umask.so umask=077' >> /etc/pam.d/common-session")
-        yield plain_hosts
-    finally:
-        asyncio.run(machines.destroy(print))
+    with restrictive_hosts(ClusterHome(person.home, "plain"), [image] * count) as hosts:
+        yield hosts
+
+
+@contextlib.contextmanager
+def restrictive_hosts(home: ClusterHome, images: Sequence[BaseImage]) -> Iterator[Hosts]:
+    """Their umask is what hardening guides recommend. Services must still be able to read their files."""
+    with booted_hosts(home, "plain", images) as hosts:
+        for number in range(len(images)):
+            hosts.sh(number, "echo 'session optional pam_umask.so umask=077' >> /etc/pam.d/common-session")
+        yield hosts
 
 
 def static(person: Operator, inventory: str, *more: str) -> Done:

@@ -20,6 +20,15 @@ from federation.trial import REPLICAS, Region, Trial
 from tests.machines.conftest import TRIAL_REGIONS, Kubectl
 
 EAST, WEST = TRIAL_REGIONS
+QUICK_FAILOVER = {
+    "apiVersion": "federation.hanse.io/v1beta1",
+    "kind": "PropagationPolicy",
+    "metadata": {"name": "web"},
+    "spec": {
+        "resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}],
+        "failover": {"tolerationSeconds": 2},
+    },
+}
 
 
 @pytest.fixture(autouse=True)

@@ -8,14 +8,19 @@ import psutil
 
 
 class Listeners:
-    """Records the arguments and environment of every process of this test run, including its local machines."""
+    """
+    Records the arguments and environment of every process of this test run, including its local machines.
+
+    It listens only inside `with` blocks, because each scan reads all processes.
+    """
 
     def __init__(self) -> None:
         self.heard: set[bytes] = set()
         self._ended = threading.Event()
-        self._thread = threading.Thread(target=self._listen)
 
     def __enter__(self) -> "Listeners":
+        self._ended.clear()
+        self._thread = threading.Thread(target=self._listen)
         self._thread.start()
         return self
 

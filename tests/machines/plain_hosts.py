@@ -1,10 +1,16 @@
 """Local machines that stand in for an operator's existing hosts."""
 
+import asyncio
+import contextlib
 import dataclasses
 import pathlib
+from collections.abc import Iterator, Sequence
 
 from inventory.model import ClusterSpec
+from inventory.sources.nspawn import local_cluster
+from provisioner.machines.base_image import BaseImage
 from provisioner.machines.nspawn import NspawnMachines
+from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
 from tests.machines.conftest import run
 from tests.waiting import eventually
@@ -40,3 +46,27 @@ class Hosts:
         argv = [ssh, "-oConnectTimeout=2", *options, "systemctl is-system-running --wait"]
         # Degraded: systemd-modules-load fails in a container without libkmod.
         eventually(lambda: run(argv).out.strip() in ("running", "degraded"), "the machine has booted")
+
+
+@contextlib.contextmanager
+def booted_hosts(home: ClusterHome, name: str, images: Sequence[BaseImage]) -> Iterator[Hosts]:
+    """Yield one machine for each image, named NAME-1 and so on. Those of an interrupted test run are removed first."""
+
+    def remove() -> None:
+        asyncio.run(NspawnMachines(home, "10.89.255.0/24").destroy(print))  # uses the journal, not the subnet
+        home.remove()
+
+    remove()
+    subnet = choose_subnet(("10.96.0.0/16", "10.244.0.0/16", "10.233.0.0/16"))
+    spec = local_cluster(name, len(images), subnet, str(home.ssh_key))
+    try:
+        for image in dict.fromkeys(images):
+            machines = NspawnMachines(home, subnet, share_releases=False, image=image)
+            with_image = [host for host, own in zip(spec.hosts, images, strict=True) if own == image]
+            asyncio.run(machines.create(with_image, print))
+        hosts = Hosts(spec, machines, home)
+        for number in range(len(images)):
+            hosts.await_boot(number)
+        yield hosts
+    finally:
+        remove()

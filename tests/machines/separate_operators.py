@@ -1,19 +1,16 @@
 """Operators with separate state directories, and plain hosts for them."""
 
-import asyncio
 import contextlib
 import dataclasses
 import pathlib
 import shutil
 from collections.abc import Iterator
 
-from inventory.sources.nspawn import local_cluster
-from provisioner.machines.nspawn import NspawnMachines
-from provisioner.machines.subnets import choose_subnet
+from provisioner.machines.base_image import DEFAULT_IMAGE
 from provisioner.state import ClusterHome
 from tests.machines.conftest import BIN, Done, KubectlUser, Operator, run
 from tests.machines.other_releases import other_release
-from tests.machines.plain_hosts import Hosts
+from tests.machines.plain_hosts import Hosts, booted_hosts
 
 
 @dataclasses.dataclass
@@ -62,23 +59,5 @@ def new_operators(operator: Operator, cluster: str, count: int, env: dict[str, s
         shutil.rmtree(root)
 
 
-@contextlib.contextmanager
-def plain_hosts(operator: Operator, name: str, count: int) -> Iterator[Hosts]:
-    home = ClusterHome(operator.home, f"{name}-hosts")
-
-    def remove() -> None:
-        asyncio.run(NspawnMachines(home, "10.89.255.0/24").destroy(print))  # uses the journal, not the subnet
-        home.remove()
-
-    remove()
-    subnet = choose_subnet(("10.96.0.0/16", "10.244.0.0/16", "10.233.0.0/16"))
-    spec = local_cluster(name, count, subnet, str(home.ssh_key))
-    try:
-        machines = NspawnMachines(home, subnet, share_releases=False)
-        asyncio.run(machines.create(spec.hosts, print))
-        created = Hosts(spec, machines, home)
-        for number in range(count):
-            created.await_boot(number)
-        yield created
-    finally:
-        remove()
+def plain_hosts(operator: Operator, name: str, count: int) -> contextlib.AbstractContextManager[Hosts]:
+    return booted_hosts(ClusterHome(operator.home, f"{name}-hosts"), name, [DEFAULT_IMAGE] * count)

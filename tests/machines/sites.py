@@ -1,6 +1,5 @@
 """Plain hosts on which a test provisions a cluster from an inventory."""
 
-import asyncio
 import contextlib
 import dataclasses
 import json
@@ -9,14 +8,14 @@ import uuid
 
 import yaml
 
-from inventory.sources.nspawn import local_cluster
 from provisioner.machines.base_image import REQUIRED_PACKAGES, BaseImage
-from provisioner.machines.nspawn import NspawnMachines
-from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
 from tests.machines.conftest import KubectlUser, Operator
-from tests.machines.plain_hosts import Hosts
+from tests.machines.plain_hosts import Hosts, booted_hosts
 from tests.waiting import eventually
+
+MINIMAL_DEBIAN_13 = BaseImage("trixie", REQUIRED_PACKAGES)
+"""It has no Python. Debian 12's crun is too old for containerd 2."""
 
 
 @dataclasses.dataclass
@@ -31,7 +30,7 @@ class Site(KubectlUser):
     def address(self, number):
         return self.hosts.spec.hosts[number].address
 
-    def provision(self, inventory, *options, code=0):
+    def write_inventory(self, inventory):
         hosts = [
             {"name": f"n{number}", "address": self.address(number), **host}
             for number, host in enumerate(inventory["hosts"])
@@ -39,8 +38,15 @@ class Site(KubectlUser):
         document = {**inventory, "name": self.name, "ssh": {"key": str(self.hosts.home.ssh_key)}, "hosts": hosts}
         path = self.folder / "cluster.yaml"
         path.write_text(yaml.safe_dump(document))
+        return path
+
+    def provision(self, inventory, *options, code=0):
         done = self.operator.provision(
-            "cluster", f"--inventory={path}", "--accept-new-host-keys", "--no-merge", *options
+            "cluster",
+            f"--inventory={self.write_inventory(inventory)}",
+            "--accept-new-host-keys",
+            "--no-merge",
+            *options,
         )
         assert done.code == code, done.err + done.out
         return done.out + done.err
@@ -90,23 +96,12 @@ class Site(KubectlUser):
 
 @contextlib.contextmanager
 def plain_site(operator, name, count, folder):
-    home = ClusterHome(operator.home, f"{name}-hosts")
-
-    def remove():
+    def destroy():
         operator.provision("destroy", name, "--purge", "--forget-unreachable")
-        asyncio.run(NspawnMachines(home, "10.89.255.0/24").destroy(print))  # uses the journal, not the subnet
-        home.remove()
 
-    remove()
-    subnet = choose_subnet(("10.96.0.0/16", "10.244.0.0/16"))
-    spec = local_cluster(name, count, subnet, str(home.ssh_key))
-    try:
-        # Debian 12's crun is too old for containerd 2.
-        machines = NspawnMachines(home, subnet, share_releases=False, image=BaseImage("trixie", REQUIRED_PACKAGES))
-        asyncio.run(machines.create(spec.hosts, print))
-        hosts = Hosts(spec, machines, home)
-        for number in range(count):
-            hosts.await_boot(number)
-        yield Site(name, operator, hosts, folder)
-    finally:
-        remove()
+    destroy()
+    with booted_hosts(ClusterHome(operator.home, f"{name}-hosts"), name, [MINIMAL_DEBIAN_13] * count) as hosts:
+        try:
+            yield Site(name, operator, hosts, folder)
+        finally:
+            destroy()

@@ -160,39 +160,6 @@ def test_multi_document_file_is_applied_diffed_and_deleted(
     assert person.try_kubectl("get", "deployment", "declared", "-n", namespace).code == 1
 
 
-def test_create_subcommands(person: Operator, namespace: str) -> None:
-    person.kubectl("create", "configmap", "c", "--from-literal=k=v", "-n", namespace)
-    person.kubectl("create", "secret", "generic", "s", "--from-literal=password=x", "-n", namespace)
-    person.kubectl("create", "serviceaccount", "robot", "-n", namespace)
-    token = person.kubectl("create", "token", "robot", "-n", namespace).strip()
-
-    assert token.count(".") == 2
-    assert person.get("secret", "s", "-n", namespace)["data"] == {"password": "eA=="}
-    who = person.kubectl("auth", "whoami", f"--token={token}", "-o", "jsonpath={.status.userInfo.username}")
-    assert who in (f"system:serviceaccount:{namespace}:robot", "kubernetes-admin")
-
-
-def test_auth_can_i(person: Operator, namespace: str) -> None:
-    assert person.kubectl("auth", "can-i", "create", "pods", "-n", namespace).strip() == "yes"
-    denied = person.try_kubectl("auth", "can-i", "list", "secrets", "-n", namespace,
-                                "--as", f"system:serviceaccount:{namespace}:default")  # fmt: skip
-    assert denied.out.strip() == "no"
-
-
-def test_explain_and_api_resources(person: Operator) -> None:
-    assert "containers" in person.kubectl("explain", "pod.spec")
-    resources = person.kubectl("api-resources")
-    assert {"deployments", "networkpolicies", "leases"} <= {line.split()[0] for line in resources.splitlines()}
-
-
-def test_labels_and_annotations(person: Operator, namespace: str, web: str) -> None:
-    person.kubectl("label", "deployment", "web", "tier=front", "-n", namespace)
-    person.kubectl("annotate", "deployment", "web", "note=hello", "-n", namespace)
-
-    metadata = person.get("deployment", "web", "-n", namespace)["metadata"]
-    assert (metadata["labels"]["tier"], metadata["annotations"]["note"]) == ("front", "hello")
-
-
 def test_drain_and_uncordon(person: Operator, namespace: str, web: str) -> None:
     pods = person.get("pods", "-n", namespace, "-l", "app=web")["items"]
     node = pods[0]["spec"]["nodeName"]

@@ -24,6 +24,7 @@ from tests.long_runs import long_run
 from tests.machines.conftest import BIN, KEEP, WEB, Operator, run, run_runbook
 from tests.machines.federated import (
     EAST,
+    QUICK_FAILOVER,
     WEST,
     Answers,
     addresses,
@@ -57,15 +58,6 @@ spec:
       containers: [{{name: web, image: "{WEB}", volumeMounts: [{{name: pages, mountPath: /data}}]}}]
       volumes: [{{name: pages, persistentVolumeClaim: {{claimName: pages}}}}]
 """
-QUICK_FAILOVER = {
-    "apiVersion": "federation.hanse.io/v1beta1",
-    "kind": "PropagationPolicy",
-    "metadata": {"name": "web"},
-    "spec": {
-        "resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}],
-        "failover": {"tolerationSeconds": 2},
-    },
-}
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -203,6 +195,7 @@ def test_the_fleet_is_upgraded_without_losing_a_request(
     assert "Nothing to do" in trial.federate("upgrade", trial.name, "--members", "--kubernetes=1.37")
 
 
+@long_run
 def test_a_taint_empties_a_cordoned_cluster_and_a_rebalance_refills_it(trial: Trial) -> None:
     federate(trial, "cordon", WEST.name)
     federate(trial, "taint", WEST.name, "repair:NoExecute")
@@ -215,6 +208,7 @@ def test_a_taint_empties_a_cordoned_cluster_and_a_rebalance_refills_it(trial: Tr
     eventually(lambda: is_spread(trial), "both clusters run replicas", timeout=120)
 
 
+@long_run
 def test_an_application_is_promoted_and_moved_and_its_data_is_retained(trial: Trial) -> None:
     east, west = member(trial, EAST), member(trial, WEST)
     east.kubectl("apply", "-f", "-", stdin=WIKI)
@@ -250,19 +244,6 @@ def test_a_restored_federation_adopts_what_the_members_run(trial: Trial) -> None
     for server in servers(trial):
         responses = Answers(trial, server)
         eventually(lambda responses=responses: responses.now() == {EAST.name, WEST.name}, f"{server} has both regions")
-
-
-def test_unready_cluster_leaves_dns_and_returns_without_flapping(trial: Trial) -> None:
-    pods = trial.kubectl("get", "pods", "-l", f"app=web,federation.hanse.io/cluster={EAST.name}", "-o", "name")
-    names = [name.removeprefix("pod/") for name in pods.split()]
-    with Answers(trial, servers(trial)[0]) as responses:
-        for name in names:
-            trial.kubectl("exec", f"{EAST.name}:{name}", "--", "touch", "/tmp/unwell")
-        eventually(lambda: responses.seen[-1] == {WEST.name}, "east leaves the answers")
-        for name in names:
-            trial.kubectl("exec", f"{EAST.name}:{name}", "--", "rm", "/tmp/unwell")
-        eventually(lambda: responses.seen[-1] == {EAST.name, WEST.name}, "east returns")
-    assert len(responses.seen) == 3, f"flapping: {responses.seen}"
 
 
 def test_partitioned_cluster_fails_over_and_returns_without_flapping(trial: Trial) -> None:
@@ -310,14 +291,6 @@ def api_writes(trial: Trial) -> bool:
     except TrialError:
         return False
     return True
-
-
-def test_cluster_with_stopped_nodes_is_removed_from_dns(trial: Trial) -> None:
-    with Answers(trial, servers(trial)[0]) as responses:
-        for number in range(1, WEST.nodes + 1):
-            trial.provision("machines", "kill", trial.cluster(WEST), f"{trial.cluster(WEST)}-{number}")
-        eventually(lambda: responses.seen[-1] == {EAST.name}, "west leaves the answers", timeout=120)
-        eventually(lambda: trial.replicas()[EAST.name] == 6, "its replicas run in east", timeout=120)
 
 
 def test_a_cluster_leaves_and_returns_in_pull_mode(trial: Trial) -> None:

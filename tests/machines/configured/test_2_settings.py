@@ -1,13 +1,5 @@
-"""
-The inventory's settings on real hosts.
+"""The settings that the cluster was created with are in effect. They are then changed, broken and removed."""
 
-One cluster is created with many settings, which are then changed, broken and removed, in the order of the tests.
-Another cluster runs with a third-party CNI configuration.
-"""
-
-import datetime as dt
-import gzip
-import ipaddress
 import json
 import pathlib
 import uuid
@@ -17,135 +9,17 @@ import pytest
 import yaml
 from cryptography import x509
 
-from cluster.pki.authority import make_authority
-from provisioner.bundle.debian.fetch import unpack_packages
 from tests.long_runs import long_run
 from tests.machines import site_services
+from tests.machines.configured.story import MASTER, TEMPLATE_TEXT, WORKER
 from tests.machines.conftest import WEB
-from tests.machines.site_services import LOGIN, PLAIN_PORT, TLS_PORT, send, sleeper
-from tests.machines.sites import plain_site
+from tests.machines.site_services import send, sleeper
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(900)
 
-MASTER, WORKER = 0, 1
 CTR = "/opt/hanse/current/bin/ctr --namespace k8s.io"
-TEMPLATE_TEXT = "{{ 6 * 7 }} {% raw %} $HOME %h\n"
 AUDIT_LOG = "/var/log/hanse/audit/audit.log"
-
-
-@pytest.fixture(scope="module")
-def site(operator, tmp_path_factory):
-    with plain_site(operator, "settings", 2, tmp_path_factory.mktemp("settings")) as created:
-        yield created
-
-
-@pytest.fixture(scope="module")
-def gateway(site):
-    """The address of this machine on the hosts' network, for which the site's certificate is valid too."""
-    address = str(ipaddress.ip_network(f"{site.address(MASTER)}/24", strict=False)[1])
-    site_services.write_certificates(site.folder, address, site.address(MASTER))
-    return address
-
-
-@pytest.fixture(scope="module")
-def issuer(site, gateway):
-    with site_services.oidc_provider(gateway, site.folder) as url:
-        yield url
-
-
-@pytest.fixture(scope="module")
-def proxy(site, gateway):
-    with site_services.http_proxy(gateway, site.address(MASTER)) as served:
-        yield served
-
-
-@pytest.fixture(scope="module")
-def registry(site, gateway, tmp_path_factory):
-    """The addresses of the registry with TLS and a login, and of the one without. Also installs crun on the worker."""
-    root = tmp_path_factory.mktemp("packages")
-    unpack_packages({"trixie": ["crun", "libyajl2", "docker-registry"]}, tmp_path_factory.mktemp("downloads"), root)
-    site_services.start_registry(site.hosts, MASTER, root / "usr/bin/docker-registry", site.folder)
-    send(site.hosts, WORKER, "/usr/bin/crun", (root / "usr/bin/crun").read_bytes())
-    send(site.hosts, WORKER, "/usr/lib/libyajl.so.2", next(root.rglob("libyajl.so.2")).read_bytes())
-    site.hosts.sh(WORKER, "echo 127.0.0.1 origin.test >> /etc/hosts")  # nothing listens there
-    return f"{site.address(MASTER)}:{TLS_PORT}", f"{site.address(MASTER)}:{PLAIN_PORT}"
-
-
-@pytest.fixture(scope="module")
-def bare(site):
-    """The inventory with only the settings that cannot change."""
-    for number in (MASTER, WORKER):
-        # These two are the only directories of a local machine that are not on an overlay.
-        site.hosts.sh(
-            number,
-            "set -e; mkdir /data; mount --bind /var/lib/containerd /data; umount /var/lib/containerd /var/lib/etcd",
-        )
-    directories = {name: f"/data/{name}" for name in ("containerd", "kubelet", "etcd")}
-    # The tests turn DenyServiceExternalIPs on and off through `admission`.
-    return {"hosts": [{}, {}], "data_directories": directories, "hardening": {"deny_external_ips": False}}
-
-
-@pytest.fixture(scope="module")
-def first(site, bare, registry, issuer, proxy):
-    secure, plain = registry
-    own_ca = make_authority("site cluster CA", now=dt.datetime.now(dt.UTC))
-    files = {
-        "own-ca.crt": own_ca.certificate_pem,
-        "own-ca.key": own_ca.key_pem,
-        "login": f"{':'.join(LOGIN)}\r\n".encode(),
-        "token": b"first secret",
-        "first.tar": sleeper("air-gap.test/first:1"),
-        "second.tar.gz": gzip.compress(sleeper("air-gap.test/second:1")),
-        "policy.yaml": b"{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Request, verbs: [create]}]}",
-    }
-    for name, content in files.items():
-        (site.folder / name).write_bytes(content)
-    return {
-        **bare,
-        "registries": {
-            secure: {"ca": "site-ca.crt", "credentials": "login"},
-            plain: {"insecure": True},
-            "origin.test": {"mirrors": [f"https://{secure}"]},
-        },
-        "pull_proxy": {"url": proxy[0], "no_proxy": [plain, "origin.test"]},
-        "image_archives": ["first.tar"],
-        "control_plane": {
-            "ca": {"certificate": "own-ca.crt", "key": "own-ca.key"},
-            "oidc": {
-                "issuer_url": issuer,
-                "client_id": "hanse",
-                "ca": "site-ca.crt",
-                "username_prefix": 'a "b" {{ 6 * 7 }} $HOME %h\\:',
-                "groups_claim": "groups",
-            },
-            "admission": {"enable": ["DenyServiceExternalIPs"]},
-            "pod_security": "baseline",
-            "extra_args": {
-                "apiserver": {"service-node-port-range": "20000-20100"},
-                "controller_manager": {"terminated-pod-gc-threshold": 100},
-                "scheduler": {"leader-elect-lease-duration": "20s"},
-                "etcd": {"snapshot-count": 5000},
-            },
-        },
-        "kubelet": {"maxPods": 50, "systemReserved": {"cpu": "100m"}},
-        "extra_args": {"kubelet": {"sync-frequency": "30s"}, "kube_proxy": {"v": 2}},
-        "sysctls": {"net.core.somaxconn": 1234},
-        "files": [
-            {"path": "/etc/site/note", "content": TEMPLATE_TEXT},
-            {"path": "/etc/site/token", "source": "token", "mode": "0600"},
-        ],
-        "groups": {"fast": {"kubelet": {"maxPods": 60}, "runtimes": {"crun": {"binary": "/usr/bin/crun"}}}},
-        "hosts": [
-            {},
-            {
-                "groups": ["fast"],
-                "kubelet": {"evictionHard": {"memory.available": "50Mi"}},
-                "labels": {"node-role.kubernetes.io/worker": "", "tier": "a"},
-                "taints": ["dedicated=a:PreferNoSchedule"],
-            },
-        ],
-    }
 
 
 @pytest.fixture(scope="module")
@@ -209,12 +83,6 @@ def node_port_rejection(site):
 
 EXTERNAL_IP = ("expose", "service", "kubernetes", "--name=external", "--selector=a=b", "--external-ip=192.0.2.1")
 PRIVILEGED = ("run", "privileged", f"--image={WEB}", "--privileged")
-
-
-def test_create_with_settings(site, first):
-    site.provision(first)
-
-    assert "Nothing to do" in site.provision(first)
 
 
 def test_the_inventory_matches_the_printed_schema(site):
@@ -381,7 +249,6 @@ def test_settings_that_cannot_change_are_rejected(site, second):
     assert "cannot change its CA" in site.provision({**second, "control_plane": {"ca": other_ca}}, code=2)
 
 
-@long_run
 def test_remove_settings(site, bare, registry, issuer):
     site.provision({**bare, "control_plane": {"audit": False}})
 
@@ -400,42 +267,3 @@ def test_remove_settings(site, bare, registry, issuer):
     left = "cat /proc/sys/net/core/somaxconn; ls -A /etc/site; ls /etc/containerd; systemctl show -P EnvironmentFiles"
     assert site.hosts.sh(WORKER, f"{left} containerd").split() == ["4096", "config.toml"]
     eventually(lambda: not runtime_classes(site), "the RuntimeClass is removed", timeout=120)
-
-
-def test_destroy_empties_and_unmounts_the_data_directories(site):
-    done = site.operator.provision("destroy", site.name, "--purge")
-
-    assert done.code == 0, done.err + done.out
-    assert site.hosts.sh(MASTER, "find /data -mindepth 2; grep /var/lib/ /proc/mounts; true") == ""
-
-
-@long_run
-def test_cluster_runs_with_a_third_party_cni_configuration_and_a_chained_plugin(operator, tmp_path):
-    ipam = {"type": "host-local", "subnet": "10.244.0.0/24"}
-    plugins = [
-        {"type": "other-net", "ipam": ipam},
-        {"type": "tuning", "sysctl": {"net.core.somaxconn": "777"}},
-    ]
-    with plain_site(operator, "other-cni", 1, tmp_path) as site:
-        site.provision({"hosts": [{}], "network": {"pod_network": "none", "kube_proxy": False}})
-        assert "network not ready" in operator.provision("status", site.name).out
-        assert site.hosts.sh(0, "ls /etc/cni/net.d; systemctl is-active kube-proxy; true") == "inactive\n"
-
-        configuration = json.dumps({"cniVersion": "1.0.0", "name": "other", "plugins": plugins})
-        send(site.hosts, 0, "/opt/cni/bin/other-net", pathlib.Path("/usr/lib/cni/ptp").read_bytes())
-        send(site.hosts, 0, "/etc/cni/net.d/05-other.conflist", configuration.encode())
-        site.kubectl("wait", "node/n0", "--for=condition=Ready", "--timeout=120s")
-        pod = site.create_pod(WEB, node="n0")
-
-        def failing_status():
-            output = operator.provision("status", site.name).out
-            return "cannot create Pod sandboxes" in output and output
-
-        status = eventually(failing_status, "status reports the missing plugin", timeout=120)
-        assert "is not healthy" in status
-        assert "tuning" in status
-
-        send(site.hosts, 0, "/opt/cni/bin/tuning", pathlib.Path("/usr/lib/cni/tuning").read_bytes())
-        assert site.outcome(pod) == "Running"
-        assert site.kubectl("exec", pod, "--", "cat", "/proc/sys/net/core/somaxconn") == "777\n"
-        assert "is healthy" in operator.provision("status", site.name).out

@@ -1,7 +1,6 @@
-"""Operators with separate state directories create, share, import and adopt one cluster."""
+"""Operators with separate state directories share, import, adopt and recover the cluster."""
 
 import base64
-import dataclasses
 import ipaddress
 import json
 import re
@@ -12,15 +11,14 @@ import pytest
 from cluster.snapshots.s3 import new_client
 from inventory.topology import CONTROL_PLANE_TAINT
 from tests.long_runs import long_run
+from tests.machines.configured.story import HOOKS, MASTER, NAME, WORKER, hooks_run
 from tests.machines.conftest import Kubectl
-from tests.machines.separate_operators import new_operators, plain_hosts
 from tests.moto_server import moto_server
 from tests.s3_server import ACCESS, BUCKET, offsite_settings
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(1200)
 
-TEAM = "team"
 URL = "s3://states/clusters"
 
 
@@ -29,53 +27,26 @@ def old_secret(person):
 
 
 @pytest.fixture(scope="module")
-def both_hosts(operator):
-    with plain_hosts(operator, TEAM, 2) as created:
-        yield created
+def hosts(site):
+    return site.hosts
 
 
 @pytest.fixture(scope="module")
-def hosts(both_hosts):
-    """The cluster's host. The other one joins it only for one test."""
-    return dataclasses.replace(both_hosts, spec=dataclasses.replace(both_hosts.spec, hosts=both_hosts.spec.hosts[:1]))
+def settings(bare):
+    """The inventory after the worker was removed."""
+    return {**bare, "hosts": [{}], "control_plane": {"audit": False}}
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory):
-    return tmp_path_factory.mktemp("team")
-
-
-@pytest.fixture(scope="module")
-def people(operator, folder):
-    passphrase = folder / "passphrase"
-    passphrase.touch(0o600)
-    passphrase.write_text("a passphrase for the test\n")
-    env = {
-        "HANSE_STATE_PASSPHRASE_FILE": str(passphrase),
-        "AWS_ACCESS_KEY_ID": "test",
-        "AWS_SECRET_ACCESS_KEY": "test",
-        "AWS_DEFAULT_REGION": "us-east-1",
-        "AWS_EC2_METADATA_DISABLED": "true",
-    }
-    with new_operators(operator, TEAM, 6, env) as operators:
-        yield operators
-
-
-@pytest.fixture(scope="module")
-def inventory(hosts, folder):
-    return hosts.write_inventory(folder / "hosts.yaml", more=f"name: {TEAM}")
-
-
-@pytest.fixture(scope="module")
-def creator(people, inventory):
-    people[0].provision("cluster", f"--inventory={inventory}", "--accept-new-host-keys")
+def creator(site, people):
     people[0].kubectl("create", "secret", "generic", "old", "--from-literal=word=before")
     return people[0]
 
 
 @pytest.fixture(scope="module")
-def adopter(creator, people, inventory):
+def adopter(creator, people, site, settings):
     """Adopt the cluster with a run that is killed after its first stage and then resumed."""
+    inventory = site.write_inventory(settings)
     person, adopt = people[2], ("adopt", f"--inventory={inventory}", "--accept-new-host-keys")
     killed = person.try_provision(*adopt, PROVISION_FAILPOINT="after adopt/trust=kill")
     assert killed.code == -9, killed.err + killed.out
@@ -84,9 +55,20 @@ def adopter(creator, people, inventory):
     return person
 
 
+def test_worker_is_removed_with_hooks(creator, site, hosts, settings):
+    site.provision({**settings, "hosts": [{}, {}], "hooks": HOOKS})
+    creator.kubectl("delete", "pods", "--all")
+    hosts.sh(WORKER, "rm /root/hooks")
+
+    creator.provision("nodes", "remove", NAME, "n1")
+
+    assert hooks_run(hosts, WORKER) == ["before_drain active", "after_drain active"]
+    site.provision(settings)
+
+
 def test_personal_credentials_have_only_the_permissions_of_their_group(creator, folder):
     path = folder / "personal"
-    path.write_text(creator.provision("kubeconfig", TEAM, "--user=reader", "--group=readers", "--ttl=1h"))
+    path.write_text(creator.provision("kubeconfig", NAME, "--user=reader", "--group=readers", "--ttl=1h"))
 
     user = json.loads(Kubectl(path).try_kubectl("auth", "whoami", "-o", "json").out)["status"]["userInfo"]
     assert (user["username"], user["groups"]) == ("reader", ["readers", "system:authenticated"])
@@ -102,75 +84,75 @@ def test_colleague_finishes_a_key_rotation_that_was_killed_on_another_machine(cr
     with moto_server(folder / "moto.log") as endpoint:
         credentials = {"aws_access_key_id": "test", "aws_secret_access_key": "test", "region_name": "us-east-1"}
         boto3.client("s3", endpoint_url=endpoint, **credentials).create_bucket(Bucket="states")
-        creator.provision("state", "share", TEAM, URL, f"--s3-endpoint={endpoint}")
-        colleague.provision("state", "attach", TEAM, URL, f"--s3-endpoint={endpoint}")
-        assert "Nothing to do" in colleague.provision("cluster", TEAM)
+        creator.provision("state", "share", NAME, URL, f"--s3-endpoint={endpoint}")
+        colleague.provision("state", "attach", NAME, URL, f"--s3-endpoint={endpoint}")
+        assert "Nothing to do" in colleague.provision("cluster", NAME)
 
-        killed = colleague.try_provision("secrets", "rotate-key", TEAM, PROVISION_FAILPOINT="did add/files=kill")
+        killed = colleague.try_provision("secrets", "rotate-key", NAME, PROVISION_FAILPOINT="did add/files=kill")
         assert killed.code == -9, killed.err + killed.out
-        refused = creator.try_provision("secrets", "rotate-key", TEAM)
+        refused = creator.try_provision("secrets", "rotate-key", NAME)
         assert "is being changed by another operator" in refused.err
         [lock_id] = re.findall(r"--id (\w+)", refused.err)
-        creator.provision("state", "unlock", TEAM, f"--id={lock_id}")
+        creator.provision("state", "unlock", NAME, f"--id={lock_id}")
 
-        assert "encrypted with key2" in creator.provision("secrets", "rotate-key", TEAM)
-        assert "Keys: key2;" in colleague.provision("secrets", "status", TEAM)
+        assert "encrypted with key2" in creator.provision("secrets", "rotate-key", NAME)
+        assert "Keys: key2;" in colleague.provision("secrets", "status", NAME)
         for person in (creator, colleague):
-            person.provision("state", "detach", TEAM)
+            person.provision("state", "detach", NAME)
     assert old_secret(colleague) == b"before"
 
 
 def test_colleague_imports_an_exported_state(creator, people, folder):
-    creator.provision("state", "export", TEAM, str(folder / "state"))
+    creator.provision("state", "export", NAME, str(folder / "state"))
 
     people[3].provision("state", "import", str(folder / "state"))
 
-    assert "Keys: key2;" in people[3].provision("secrets", "status", TEAM)
+    assert "Keys: key2;" in people[3].provision("secrets", "status", NAME)
 
 
-def test_colleague_with_an_empty_cache_adds_a_node(creator, people, both_hosts, folder):
-    colleague, (master, new) = people[4], both_hosts.spec.hosts
+def test_colleague_with_an_empty_cache_adds_a_node(creator, people, site, settings, folder):
+    colleague = people[4]
     (colleague.home / "cache").unlink()
-    creator.provision("state", "export", TEAM, str(folder / "handed-over"))
+    creator.provision("state", "export", NAME, str(folder / "handed-over"))
     colleague.provision("state", "import", str(folder / "handed-over"))
-    inventory = both_hosts.write_inventory(folder / "both.yaml", more=f"name: {TEAM}")
+    inventory = site.write_inventory({**settings, "hosts": [{}, {}], "hooks": HOOKS})
 
-    added = colleague.try_provision("nodes", "add", TEAM, f"--inventory={inventory}", "--accept-new-host-keys")
+    added = colleague.try_provision("nodes", "add", NAME, f"--inventory={inventory}", "--accept-new-host-keys")
 
     assert added.code == 0, added.err
     try:
         assert added.err.count("copying release") == 1, added.err
         assert not re.search("not verified|Downloading|stays on its release", added.err), added.err
-        assert " Ready " in colleague.kubectl("get", "node", new.name)
+        assert " Ready " in colleague.kubectl("get", "node", "n1")
+        assert hooks_run(site.hosts, WORKER) == ["before_provision inactive", "after_provision active"]
     finally:
         # Unlike `nodes remove`, this returns the master's files to what the other operators' states describe.
-        both_hosts.machines.kill(new.name)
-        colleague.kubectl("delete", "node", new.name)
-        colleague.kubectl("taint", "node", master.name, f"{CONTROL_PLANE_TAINT}-")
-        creator.provision("cluster", TEAM)
+        site.hosts.machines.kill(site.hosts.spec.hosts[WORKER].name)
+        colleague.kubectl("delete", "node", "n1")
+        colleague.kubectl("taint", "node", "n0", f"{CONTROL_PLANE_TAINT}-")
+        creator.provision("cluster", NAME)
 
 
 def test_new_host_key_is_accepted_by_its_fingerprint(creator, hosts):
     new_key = "cd /etc/ssh; rm ssh_host_*; ssh-keygen -q -t ed25519 -N '' -f ssh_host_ed25519_key"
     shown = hosts.sh(0, f"{new_key}; ssh-keygen -lf ssh_host_ed25519_key; cat *.pub; systemctl restart ssh")
     fingerprint, public_key = shown.split()[1], shown.splitlines()[1]
-    [host] = hosts.spec.hosts
-    hosts.home.known_hosts.write_text(f"{host.address} {public_key}\n")
-    assert creator.try_provision("nodes", "accept-key", TEAM, host.name).code == 4
+    hosts.home.known_hosts.write_text(f"{hosts.spec.hosts[MASTER].address} {public_key}\n")
+    assert creator.try_provision("nodes", "accept-key", NAME, "n0").code == 4
 
-    assert "Pinned" in creator.provision("nodes", "accept-key", TEAM, host.name, f"--fingerprint={fingerprint}")
+    assert "Pinned" in creator.provision("nodes", "accept-key", NAME, "n0", f"--fingerprint={fingerprint}")
 
 
 @long_run
 @pytest.mark.parametrize(
     ("setting", "message"),
     [
-        ("network: {service_cidr: 10.97.0.0/16}", "network.service_cidr is 10."),
-        ("etcd: {snapshots_kept: 3}", "etcd-snapshot.service"),
+        ({"network": {"service_cidr": "10.97.0.0/16"}}, "network.service_cidr is 10."),
+        ({"etcd": {"snapshots_kept": 3}}, "etcd-snapshot.service"),
     ],
 )
-def test_adopt_rejects_an_inventory_with_other_settings(creator, people, hosts, folder, setting, message):
-    other = hosts.write_inventory(folder / "other.yaml", more=f"name: {TEAM}\n{setting}")
+def test_adopt_rejects_an_inventory_with_other_settings(creator, people, site, hosts, settings, setting, message):
+    other = site.write_inventory(settings | setting)
     checksums = "find /etc/kubernetes -type f | sort | xargs sha256sum"
     before = hosts.sh(0, checksums)
 
@@ -183,62 +165,72 @@ def test_adopt_rejects_an_inventory_with_other_settings(creator, people, hosts, 
 
 def test_adopted_cluster_is_up_to_date_and_rejects_the_lost_state(adopter, creator):
     assert old_secret(adopter) == b"before"
-    assert "Nothing to do" in adopter.provision("cluster", TEAM)
+    assert "Nothing to do" in adopter.provision("cluster", NAME)
 
-    refused = creator.try_provision("cluster", TEAM)
+    refused = creator.try_provision("cluster", NAME)
     assert (refused.code, "provision adopt" in refused.err) == (3, True), refused.err
 
 
 @long_run
 def test_adopted_cluster_restores_a_snapshot(adopter):
-    adopter.provision("etcd", "snapshot", TEAM)
+    adopter.provision("etcd", "snapshot", NAME)
     adopter.kubectl("delete", "secret", "old")
 
-    adopter.provision("etcd", "restore", TEAM)
+    adopter.provision("etcd", "restore", NAME)
 
     assert old_secret(adopter) == b"before"
 
 
 @long_run
-def test_adopted_cluster_upgrades(adopter, hosts, folder):
+def test_adopted_cluster_upgrades(adopter, site, hosts, settings, folder):
+    adopter.provision("cluster", f"--inventory={site.write_inventory({**settings, 'hooks': HOOKS})}")
     release = adopter.import_release(folder, "site-packages/cluster/adopted.txt", "upgraded\n")
+    hosts.sh(MASTER, "rm -f /root/hooks")
 
-    adopter.provision("upgrade", TEAM, f"--to={release}")
+    adopter.provision("upgrade", NAME, f"--to={release}")
 
     assert hosts.sh(0, "cat /opt/hanse/current/site-packages/cluster/adopted.txt") == "upgraded\n"
+    assert hooks_run(hosts, MASTER) == ["before_upgrade active", "after_upgrade active"]
     assert old_secret(adopter) == b"before"
 
 
 def test_adopted_cluster_rotates_its_cas(adopter):
-    ca = adopter.home / "clusters" / TEAM / "pki" / "ca.crt"
+    ca = adopter.home / "clusters" / NAME / "pki" / "ca.crt"
     before = ca.read_bytes()
 
-    adopter.provision("certs", "rotate-ca", TEAM)
+    adopter.provision("certs", "rotate-ca", NAME)
 
     assert before not in ca.read_bytes()
     assert old_secret(adopter) == b"before"
 
 
-def test_lost_state_is_recovered_from_the_offsite_copy(adopter, people, hosts, folder):
+def test_lost_state_is_recovered_from_the_offsite_copy(adopter, people, site, hosts, settings, folder):
     successor, key = people[5], folder / "recovery.key"
     gateway = ipaddress.ip_interface(f"{hosts.spec.hosts[0].address}/24").network[1]
     with moto_server(folder / "offsite.log", str(gateway)) as endpoint:
         offsite = offsite_settings(folder, endpoint)
-        settings = f"name: {TEAM}\netcd: {json.dumps({'offsite': offsite})}"
-        adopter.provision("cluster", f"--inventory={hosts.write_inventory(folder / 'offsite.yaml', more=settings)}")
+        inventory = site.write_inventory(settings | {"etcd": {"offsite": offsite}})
+        adopter.provision("cluster", f"--inventory={inventory}")
         overview = adopter.try_provision("status", "--all").out
-        assert re.search(rf"NoSuchBucket.*\n +provision etcd upload {TEAM}\n", overview), overview
+        assert re.search(rf"NoSuchBucket.*\n +provision etcd upload {NAME}\n", overview), overview
 
         new_client(endpoint, ACCESS).create_bucket(Bucket=BUCKET)
         hosts.sh(0, "systemctl stop etcd-snapshot.timer etcd-offsite")  # a run that began too early would fail
-        adopter.provision("etcd", "upload", TEAM)
-        adopter.provision("etcd", "recovery-key", TEAM, str(key))
+        adopter.provision("etcd", "upload", NAME)
+        adopter.provision("etcd", "recovery-key", NAME, str(key))
         successor.provision(
-            "state", "recover", TEAM, offsite["url"], f"--s3-endpoint={endpoint}", f"--recovery-key={key}"
+            "state", "recover", NAME, offsite["url"], f"--s3-endpoint={endpoint}", f"--recovery-key={key}"
         )
 
     assert old_secret(successor) == b"before"
-    advice = json.loads(successor.provision("status", TEAM, "--json"))["advice"]
-    last_stage_of_rotation = f"provision certs rotate-ca {TEAM}"  # left by the previous test
+    advice = json.loads(successor.provision("status", NAME, "--json"))["advice"]
+    last_stage_of_rotation = f"provision certs rotate-ca {NAME}"  # left by the previous test
     assert {step["command"] for step in advice} <= {last_stage_of_rotation}
     assert hosts.sh(0, "systemctl start etcd-defragment && systemctl is-active etcd-defragment.timer") == "active\n"
+
+
+def test_destroy_empties_and_unmounts_the_data_directories(site, people):
+    done = people[5].try_provision("destroy", site.name, "--purge")
+
+    assert done.code == 0, done.err + done.out
+    assert site.hosts.sh(MASTER, "find /data -mindepth 2; grep /var/lib/ /proc/mounts; true") == ""
