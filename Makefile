@@ -15,22 +15,19 @@ APT_PACKAGES := python3-venv iproute2 nftables libnftables1 openssh-client opens
 # Debian packages that the integration and machine tests run. etcd comes from the release bundle.
 TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static catatonit bind9 knot chromium tshark \
 	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients qemu-system-x86 qemu-utils dnsmasq-base iptables pebble restic
-# What the long tests need to build and boot a virtual machine.
-SOAK_PACKAGES := qemu-user
+# What the long tests need to boot a virtual machine and to delay traffic between sites.
+SOAK_PACKAGES := qemu-user vde-switch vde-wirefilter
 # pytest, with cleanup of leftover processes.
 RUN_TESTS := $(BIN)/python -m tests.run
-# Worker counts for two cores: unit tests are CPU-bound, integration tests mostly wait. Each file runs in one worker.
-UNIT_WORKERS := -n2 --dist=loadfile --no-loadscope-reorder
-INTEGRATION_WORKERS := -n4 --dist=loadfile --no-loadscope-reorder
+BY_FILE := --dist=loadfile --no-loadscope-reorder
+# Runs the groups of tests/groups/table.py.
+RUN_GROUPS = $(WITH_ETCD) $(BIN)/python -m tests.groups
 # Bundles and machines of the tests. Not under /tmp, which may be a tmpfs or overlay that cannot hold overlay mounts.
 export HANSE_TEST_HOME ?= /var/tmp/hanse-test-home
 ON_SCRATCH_DISK := $(BIN)/python -m tests.machines.scratch_disk
-# What `make check` takes from the integration and machine tests.
+# What `make check` takes from the integration tests.
 RECORDED_TESTS := $(addprefix tests/integration/,apiserver/test_golden_replay.py apiserver/test_upstream_answers.py \
 	compare/test_api.py compare/test_controllers.py)
-SMOKE_TESTS := $(addprefix tests/machines/,test_1_first_cluster.py test_1_quickstart.py test_9_destroy.py)
-FEDERATED_TESTS := $(sort $(wildcard tests/machines/test_6_federat*.py)) tests/machines/test_8_federation_hosts.py
-RECONFIGURED_TESTS := $(addprefix tests/machines/test_8_,released_upgrade.py rollout.py settings.py teams.py tokens.py)
 WITH_ETCD := HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)"
 # The parts of the standard library that differ on macOS, and the code that never runs there.
 SYSTEM_MODULES := errno|fcntl|mmap|os|resource|select|selectors|signal|socket|termios|time
@@ -44,7 +41,7 @@ UPGRADE ?= --upgrade
 # Always cache bytecode: every process that a test starts imports hundreds of modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help setup apt apt-tests fmt lint type unit programs integration machines story others federated reconfigured recorded smoke check test all cluster federation bundle release bench compare soak soak-parts lock clean
+.PHONY: help setup apt apt-tests fmt lint type unit programs integration machines story others federated reconfigured recorded smoke static check test all cluster federation bundle release bench compare soak soak-parts lock clean
 
 help:  ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -98,48 +95,48 @@ type: $(STAMP)  ## Check types with mypy --strict
 			| grep -vF $(addprefix -e ,$(LINUX_ONLY)))
 
 unit: $(STAMP)  ## Run the unit and documentation tests (no root needed)
-	$(RUN_TESTS) tests/unit tests/docs -q --timeout=60 $(UNIT_WORKERS)
+	$(BIN)/python -m tests.groups --fixed unit
 
 # etcd and the other programs of the release, for the tests that run them without a cluster.
 programs: setup
 	rm -rf $(VENV)/release && HANSE_HOME="$$HANSE_TEST_HOME" $(BIN)/python -m provisioner.bundle --unpack $(VENV)/release
 
 integration: programs apt-tests  ## Test against real etcd, containerd, nftables, DNS servers and kubectl (as root)
-	$(WITH_ETCD) $(RUN_TESTS) tests/integration -q --timeout=180 --durations=25 $(INTEGRATION_WORKERS)
+	$(WITH_ETCD) $(RUN_TESTS) tests/integration -q --timeout=180 --durations=25 -n4 $(BY_FILE)
 
-machines: setup apt-tests  ## Create, use, break and destroy clusters on local machines (as root)
-	@# The tests mostly wait, so three groups run at a time. `story` uses one cluster, and the rest create their own hosts.
-	@$(ON_SCRATCH_DISK) $(BIN)/python -m tests.machines.commands \
-		$(MAKE) --no-print-directory --jobs=3 --output-sync=target story others federated reconfigured
+machines: programs apt-tests  ## Run the story and all quick groups on local machines (as root)
+	$(RUN_GROUPS) --fixed story
+	$(RUN_GROUPS) quick-on-hosts
 
-story:
-	@$(RUN_TESTS) tests/machines -mstory -q --timeout=1200 --durations=25
+story: setup  ## Create, use, break, restore, upgrade, federate and destroy one cluster (as root)
+	$(RUN_GROUPS) --fixed story
 
-others:
-	@$(RUN_TESTS) tests/machines "-m not story" $(addprefix --ignore=,$(FEDERATED_TESTS) $(RECONFIGURED_TESTS)) -q --timeout=1200 --durations=25
+others: programs apt-tests
+	$(RUN_GROUPS) quick-existing-hosts quick-clouds quick-pools
 
-federated:
-	@$(RUN_TESTS) $(FEDERATED_TESTS) -q --timeout=1200 --durations=25
+federated: programs apt-tests
+	$(RUN_GROUPS) quick-federated-features quick-federated-members quick-federation-hosts
 
-reconfigured:
-	@$(RUN_TESTS) $(RECONFIGURED_TESTS) -q --timeout=1200 --durations=25
+reconfigured: programs apt-tests
+	$(RUN_GROUPS) quick-configured-hosts quick-released-upgrade
 
 recorded: programs
-	$(WITH_ETCD) $(RUN_TESTS) $(RECORDED_TESTS) -q --timeout=180 $(UNIT_WORKERS)
+	$(WITH_ETCD) $(RUN_TESTS) $(RECORDED_TESTS) -q --timeout=180 -n2 $(BY_FILE)
 
 smoke: setup
-	$(ON_SCRATCH_DISK) $(RUN_TESTS) $(SMOKE_TESTS) -q --timeout=600
+	$(ON_SCRATCH_DISK) $(RUN_TESTS) tests/machines/test_0_story.py -k "created or deployed or destroyed" -q --timeout=600
+
+# Each of these uses one core or waits for downloads, so they run concurrently.
+static: setup
+	@$(MAKE) --no-print-directory --jobs=4 --output-sync=target lint type programs
 
 # Skips outside tests/allowed_skips.py fail, as in CI. `make test CI=false` allows them.
 check test: export CI ?= true
-check: setup  ## Run the quick checks: linters, types, unit tests, recorded responses and one cluster (as root)
-	@HANSE_HOME="$$HANSE_TEST_HOME" $(MAKE) --no-print-directory --jobs=4 --output-sync=target lint type bundle
-	@$(MAKE) --no-print-directory unit recorded smoke
+check: static  ## Run the quick checks: linters, types, unit tests and recorded responses (as root)
+	@$(MAKE) --no-print-directory unit recorded
 
-test: setup  ## Run all checks and tests, as CI does (as root)
-	@# Each of these uses one core or waits for downloads, so they run concurrently. The later targets need the bundle.
-	@HANSE_HOME="$$HANSE_TEST_HOME" $(MAKE) --no-print-directory --jobs=4 --output-sync=target lint type bundle apt-tests
-	@$(MAKE) --no-print-directory unit integration machines
+test: setup apt-tests  ## Run the checks, the unit tests, the quick integration tests and the story (as root)
+	$(RUN_GROUPS) --fixed
 
 all: test
 
@@ -165,12 +162,12 @@ bench: programs  ## Run the benchmarks and write bench.json (SUITES=... selects 
 compare: programs apt-tests  ## Compare the kubelet and controllers with upstream's, which must be on the PATH (SUITES=... selects some)
 	$(WITH_ETCD) $(BIN)/python -m tests.compare $(SUITES)
 
-soak: programs apt-tests  ## Run the long tests (PART=... selects some parts, ROUNDS=5 repeats the machine tests)
+soak: programs apt-tests  ## Run groups of the pool (MINUTES=60 takes the most urgent, PART=... names some, SEED=N repeats a run)
 	@$(call install,$(SOAK_PACKAGES))
-	$(WITH_ETCD) $(BIN)/python -m tests.soak --rounds=$(ROUNDS) $(PART)
+	$(RUN_GROUPS) --rounds=$(ROUNDS) $(if $(MINUTES),--minutes=$(MINUTES)) $(if $(SEED),--seed=$(SEED)) $(PART)
 
-soak-parts:  ## List the parts of the long tests
-	@$(PYTHON) -m tests.soak --list
+soak-parts:  ## List the groups that `make soak` would run, the most urgent first
+	@$(PYTHON) -m tests.groups --list $(if $(MINUTES),--minutes=$(MINUTES)) $(PART)
 
 lock:  ## Update the lock files for hosts and development (UPGRADE= keeps the versions that still fit)
 	$(if $(UPGRADE),$(BIN)/python -m provisioner.bundle --lock)

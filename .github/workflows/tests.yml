@@ -30,58 +30,32 @@ jobs:
           python-version: "3.11"
       - run: make lint type unit PYTHON=python3.11
 
-  check:
+  test:
     # The tiers run as root on the project's own runners, so pull requests from forks get only the job above.
     if: ${{ !github.event.pull_request.head.repo.fork }}
     runs-on: [self-hosted, linux, x64]
-    timeout-minutes: 30
+    # The budget is 45 minutes on two cores. The rest is for slower runners.
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: sudo --preserve-env=CI make check
-
-  test:
-    needs: check
-    runs-on: [self-hosted, linux, x64]
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-          # The upgrade tests install earlier commits.
+          # The upgrade tests install earlier commits, and the pool compares with them.
           fetch-depth: 0
-      - run: sudo --preserve-env=CI make test
-
-  soak-parts:
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-    runs-on: ubuntu-24.04
-    timeout-minutes: 10
-    outputs:
-      parts: ${{ steps.list.outputs.parts }}
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - id: list
-        shell: bash
-        run: |
-          parts="$(make --silent soak-parts | jq --raw-input . | jq --slurp --compact-output .)"
-          echo "parts=$parts" >> "$GITHUB_OUTPUT"
+      - run: sudo .ci/run
 
   soak:
-    needs: soak-parts
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: [self-hosted, linux, x64]
-    timeout-minutes: 60
-    strategy:
-      fail-fast: false
-      matrix:
-        part: ${{ fromJSON(needs.soak-parts.outputs.parts) }}
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
           fetch-depth: 0
-      - run: sudo make soak "PART=$PART"
-        env:
-          PART: ${{ matrix.part }}
+      - run: sudo make soak MINUTES=120
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: records
+          path: tests/groups/records.json

@@ -1,0 +1,99 @@
+"""Run groups of tests: `python -m tests.groups [NAME...]`. A failed group does not stop the others."""
+
+import argparse
+import os
+import secrets
+import sys
+import time
+
+from tests.groups.budget import STATIC, TEST_SECONDS, by_urgency, fitting
+from tests.groups.changes import has_changed
+from tests.groups.records import Record, read_records, write_record
+from tests.groups.running import measure, run_group
+from tests.groups.table import FIXED, POOL, QUICK, SETS
+
+STATIC_CHECKS = ("make", "--no-print-directory", "static")
+
+
+def _arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m tests.groups", description=__doc__)
+    parser.add_argument("names", nargs="*", metavar="NAME", help="groups or sets; the default is the whole pool")
+    parser.add_argument("--fixed", action="store_true", help="run the groups of `make test` instead of the pool")
+    parser.add_argument("--list", action="store_true", help="print the names of the groups instead of running them")
+    parser.add_argument("--minutes", type=float, help="run the most urgent groups that fit into this time")
+    parser.add_argument("--seed", type=int, help="the seed of the random tests; the default is a new one")
+    parser.add_argument("--rounds", type=int, default=1, help="how often to run the machine tests")
+    arguments = parser.parse_args()
+    known = [STATIC, *FIXED] if arguments.fixed else [*POOL, *SETS]
+    if unknown := [name for name in arguments.names if name not in known]:
+        parser.error(f"unknown group {', '.join(unknown)}; expected one of {', '.join(known)}")
+    for option in ("rounds", "minutes", "seed"):
+        if (value := getattr(arguments, option)) is not None and value <= 0:
+            parser.error(f"--{option} must be positive")
+    return arguments
+
+
+def _summary(name: str, record: Record | None) -> str:
+    if record is None:
+        return f"{name}: FAILED"
+    return f"{name}: passed in {record.seconds / 60:.1f} min, with {record.cpu_seconds / 60:.1f} min of CPU time"
+
+
+def _run_fixed(names: list[str]) -> int:
+    results = {}
+    for name in names:
+        print(f"Running {name}", flush=True)
+        results[name] = record = measure(STATIC_CHECKS, {}) if name == STATIC else run_group(FIXED[name], {})
+        if record is not None and os.environ.get("RECORD_DURATIONS"):
+            write_record(name, record)
+        if record is None and name == STATIC:
+            break  # the tests need the release
+    print(*(_summary(name, record) for name, record in results.items()), sep="\n")
+    seconds = sum(record.seconds for record in results.values() if record)
+    print(f"The passed groups took {seconds / 60:.1f} min. The budget of `make test` is {TEST_SECONDS // 60} min.")
+    return int(None in results.values())
+
+
+def _run_pool_group(name: str, before: Record, arguments: argparse.Namespace) -> tuple[str, bool]:
+    """Return a line for the summary, and whether the group passed. A group that failed gets the same seed again."""
+    group = POOL[name]
+    seed = 1 if name in QUICK else arguments.seed or before.failed_seed or 1 + secrets.randbelow(10**6)
+    print(f"Running {name} with seed {seed}, for about {before.seconds / 60:.0f} min", flush=True)
+    for _ in range(arguments.rounds if group.on_hosts else 1):
+        if (record := run_group(group, {"HANSE_SEED": str(seed)})) is None:
+            write_record(name, before.after_failure(seed))
+            return f"{_summary(name, None)}; repeat it with `make soak PART={name} SEED={seed}`", False
+    write_record(name, record)
+    return _summary(name, record), True
+
+
+def _run_pool(names: list[str], arguments: argparse.Namespace) -> int:
+    records, chosen, seconds = read_records(), names, 60 * (arguments.minutes or float("inf"))
+    if arguments.minutes or not arguments.names:
+        changed = {name for name in names if has_changed(POOL[name], records[name].passed_commit)}
+        names = by_urgency(names, records, changed)
+        chosen = fitting(names, records, seconds)
+    if arguments.list:
+        print(*chosen, sep="\n")
+        return 0
+    deadline, results = time.monotonic() + seconds, {}
+    for name in chosen:
+        if time.monotonic() + records[name].seconds <= deadline:  # earlier groups may have taken longer
+            results[name] = _run_pool_group(name, records[name], arguments)
+    print(*(line for line, _ in results.values()), sep="\n")
+    if left_out := [name for name in names if name not in results]:
+        minutes = sum(records[name].seconds for name in left_out) / 60
+        print(f"Left out, {minutes:.0f} min in all: {', '.join(left_out)}")
+    return int(not all(passed for _, passed in results.values()))
+
+
+def main() -> int:
+    arguments = _arguments()
+    if arguments.fixed:
+        return _run_fixed(arguments.names or [STATIC, *FIXED])
+    names = [member for name in arguments.names or POOL for member in SETS.get(name, (name,))]
+    return _run_pool(list(dict.fromkeys(names)), arguments)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

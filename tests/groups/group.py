@@ -1,0 +1,30 @@
+"""A named set of tests that runs in one pytest process."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+
+
+@dataclass(frozen=True)
+class Group:
+    patterns: tuple[str, ...]
+    """Test files and folders, as glob patterns relative to tests/. They run in the order of their names."""
+    covers: tuple[str, ...] = ()
+    """Prefixes of the source paths whose change makes the group due. Its own files count too."""
+    options: tuple[str, ...] = ()
+    environment: Mapping[str, str] = field(default_factory=dict)
+    excluded: tuple[str, ...] = ()
+    """Patterns of files that belong to another group."""
+    on_hosts: bool = False
+    """Whether it runs on local machines. It then gets a temporary disk, and its commands are recorded."""
+
+    def files(self) -> list[str]:
+        return sorted(_test_files(self.patterns) - _test_files(self.excluded))
+
+
+def _test_files(patterns: tuple[str, ...]) -> set[str]:
+    paths = [path for pattern in patterns for path in ROOT.glob(f"tests/{pattern}")]
+    files = [file for path in paths for file in (path.rglob("test_*.py") if path.is_dir() else [path])]
+    return {str(file.relative_to(ROOT)) for file in files}

@@ -1,0 +1,196 @@
+"""
+The groups of `make test` and the pool of `make soak`. tests/unit/gate/test_groups.py checks their files and costs.
+
+A group named `quick-NAME` leaves out the tests marked `long_run`, uses fixed seeds, and is part of CI's rotation.
+"""
+
+from dataclasses import replace
+
+from tests.groups.group import Group
+
+LONG = {"HANSE_LONG": "1"}
+QUICK_PREFIX = "quick-"
+_BY_FILE = ("--dist=loadfile", "--no-loadscope-reorder")
+
+_API = ("cluster/api/", "cluster/apiserver/", "cluster/machinery/", "cluster/store/", "cluster/client/")
+_CONTROLLERS = ("cluster/controller_manager/", "cluster/scheduler/")
+_NETWORK = ("cluster/kube_proxy/", "cluster/dns/", "cluster/net/", "cluster/ingress/")
+_NODE = ("cluster/kubelet/", "cluster/process/", *_NETWORK)
+_PROVISIONER = ("provisioner/", "inventory/", "playbooks/", "cluster/cli_support/")
+_RELEASE = ("provisioner/bundle/", "pyproject.toml", "hatch_build.py")
+_PROVIDERS = ("provisioner/machines/", "provisioner/cloud_disks/", "cluster/controller_manager/cloud/")
+_POOLS = (*_PROVIDERS, "provisioner/pools/", "provisioner/actions/pools/")
+_AUTOSCALER = (*_POOLS, "cluster/node_autoscaler/", "provisioner/actions/autoscaler/", "provisioner/actions/scaling/")
+_ETCD = ("provisioner/actions/etcd/", "provisioner/snapshots/", "cluster/snapshots/")
+_UPGRADES = (*_RELEASE, "provisioner/actions/upgrade/", "playbooks/roles/", "cluster/stored_formats.py")
+_PLACEMENT = ("federation/placement/", "federation/controllers/")
+_DNS = ("federation/dns/", "federation/dns_server/", "federation/controllers/dns/")
+_DATA = ("cluster/backups/", "cluster/controller_manager/backups/", "federation/migration/", *_PLACEMENT)
+
+
+def _soak(*names: str, covers: tuple[str, ...], on_hosts: bool = False) -> Group:
+    return Group(tuple(f"soak/test_{name}.py" for name in names), covers, on_hosts=on_hosts)
+
+
+def _machines(*names: str, covers: tuple[str, ...]) -> Group:
+    """A name is a folder if it ends with a slash."""
+    patterns = tuple(f"machines/{name}" if name.endswith("/") else f"machines/test_{name}.py" for name in names)
+    return Group(patterns, covers, ("--timeout=1200",), LONG, on_hosts=True)
+
+
+def _integration(*patterns: str, covers: tuple[str, ...]) -> Group:
+    return Group(tuple(f"integration/{name}" for name in patterns), covers, ("--timeout=600", "-n4", *_BY_FILE), LONG)
+
+
+def _divided(name: str, group: Group, *keywords: str) -> dict[str, Group]:
+    """Return a group for the tests that match each keyword, and one for the other tests."""
+    selections = {name: f"not ({' or '.join(keywords)})"} | {f"{name}-{keyword}": keyword for keyword in keywords}
+    return {name: replace(group, options=(*group.options, "-k", selection)) for name, selection in selections.items()}
+
+
+def _named(folder: str, names: str) -> tuple[str, ...]:
+    return tuple(f"{folder}test_{name}.py" for name in names.split())
+
+
+_SLOW_INTEGRATION = {
+    "apiserver": _integration(
+        *("apiserver/test_etcd_faults.py", "badinput/test_bodies.py", "etcd/test_client.py"),
+        *_named("", "single_process page_tasks web_page"),
+        covers=(*_API, "cluster/single_process/"),
+    ),
+    "node": _integration(
+        *_named("compare/", "containers node storage"),
+        *_named("kubelet/", "environment refusals termination"),
+        *_named("network/", "pods services virtual_address"),
+        "conformance/test_projections.py",
+        covers=_NODE,
+    ),
+    "federation": _integration(
+        *_named("federation/", "chaos charts dashboard federate_command members registration_guide runbooks tunnels"),
+        covers=("federation/",),
+    ),
+    "provisioner": _integration(
+        *_named("", "aws_commands clouds hetzner libvirt killed_commands packages shared_state"), covers=_PROVISIONER
+    ),
+}
+"""The integration tests that are too slow for `make test`."""
+
+_ON_HOSTS = {
+    # The first four each create the five-node cluster.
+    "applications": _machines("1_*", "2_*", "3_*", "9_destroy", covers=("cluster/", "provisioner/cli/backup/")),
+    "maintenance": _machines(
+        *("6_certificates", "6_damaged_files", "6_diagnosis", "6_*snapshots", "6_nodes", "8_os_update"),
+        covers=(*_PROVISIONER, "cluster/snapshots/", "cluster/pki/"),
+    ),
+    "rolling-upgrade": _machines("8_upgrade", covers=_UPGRADES),
+    "runbooks": _machines("7_rotations", "7_runbooks", covers=(*_PROVISIONER, "cluster/pki/")),
+    "existing-hosts": _machines("existing/", "8_host_keys", covers=(*_PROVISIONER, "cluster/log_shipper/")),
+    "configured-hosts": _machines("configured/", covers=_PROVISIONER),
+    "released-upgrade": _machines("8_released_upgrade", covers=_UPGRADES),
+    "pools": _machines("8_verify_provider", "8_pools", covers=_POOLS),
+    "federated-features": _machines("6_federated_*", covers=("federation/", "cluster/acme/", "cluster/backups/")),
+    "federated-members": _machines("6_federation", covers=("federation/",)),
+    "federation-hosts": _machines("8_federation_hosts", covers=("federation/host/", *_PROVISIONER)),
+}
+"""The machine tests that have both a quick and a long form."""
+_CLOUDS = _machines("8_clouds", covers=_PROVIDERS)
+_PROVIDER_TESTS = _named("", "clouds hetzner libvirt")
+
+FIXED = {
+    "unit": Group(("unit", "docs"), options=("--timeout=60", "-n2", *_BY_FILE)),
+    "integration": Group(
+        ("integration",),
+        options=("--timeout=180", "-n4", *_BY_FILE),  # they mostly wait
+        excluded=tuple(pattern for group in _SLOW_INTEGRATION.values() for pattern in group.patterns),
+    ),
+    "story": replace(_machines("0_story", covers=()), environment={}),
+}
+"""What `make test` runs after the static checks."""
+
+QUICK = {
+    f"{QUICK_PREFIX}{name}": replace(group, environment={})
+    for name, group in (_SLOW_INTEGRATION | _ON_HOSTS | {"clouds": _CLOUDS}).items()
+}
+
+POOL = {
+    **QUICK,
+    "properties": Group(
+        ("unit",), (*_API, *_CONTROLLERS, *_PLACEMENT), ("-n2", *_BY_FILE), {**LONG, "HANSE_HYPOTHESIS": "searching"}
+    ),
+    "fuzzing": _soak("fuzzing", covers=_API),
+    "long-lists": _soak("long_lists", covers=_API),
+    "invalid-manifests": Group(
+        ("integration/badinput",), _API, ("--timeout=1200", "-n2", *_BY_FILE), {**LONG, "HANSE_CORPUS_SIZE": "200"}
+    ),
+    # The integration tests, including those marked long_run.
+    "apiserver": _integration("apiserver", "clients", "etcd", covers=_API),
+    "node-comparison": _integration("compare", covers=(*_NODE, *_CONTROLLERS, *_API)),
+    "node-services": _integration("conformance", "ingress", "kubelet", "network", covers=_NODE),
+    "federation": _integration("acme", "federation", covers=("federation/", "cluster/acme/")),
+    "services": replace(
+        _integration("test_*.py", covers=("cluster/", *_PROVISIONER)),
+        excluded=tuple(f"integration/{name}" for name in (*_PROVIDER_TESTS, "test_aws_commands.py")),
+    ),
+    "building": _integration("release", covers=_RELEASE),
+    **_divided("providers", _integration(*_PROVIDER_TESTS, covers=_PROVIDERS), "duplicating"),
+    **_divided("aws", _integration("test_aws_commands.py", covers=_PROVIDERS), "rejected", "lost", "outage"),
+    # The machine tests, including those marked long_run.
+    **_ON_HOSTS,
+    **_divided("clouds", _CLOUDS, "documented", "lifecycle", "outage"),
+    "host-faults": _machines("6_killed_storage", "6_*_faults", "6_out_of_service", covers=(*_NODE, *_CONTROLLERS)),
+    "offsite": _machines("8_offsite", covers=_ETCD),
+    "single-master": _machines("7_single_master", covers=_PROVISIONER),
+    "masters": _machines("6_masters", "6_zones", "8_etcd_versions", covers=("provisioner/actions/nodes/", *_ETCD)),
+    "rollouts": _machines("8_rollout", "8_tokens", "8_other_cni", covers=("inventory/", "provisioner/phases/")),
+    "guides": _machines("8_guides", "8_release_transfer", covers=("docs/create/", "provisioner/sharing/", *_RELEASE)),
+    "cloud-pools": _machines("8_cloud_pools", covers=_POOLS),
+    "autoscaling": _machines("8_autoscaler", covers=_AUTOSCALER),
+    "shop": _machines("8_shop", covers=("federation/",)),
+    "operator-histories-on-hosts": _machines("8_operator_histories", covers=_PROVISIONER),
+    # Tests that exist only in the pool.
+    "certificates": _soak("unattended_renewal", covers=("cluster/pki/", "playbooks/roles/")),
+    "controller-interruptions": _soak("controller_interruptions", covers=_CONTROLLERS),
+    **_divided("api-histories", _soak("long_history", covers=_API), "workers"),
+    "placement-histories": _soak("placement", "placement_histories", covers=_PLACEMENT),
+    "federation-histories": replace(_soak("platform_histories", covers=("federation/",)), options=("-n2",)),
+    "data-histories": _soak("data_histories", covers=_DATA),
+    "fleet-upgrade-histories": _soak("upgrade_histories", covers=("federation/host/lifecycle/",)),
+    "site-loss": _soak("site_loss", covers=_DATA, on_hosts=True),
+    "federation-chaos": _soak("federation_chaos", covers=_PLACEMENT),
+    "federation-dns": _soak("federation_dns", "federation_dns_attacks", covers=_DNS),
+    "upstream-member": _soak("upstream_member", covers=("federation/",)),
+    "load": _soak("ingress_under_load", "log_shipper", covers=("cluster/ingress/", "cluster/log_shipper/")),
+    "scale": _soak("scale", covers=(*_API, *_CONTROLLERS)),
+    "memory": _soak("memory_under_churn", covers=(*_API, *_CONTROLLERS)),
+    "operator-histories": _soak("operator_histories", covers=_PROVISIONER),
+    "kill-points": _soak("kill_points", covers=_PROVISIONER),
+    "software": Group(("soak/software",), (*_API, *_NODE)),
+    "postgresql": _soak("postgresql", covers=(*_NODE, *_CONTROLLERS)),
+    "postgresql-move": _soak("postgresql_move", covers=_DATA, on_hosts=True),
+    "libvirt": _soak("libvirt_cluster", covers=("provisioner/machines/libvirt/", "provisioner/machines/hypervisor/")),
+    "unusual-hosts": _soak("host_policies", "slow_hosts", covers=_PROVISIONER),
+    "other-tools": _soak("project_quotas", "red_hat_tools", covers=("provisioner/preflight/", "cluster/kubelet/")),
+    "virtual-machine": _soak("virtual_machine", covers=("provisioner/preflight/", "playbooks/", "cluster/kubelet/")),
+    "installation": _soak("fresh_debian", covers=("Makefile", *_RELEASE)),
+    "release": _soak("release", covers=_RELEASE),
+}
+
+SETS = {
+    "quick": tuple(QUICK),
+    "quick-on-hosts": tuple(name for name, group in QUICK.items() if group.on_hosts),
+    "before-release": (
+        *QUICK,
+        *("data-histories", "site-loss", "operator-histories", "federation-histories"),
+        *("released-upgrade", "installation", "release"),
+    ),
+    "node": ("node-comparison", "node-services"),
+    "interruptions": ("existing-hosts",),
+    "hardening": ("existing-hosts",),
+    "settings": ("configured-hosts", "rollouts"),
+    "teams": ("configured-hosts", "guides"),
+    "upgrades": ("released-upgrade", "rolling-upgrade", "guides"),
+    "federated-hosts": ("federated-members", "federation-hosts", "shop"),
+    "other-systems": ("other-tools", "virtual-machine"),
+    **{f"placement-histories-{quarter}": ("placement-histories",) for quarter in ("second", "third", "fourth")},
+}
+"""Other names that `make soak PART=...` accepts."""

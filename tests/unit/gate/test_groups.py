@@ -1,0 +1,132 @@
+"""Every test file is in a group, the tiers fit their budgets, and the pool runs its most urgent groups first."""
+
+import subprocess
+import sys
+
+from tests.groups import budget
+from tests.groups.changes import current_commit, has_changed
+from tests.groups.group import ROOT, Group
+from tests.groups.records import Record, read_records, write_record
+from tests.groups.running import measure
+from tests.groups.table import FIXED, POOL, QUICK, SETS
+from tests.machines.commands import unused_commands
+
+RECORDS = read_records()
+GROUPS = FIXED | POOL
+
+
+def files_of(groups):
+    return {file for group in groups for file in group.files()}
+
+
+def run_groups(*arguments):
+    command = [sys.executable, "-m", "tests.groups", *arguments]
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+
+
+def test_every_test_file_is_in_a_group():
+    files = {str(file.relative_to(ROOT)) for file in (ROOT / "tests").rglob("test_*.py")}
+
+    assert files - files_of(GROUPS.values()) == set()
+
+
+def test_every_file_with_long_tests_is_in_a_group_that_runs_them():
+    long = files_of(group for group in POOL.values() if "HANSE_LONG" in group.environment)
+    others = files_of(GROUPS.values()) - long - {"tests/unit/gate/test_groups.py"}
+
+    assert [file for file in others if "long_run" in (ROOT / file).read_text()] == []
+
+
+def test_every_pattern_and_covered_path_exists():
+    patterns = {f"tests/{pattern}" for group in GROUPS.values() for pattern in (*group.patterns, *group.excluded)}
+    covered = {path for group in POOL.values() for path in group.covers}
+
+    assert [pattern for pattern in patterns | covered if not any(ROOT.glob(pattern))] == []
+    assert [name for name, group in POOL.items() if not group.covers] == []
+
+
+def test_names_are_unique_and_sets_consist_of_groups():
+    assert len({*FIXED, *POOL, *SETS}) == len(FIXED) + len(POOL) + len(SETS)
+    assert {name for names in SETS.values() for name in names} <= POOL.keys()
+
+
+def test_every_group_has_a_cost_within_its_limit():
+    assert RECORDS.keys() == {budget.STATIC, *GROUPS}
+    assert [name for name in POOL if not 0 < RECORDS[name].seconds <= budget.GROUP_SECONDS] == [], "divide the group"
+
+
+def test_the_recorded_costs_of_make_test_fit_its_budget():
+    seconds = budget.fixed_seconds(RECORDS, {name: len(group.files()) for name, group in FIXED.items()})
+
+    assert seconds <= budget.TEST_SECONDS, "run `make test RECORD_DURATIONS=1`, and move slow tests into the pool"
+
+
+def test_the_groups_for_a_release_take_at_most_three_hours():
+    assert sum(RECORDS[name].seconds for name in SETS["before-release"]) <= budget.RELEASE_SECONDS
+
+
+def test_every_command_runs_on_real_hosts_in_some_group():
+    used = [command.split() for record in RECORDS.values() for command in record.commands]
+
+    assert unused_commands(used) == [], "use the command in a test on hosts, and record its group with `make soak`"
+
+
+def test_added_files_and_cpu_time_count_against_the_budget():
+    records = {budget.STATIC: Record(100, cpu_seconds=150), "unit": Record(50, cpu_seconds=400, files=7)}
+
+    seconds = budget.fixed_seconds(records, {"unit": 9})
+
+    assert seconds == budget.SETUP_SECONDS + 100 + 200 + 2 * budget.NEW_FILE_SECONDS
+
+
+def test_failed_groups_come_first_then_changed_ones_then_those_that_passed_longest_ago():
+    records = {
+        "recent": Record(60, passed_time="2026-03-01T00:00Z"),
+        "old": Record(60, passed_time="2026-01-01T00:00Z"),
+        "changed": Record(60, passed_time="2026-04-01T00:00Z"),
+        "never run": Record(600),
+        "failed": Record(60, passed_time="2026-05-01T00:00Z").after_failure(7),
+    }
+
+    order = budget.by_urgency(records, records, {"changed", "never run"})
+
+    assert order == ["failed", "never run", "changed", "old", "recent"]
+    assert budget.fitting(order, records, 200) == ["failed", "changed", "old"]
+
+
+def test_a_group_has_changed_if_its_commit_is_unknown_but_not_if_its_paths_are_the_same():
+    group = Group((), covers=("LICENSE",))
+
+    assert has_changed(group, "")
+    assert has_changed(group, "0" * 40)
+    assert has_changed(group, current_commit()) == (not current_commit())
+
+
+def test_a_passed_run_replaces_the_record_of_a_failed_one(tmp_path):
+    path = tmp_path / "records.json"
+    path.write_text('{"other": {"seconds": 5}}')
+    assert measure(["false"], {}) is None
+    write_record("group", Record(600).after_failure(7), path)
+    assert read_records(path)["group"].failed_seed == 7
+
+    passed = measure(["sh", "-c", 'test "$WORD" = set'], {"WORD": "set"}, files=3)
+    write_record("group", passed, path)
+
+    assert read_records(path) == {"other": Record(5), "group": passed}
+    assert (passed.failed_seed, passed.files, passed.passed_commit) == (None, 3, current_commit())
+
+
+def test_a_time_limit_selects_groups_that_fit_and_names_the_others():
+    chosen = run_groups("quick", "--minutes=20", "--list").stdout.split()
+    nothing = run_groups("fuzzing", "--minutes=0.01")
+
+    assert set(chosen) <= QUICK.keys()
+    assert 0 < sum(RECORDS[name].seconds for name in chosen) <= 20 * 60
+    assert (nothing.returncode, nothing.stdout.endswith("min in all: fuzzing\n")) == (0, True)
+
+
+def test_an_unknown_group_is_rejected_before_any_group_runs():
+    result = run_groups("fuzzing", "fuzing")
+
+    assert (result.returncode, result.stdout) == (2, "")
+    assert "unknown group fuzing; expected one of " in result.stderr
