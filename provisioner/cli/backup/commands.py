@@ -17,6 +17,7 @@ from cluster.cli_support import options
 from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import ApiError
 from cluster.wording import pluralize
+from provisioner.cli.backup.lost import restore_lost
 from provisioner.cli.backup.target import TARGET, targeting, valid_name
 from provisioner.cli.frame import YES, confirm
 
@@ -78,11 +79,14 @@ def backup() -> None:
     """
 
 
+backup.add_command(restore_lost)
+
+
 @backup.command()
 @TARGET
 @_SELECTION
 def create(selector: Selector, consistency: Consistency, **given: Any) -> None:
-    """Back up the objects of a namespace and the files of its claims."""
+    """Back up a namespace's objects and the files of its claims."""
     with targeting("the backup failed", given, creates=True) as target:
         request = BackupRequest(
             namespace=target.namespace,

@@ -1,0 +1,40 @@
+"""`provision backup restore-lost`."""
+
+from dataclasses import asdict
+
+import click
+
+from provisioner.actions.describe import hosts_named
+from provisioner.actions.lost_data.restore import restore_lost_claims
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, YES, ConnectionOptions, working_on
+from provisioner.phases.require_dead import require_dead
+
+
+@click.command("restore-lost")
+@click.argument("name")
+@click.option(
+    "--dead",
+    multiple=True,
+    metavar="HOST",
+    help="This host is permanently lost: delete its Pods and restore its claims elsewhere. Rejected if it responds.",
+)
+@YES
+@JSON
+@ASK_BECOME_PASS
+def restore_lost(name: str, dead: tuple[str, ...], sure: bool, as_json: bool, ask_become_pass: bool) -> None:
+    """
+    Restore the claims whose files were lost with a host.
+
+    Each claim gets the last good backup of its BackupSchedule. Exits with 1 if a claim could not be restored.
+    """
+    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
+        run = work.run()
+        if dead:
+            advice = "Power it off if its data is lost, and run this again."
+            work.finish(run, require_dead(run, hosts_named(run.spec, dead), next_step=advice))
+        where = f"{', '.join(dead)} and on hosts" if dead else "hosts"
+        work.confirm(f"This replaces the claims on {where} that have lost their files with backups.", sure=sure)
+        outcome = work.finish(run, restore_lost_claims(run, dead))
+        work.print_result("\n".join(outcome.lines()) or "No claim is lost.", **asdict(outcome))
+    if outcome.lost_claims:
+        raise click.exceptions.Exit(1)
