@@ -10,10 +10,12 @@ from cluster.api import resources
 from cluster.api.node_terms import node_term
 from cluster.api.storage.claims import annotation, is_fully_bound, volume_mode
 from cluster.api.storage.cloud_volumes import as_csi
+from cluster.backups.history.contents import is_marked_lost
+from cluster.backups.kinds import SESSION
 from cluster.kubelet.pods.accessors import all_containers, uid_of
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
 from cluster.kubelet.volumes.volume import MountError, VolumeError
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, labels_of
 from cluster.machinery.status_errors import ApiError
 
 CLAIMS, VOLUMES = resources.named("persistentvolumeclaims"), resources.named("persistentvolumes")
@@ -63,6 +65,8 @@ async def bound_volume(objects: ApiObjects | None, pod: Object, volume: Object) 
         claim = await _claim(objects, namespace, name)
         if volume.get("ephemeral") is not None:
             _check_owner(pod, claim)
+        if is_marked_lost(claim) and SESSION not in labels_of(pod):  # a hostPath volume would be an empty directory
+            raise ClaimError("its files are lost; restore it from a backup, or delete it to start without them")
         persistent_volume = await _volume(objects, claim)
     except ClaimError as error:
         raise ClaimError(f"error processing PVC {namespace}/{name}: {error}") from error
