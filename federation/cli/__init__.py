@@ -40,6 +40,9 @@ COMMANDS = {
     "get": LazyCommand(f"{_OBJECTS}:get", "List objects of a KIND across member clusters."),
     "migrate": LazyCommand(f"{_OBJECTS}:migrate", "Promote objects to the federation, or move them between clusters."),
     "rebalance": LazyCommand(f"{_OBJECTS}:rebalance", "Reschedule objects by their policies and current capacity."),
+    "data": LazyCommand(
+        "federation.cli.data:data", "Restore an application's data, or choose the copy that is current."
+    ),
     "retained": LazyCommand(
         "federation.cli.retained:retained", "List or delete the data that the federation retained in member clusters."
     ),
