@@ -192,7 +192,8 @@ class ServerPool:
                 self._disconnected = True
                 waited_for_servers += 1
                 self._next_server(server)
-                if method != "GET" or waited_for_servers > len(self.config.servers):
+                is_unsent = isinstance(failure, aiohttp.ConnectionTimeoutError) and len(self.config.servers) > 1
+                if (method != "GET" and not is_unsent) or waited_for_servers > len(self.config.servers):
                     raise self._unreachable(method, path, failure) from failure
                 continue
             finally:

@@ -42,6 +42,7 @@ async def _renew_lease(federation: ApiClient, cluster: str, rejected: Callable[[
             except NotFound:
                 await federation.create(resources.LEASES, lease)
     except TimeoutError:
+        federation.pass_over()  # a host at a lost site never responds
         return f"the federation did not respond within {PROBE_INTERVAL:g} s"
     except (Unauthorized, Forbidden) as error:
         rejected()

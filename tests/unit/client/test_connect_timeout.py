@@ -1,4 +1,4 @@
-"""A client waits longer for its only server while that server is too busy for a TLS handshake."""
+"""A client waits longer for its only server if that is too busy for a TLS handshake. Otherwise it tries the next."""
 
 import socket
 
@@ -10,7 +10,7 @@ from cluster.client.kubeconfig import ClientConfig
 from cluster.machinery.status_errors import ServiceUnavailable
 
 
-@pytest.mark.parametrize(("servers", "expected"), [(1, [0.01, 0.02, 0.04, 0.04]), (2, [0.01] * 4)])
+@pytest.mark.parametrize(("servers", "expected"), [(1, [0.01, 0.02, 0.04, 0.04]), (2, [0.01] * 12)])
 async def test_connect_timeout_grows_only_without_another_server(monkeypatch, servers, expected):
     waits, request = [], aiohttp.ClientSession.request
 
@@ -24,7 +24,7 @@ async def test_connect_timeout_grows_only_without_another_server(monkeypatch, se
     with socket.create_server(("127.0.0.1", 0)) as silent:
         config = ClientConfig(servers=(f"https://127.0.0.1:{silent.getsockname()[1]}",) * servers)
         async with server_pool.ServerPool(config) as pool:
-            for _ in expected:
+            for _ in range(4):
                 with pytest.raises(ServiceUnavailable):
                     await pool.request("POST", "/")
 
