@@ -65,6 +65,11 @@ def _fields_added(content: Content) -> Content:
     return content
 
 
+def _move_as_operation(record: Content) -> Content:
+    """The first format was a ConfigMap. Its move may have stopped the source at any stage, because it could rerun."""
+    return {**record, "journalStage": record.get("stage", "Clearing"), "hasStopped": True, "privileged": None}
+
+
 def _options_as_edits(record: Content) -> Content:
     """Format 2 stores each option in its own field, and a version number instead of the defaults."""
     rest = dict(record)
@@ -130,7 +135,7 @@ AUTOSCALER_CREDENTIALS = Format("the node autoscaler's credentials")
 LOG_POSITIONS = Format("the log shipper's positions")
 IMAGE_PULL = Format("the kubelet's record of an image pull")
 APPLICATION_BACKUP = Format("the record of an application backup")
-MOVE = Format("the record of a move")
+MOVE = Format("the record of a move", (_move_as_operation,))
 FEDERATION = Format("a federation's configuration", (_fields_added, _fields_added))
 
 
