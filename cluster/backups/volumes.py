@@ -34,6 +34,7 @@ _MAX_PATTERNS = 1000
 _NO_END = 2**31 - 1
 _ENTRIES = f'find "$1" -mindepth 1 -maxdepth 1 ! -name {LOST_AND_FOUND}'
 _VANISHED = ("no such file or directory", "at least one source file could not be read")
+_DAMAGED_PARENT = ("storing the file again", "the repository could be damaged")
 _AS_OWNER = f"Pods cannot run as root in this namespace. Name the files' owner in the claim's annotation {USER}."
 
 
@@ -187,6 +188,8 @@ async def _save(restic: Restic, claim: str, options: Sequence[str], live: bool) 
     path = mount_path(claim)
     arguments = ["--json", "--no-scan", *options, f"--exclude={path}/{LOST_AND_FOUND}", path]
     result = await restic.run("backup", *arguments, accept=[INCOMPLETE])
+    if "--force" not in options and any(text in line for line in result.messages for text in _DAMAGED_PARENT):
+        return await _save(restic, claim, [*options, "--force"], live)
     errors = [line for line in result.messages if not (live and line.endswith(_VANISHED))]
     if result.exit_code and (errors := [line for line in errors if not _is_retry(line)]):
         raise BackupError(f"not all files can be read: {errors[0]}", "" if restic.is_root else _AS_OWNER)

@@ -1,0 +1,83 @@
+"""The commands of a copy Pod, with the real restic and BusyBox on this machine's files."""
+
+import mmap
+import os
+import subprocess
+
+import pytest
+
+from cluster.backups import catalog
+from cluster.backups.claim_groups import ClaimGroup
+from cluster.backups.copy_pods import REPOSITORY, SCRATCH
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.repository import ClaimDirectory, Repository
+from cluster.backups.restic import Restic, Result, _text_of
+from cluster.backups.volumes import Volumes
+from tests.released_restic import released_restic
+
+pytestmark = pytest.mark.timeout(240)
+DATA = "/claims/data-0/data"
+
+
+@pytest.fixture
+def volumes(tmp_path):
+    for folder in ("/bin", SCRATCH, REPOSITORY, DATA):
+        (tmp_path / folder[1:]).mkdir(parents=True)
+    subprocess.run(["busybox", "--install", "-s", tmp_path / "bin"], check=True)
+    (tmp_path / "bin/restic").symlink_to(released_restic(tmp_path))
+
+    class Local(Restic):
+        async def _execute(self, argv, data, server):
+            for path in (SCRATCH, REPOSITORY, "/claims"):
+                argv = [word.replace(path, f"{tmp_path}{path}") for word in argv]
+            environment = {"PATH": str(tmp_path / "bin"), "HOME": str(tmp_path), "RESTIC_PASSWORD": "a"}
+            done = subprocess.run(argv, env=environment, capture_output=True, check=False)  # noqa: ASYNC221
+            return Result(
+                done.returncode, done.stdout, list(map(_text_of, filter(None, done.stderr.decode().split("\n"))))
+            )
+
+    restic = Local(None, None, Repository(ClaimDirectory("store"), "a"), is_root=True)
+    return Volumes(None, [(restic, ClaimGroup(("data-0",)))])
+
+
+async def test_last_pass_has_a_write_that_changed_no_timestamp(volumes, tmp_path, monkeypatch):
+    name = "a [mapped]\nfile of $HOME"
+    with (tmp_path / DATA[1:] / name).open("w+b") as file:
+        file.truncate(3)
+        with mmap.mmap(file.fileno(), 3) as memory:
+            run = volumes.restic.run
+
+            async def write_after_the_flush(_, *arguments, **options):
+                memory[:] = b"old"
+                return await run(*arguments, **options)
+
+            with monkeypatch.context() as patch:
+                patch.setattr(type(volumes.restic), "run", write_after_the_flush)
+                await volumes.back_up()
+            memory[:] = b"new"
+
+    snapshot = (await volumes.back_up(live=False))["data-0"]
+
+    assert (await run("dump", snapshot.id, f"{DATA}/{name}")).output == b"new"
+    files = (await volumes.survey())["data-0"]
+    assert (files.count, files.bytes) == (1, 3)
+
+
+async def test_lost_data_is_found_and_uploaded_again(volumes, tmp_path):
+    (table := tmp_path / DATA[1:] / "table").write_bytes(os.urandom(300_000))
+    os.utime(table, (1e9, 1e9))
+    damaged = (await volumes.back_up())["data-0"]
+    max((tmp_path / "repository/data").glob("*/*"), key=lambda pack: pack.stat().st_size).unlink()
+
+    def restore(snapshot):
+        return volumes.restic.run(
+            "restore", "--json", "--no-lock", f"{snapshot.id}:{DATA}", f"--target={SCRATCH}/files"
+        )
+
+    for step in (restore, lambda _: catalog.check(volumes.restic), restore):
+        with pytest.raises(BackupError) as caught:
+            await step(damaged)
+        assert caught.value.reason is Reason.DAMAGED
+
+    await restore((await volumes.back_up())["data-0"])
+    assert (tmp_path / "scratch/files/table").read_bytes() == table.read_bytes()
