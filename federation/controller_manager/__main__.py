@@ -9,6 +9,7 @@ import argparse
 import asyncio
 import contextlib
 import datetime as dt
+import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -59,7 +60,12 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         help="embedded name server or secondary that must have the records of ACME challenges; may be repeated",
     )
     add_bool(parser, "--multicluster-services", True, "enable the Multi-Cluster Services API (ServiceExport)")
-    parser.add_argument("--move-directory", type=Path, help="directory for the temporary repositories of moves")
+    parser.add_argument(
+        "--move-directory",
+        type=Path,
+        default=os.environ.get("STATE_DIRECTORY"),
+        help="directory for the temporary repositories of moves (default: $STATE_DIRECTORY, which systemd sets)",
+    )
     sign = parser.add_argument_group("agent certificate signing")
     sign.add_argument("--cluster-signing-cert-file", type=Path, help="client CA certificate of the API server")
     sign.add_argument("--cluster-signing-key-file", type=Path, help="CA key; both are required to admit agents")

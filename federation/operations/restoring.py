@@ -163,8 +163,12 @@ class Decider:
         )
         if report.reason == NO_BACKUP and inherited and state.cluster and not restore.backup:
             return self.attempt(restore.cluster, known, skip=restore.skip, backup=inherited)
+        other = report.current_line.backup if report.current_line else ""
+        is_usable = other and other not in (*restore.skip, restore.backup)
         commands = {
-            NO_BACKUP: situation.command("use", "--cluster", restore.cluster),
+            NO_BACKUP: situation.command("restore", "--backup", other, "--force")
+            if is_usable
+            else situation.command("use", "--cluster", restore.cluster),
             TOO_OLD: self._force,
             AMBIGUOUS: situation.command("restore", "--backup BACKUP"),
         }

@@ -181,7 +181,9 @@ class _Steps:
             if restore is not None and is_stuck and status.final_backup and len(targets) < 2:
                 return Outcome(Event.FAILED, f"in {restore.cluster}, {situation.messages.get(restore.cluster)}")
             is_lost = (
-                restore is None or restore.cluster in situation.silent or restore.cluster not in situation.selected
+                restore is None
+                or restore.cluster not in situation.reachable
+                or restore.cluster not in situation.selected
             )
             if is_lost or (is_stuck and restore is not None and set(targets) - {restore.cluster}):
                 if not targets and status.final_backup:

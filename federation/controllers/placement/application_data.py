@@ -221,7 +221,9 @@ class ApplicationData:
         followers, stored = list(self._followers(key)), self.store.get(ref)
         demands = [demand_of(template) for template in followers if is_divided(template)]
         candidates, reasons = candidates_for(str(ref), members, policy, demands)
-        records = [self._record(template) for template in followers if may_have_data(template)]
+        with_data = [template for template in followers if may_have_data(template)]
+        records = list(map(self._record, with_data))
+        certain = (self._record(template) for template in with_data if _has_pods(template))
         excluded = [
             name_of(claim) for claim in self.templates.list_kind("", CLAIMS.kind, ref.namespace) if is_excluded(claim)
         ]
@@ -243,7 +245,8 @@ class ApplicationData:
             suspended={member.name for member in members if member.suspends_failover},
             is_isolated=self.fleet.isolated(),
             last_contact=self._last_contact(state.cluster),
-            with_claims=set[str]().union(*map(running_clusters, records)),
+            with_claims=set[str]().union(*map(running_clusters, certain))
+            or set[str]().union(*map(running_clusters, records)),
             holders={
                 name
                 for record in records

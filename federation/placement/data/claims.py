@@ -7,7 +7,6 @@ from cluster.backups.kinds import CLAIMS, EXCLUDE
 from cluster.machinery.objects import Object, labels_of, name_of
 from federation.placement.dependencies import dependencies_of
 from federation.placement.workloads import (
-    BACKUP_SCHEDULE,
     JOB,
     STATEFUL_SET,
     ReadByRule,
@@ -17,6 +16,7 @@ from federation.placement.workloads import (
 )
 
 _ANY_ORDINAL = "-*"
+_KNOWN_GROUPS = (".k8s.io", ".hanse.io", "multicluster.x-k8s.io")
 
 
 def claims_of(template: Object) -> Iterator[str]:
@@ -32,8 +32,7 @@ def claims_of(template: Object) -> Iterator[str]:
 def is_opaque(template: Object) -> bool:
     """Return whether an operator may create claims that the object does not name."""
     group = group_kind(template)[0]
-    is_custom = "." in group and not group.endswith(".k8s.io") and group_kind(template) != BACKUP_SCHEDULE
-    return is_custom or isinstance(template, ReadByRule)
+    return ("." in group and not group.endswith(_KNOWN_GROUPS)) or isinstance(template, ReadByRule)
 
 
 def may_have_data(template: Object) -> bool:

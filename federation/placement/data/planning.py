@@ -6,7 +6,7 @@ from dataclasses import replace
 from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.objects import Object
 from federation.placement.affinity import Affinity
-from federation.placement.data.claims import claims_of, may_have_data, missing_claims
+from federation.placement.data.claims import claims_of, is_opaque, may_have_data, missing_claims
 from federation.placement.data.state import DataState, Following
 from federation.placement.dependencies import dependencies_of
 from federation.placement.members import Demand, Member
@@ -16,6 +16,7 @@ from federation.placement.policies import DIRECTLY, Division, PropagationPolicy
 from federation.placement.record import Record
 from federation.placement.select import LOST, NO_NODES, SelectionRequest, select
 from federation.placement.split_replicas import tie_breaker
+from federation.placement.workloads import is_divided
 
 
 def candidates_for(
@@ -69,7 +70,9 @@ def next_following(template: Object, before: Record | None, schedule: str, state
     old = before.follows if before is not None else None
     elsewhere = ", ".join(sorted(running_clusters(before) - {state.cluster}))
     conflict = f"it runs in {elsewhere}, but the data of BackupSchedule {schedule} is in {state.cluster}"
-    if elsewhere and (old is None or old.schedule != schedule) and may_have_data(template):
+    # An unknown kind is copied to every cluster by default, and could otherwise never join its application.
+    is_duplicate = not is_divided(template) and is_opaque(template) and state.cluster in running_clusters(before)
+    if elsewhere and (old is None or old.schedule != schedule) and may_have_data(template) and not is_duplicate:
         return f"{conflict}; move it there with its data first"
     if elsewhere and old is not None and not old.cluster and old.origin == state.origin:
         return f"{conflict}; confirm or correct that with `federate data use`"

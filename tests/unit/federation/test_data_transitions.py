@@ -199,6 +199,11 @@ def test_status_names_what_would_prevent_a_failover(changes, reason):
     assert shown["holds"][0]["message"] in data_lines(shown)
 
 
+def test_status_warns_of_live_backups_and_of_data_outside_the_first_group():
+    state = with_risks(IN_EAST, situation(schedule=schedule(consistency="Live"), preferred=["west"]))
+    assert [warning["reason"] for warning in summary(state)["warnings"]] == ["LiveBackups", "NotPreferred"]
+
+
 def test_state_of_an_earlier_release_continues():
     restored = {"backup": "noon", "backupTime": NOON, "ageSeconds": 5, "previousCluster": "north", "time": NOON}
     drill = {"cluster": "west", "origin": "west-3", "since": NOON, "requested": True}

@@ -1,0 +1,414 @@
+"""Each way in which an application could lose writes or start empty, in the simulated federation with real files."""
+
+import asyncio
+import base64
+import dataclasses
+import functools
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.api.resources import PODS, SECRETS
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, SCHEDULES
+from cluster.clock import utc_now
+from cluster.machinery.objects import Key, copy_object, name_of
+from cluster.machinery.status_errors import Forbidden
+from cluster.machinery.timestamps import parse_time
+from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PLACEMENTS, PROPAGATION_POLICIES
+from federation.errors import FederateError, WrongInputError
+from federation.host.data import operate
+from federation.host.fleet import Fleet
+from federation.host.retained import choose, choose_all, delete_retained, list_retained
+from federation.membership.join import join
+from federation.membership.leave import HasDataError, leave
+from federation.placement.data.requests import DATA_IN, RESTORE_IN
+from federation.placement.status.data import data_summary
+from tests.fakes import virtual_time
+from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations.simulated.data_history import HOME, POLICY, running_application
+from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
+from tests.federations.simulated.platform_history import START
+from tests.federations.simulated.properties import BINDINGS
+from tests.federations.simulated.repeatable import repeatable
+from tests.federations.simulated.stack import TENANT
+from tests.federations.simulated.staged_application import put
+from tests.federations.templates import STORAGE
+
+pytestmark = pytest.mark.timeout(300)
+
+
+class Application:
+    def __init__(self, history):
+        self.history, self.api, self.tenant = history, history.stack.api, history.stack.tenant
+        self.east, self.west, self.north = (history.sites[name] for name in ("east", "west", "north"))
+
+    async def status(self):
+        return data_summary(await self.api.get(PLACEMENTS, HOME.name, namespace=NAMESPACE), utc_now())
+
+    async def until(self, condition, seconds=240):
+        for _ in range(seconds):
+            await asyncio.sleep(1)
+            if condition(status := await self.status()):
+                return status
+        raise AssertionError(f"{status}\n{await self.results()}")
+
+    async def runs_in(self, site, after):
+        """Wait until the application runs in the site with another origin than in the status `after`."""
+        status = await self.until(lambda now: now["origin"] != after["origin"] and not now["operation"])
+        assert status["cluster"] == site.name, status
+        return await self.until(
+            lambda _: [s for s in self.history.sites.values() if s.has_database and s.is_connected] == [site]
+        )
+
+    async def held_by(self, reason):
+        status = await self.until(lambda now: any(hold["reason"] == reason for hold in now["holds"] + now["warnings"]))
+        return next(hold for hold in status["holds"] + status["warnings"] if hold["reason"] == reason)
+
+    async def protected(self):
+        return await self.until(lambda status: status["state"] == "Protected")
+
+    async def results(self):
+        listed = (await self.api.list(DATA_OPERATIONS))["items"]
+        listed.sort(key=lambda operation: operation["metadata"]["creationTimestamp"])
+        return [(operation["spec"]["type"], operation.get("status", {}).get("result")) for operation in listed]
+
+    async def operate(self, kind, **spec):
+        async with asyncio.timeout(600):
+            return await operate(self.tenant, Key(NAMESPACE, NAME), {"type": kind, **spec}, lambda _: None)
+
+    async def annotate(self, key, value):
+        await self.tenant.patch(SCHEDULES, NAME, {"metadata": {"annotations": {key: value}}}, namespace=NAMESPACE)
+
+    async def retained(self, site):
+        members = {site.name: SimpleNamespace(client=self.history.commands.members[site.name])}
+        return (await list_retained(Fleet(self.api, {}, members)))[0]
+
+    def has_all_writes(self, site):
+        return site.volume == tuple(range(len(self.history.writes)))
+
+
+def scenario(**options):
+    def decorate(live):
+        async def run(home):
+            async with running_application(home, **options) as history:
+                application = Application(history)
+                await live(application, await application.protected())
+
+        def test(tmp_path):
+            with repeatable(0):
+                virtual_time.run(run(tmp_path), START)
+
+        functools.update_wrapper(test, live)
+        del test.__wrapped__
+        return test
+
+    return decorate
+
+
+def own_object(site, kind, name, **fields):
+    metadata = {"name": name, "namespace": NAMESPACE}
+    site.member.put(kind, {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata, **fields})
+
+
+@scenario()
+async def test_drill_loses_nothing_and_no_request_acts_twice(app, status):
+    await app.annotate(DATA_IN, "east")
+    status = await app.runs_in(app.east, status)
+    await app.protected()
+    for site in (app.north, app.west):  # the second source is in pull mode
+        await app.annotate(RESTORE_IN, site.name)
+        status = await app.runs_in(site, status)
+        assert (app.has_all_writes(site), status["lastRestore"]["lossless"], status["unmergedWrites"]) == (
+            True,
+            True,
+            [],
+        )
+        await app.protected()
+    exported = (await app.api.list(DATA_OPERATIONS))["items"]
+    await app.tenant.delete_collection(DATA_OPERATIONS, namespace=NAMESPACE)
+    for key, value in ((DATA_IN, None), (DATA_IN, "east"), (RESTORE_IN, "north"), (DATA_IN, "east/again")):
+        await app.annotate(key, value)
+        await asyncio.sleep(1)
+    assert "is healthy and has the current data" in (await app.held_by("OperationFailed"))["message"]
+    for operation in exported:
+        await app.tenant.create(
+            DATA_OPERATIONS, {**operation, "metadata": {"name": name_of(operation), "namespace": NAMESPACE}}
+        )
+    await asyncio.sleep(5)
+    assert [result for _, result in await app.results()] == ["Rejected"] * 4
+    assert ((await app.status())["origin"], app.has_all_writes(app.west)) == (status["origin"], True)
+
+
+@scenario()
+async def test_drill_that_cannot_take_its_last_backup_starts_the_source_again(app, status):
+    with pytest.raises(WrongInputError, match="no backup typo"):
+        await app.operate("Restore", backup="typo")
+    app.history.bucket.is_read_only = True
+    with pytest.raises(FederateError, match="the last backup in east has failed"):
+        await app.operate("Restore", to="west")
+    await app.until(lambda _: app.east.has_database)
+    assert ((await app.status())["origin"], app.has_all_writes(app.east)) == (status["origin"], True)
+
+
+@scenario(has_probes=True)
+async def test_application_that_answers_is_not_failed_over(app, status):
+    await app.history.stop_api()
+    assert (await app.held_by("ApplicationAnswers"))["command"] == "federate data restore db -n shop"
+    await asyncio.sleep(60)
+    assert (await app.status())["state"] == "Blocked"
+    await app.history.reconnect()
+    assert (await app.protected())["origin"] == status["origin"]
+    assert (await app.results(), app.has_all_writes(app.east)) == ([("Failover", "Canceled")], True)
+
+    await app.history.stop_api()
+    await app.held_by("ApplicationAnswers")
+    await app.operate("Restore")
+    assert (await app.results())[1:] == [("Failover", "Canceled"), ("Restore", "Succeeded")]
+
+
+@scenario()
+async def test_lost_writes_are_stated_and_deleted_only_by_name(app, status):
+    await app.history.cut_off()
+    status = await app.until(lambda now: now["cluster"] == "west" and app.west.has_database)
+    await asyncio.sleep(10)
+    await app.history.stack.stop_manager()
+    await app.history.stack.start_manager()
+    await app.history.reconnect()
+    status = await app.until(lambda now: now["unmergedWrites"][0]["until"])
+    (kept,), loss = status["unmergedWrites"], status["lastRestore"]
+    since, until = (parse_time(time).timestamp() for time in (loss["lostSince"], kept["until"]))
+    lost = [write for write in app.history.writes if write.number not in app.west.volume]
+    assert lost
+    assert all(since <= write.time <= until + 1 and write.number in app.east.volume for write in lost)
+    assert (kept["cluster"], kept["claims"], loss["lostSince"] <= loss["lastContact"] < loss["switchTime"]) == (
+        "east",
+        [CLAIM],
+        True,
+    )
+    assert [condition["type"] for condition in app.east.claim()["status"]["conditions"]] == ["UnmergedWrites"]
+    assert choose_all(await app.retained(app.east)) == []
+
+    # The way back needs no lock and no writable repository, and keeps the marked claim under another name.
+    await app.protected()
+    app.history.bucket.abandon_lock()
+    app.history.bucket.is_read_only = True
+    await app.history.lose_power()
+    await app.runs_in(app.east, status)
+    status = await app.until(lambda now: now["unmergedWrites"][0]["claims"] not in ([], [CLAIM]))
+    (name,), listed = status["unmergedWrites"][0]["claims"], await app.retained(app.east)
+    assert ({write.number for write in lost} <= set(app.east.claims()[name]), choose_all(listed)) == (True, [])
+    client, chosen = (
+        app.history.commands.members["east"],
+        choose(listed, [f"persistentvolumeclaims/{name}"], NAMESPACE, [CLAIMS]),
+    )
+    await delete_retained(client, chosen, dry_run=True)
+    assert app.east.claim(name)
+    await delete_retained(client, chosen)
+    await app.until(lambda now: [kept["cluster"] for kept in now["unmergedWrites"]] == ["west"])
+
+
+@scenario()
+async def test_cluster_with_the_data_leaves_only_when_it_is_gone(app, status):
+    for force in (False, True):
+        with pytest.raises(HasDataError, match="--with-data"):
+            await leave(app.api, "east", force=force)
+    with pytest.raises(Forbidden, match="has the current data"):
+        await app.api.delete(CLUSTERS, "east")
+    await app.history.lose_power()
+    await app.history.stack.wait_phase("east", phase="Unreachable")
+    with pytest.raises(HasDataError, match="With --force"):
+        await leave(app.api, "east")
+    await leave(app.api, "east", force=True)
+    await app.runs_in(app.west, status)
+    assert app.west.volume[0] == 0
+
+
+@scenario()
+async def test_lost_volume_is_restored_in_place_and_an_older_backup_can_be_named(app, status):
+    await asyncio.sleep(25)
+    first = app.history.data["backup"]["name"]
+    await asyncio.sleep(25)
+    app.east.destroy_volume()
+    status = await app.runs_in(app.east, status)
+    assert (app.east.volume[:40], await app.results()) == (tuple(range(40)), [("Failover", "Succeeded")])
+    await app.protected()
+    before = app.east.volume
+    await app.operate("Restore", backup=first)
+    status = await app.runs_in(app.east, status)
+    assert (status["lastRestore"]["backup"], app.east.volume[0], 39 in app.east.volume) == (first, 0, False)
+    kept = (await app.until(lambda now: now["unmergedWrites"] and now["unmergedWrites"][0]["until"]))["unmergedWrites"][
+        0
+    ]
+    assert set(before) <= {n for name in kept["claims"] for n in app.east.claims()[name]}
+    await app.protected()
+
+
+@scenario()
+async def test_application_does_not_start_on_the_claims_of_a_canceled_restore(app, status):
+    first = app.history.data["backup"]["name"]
+    await asyncio.sleep(25)
+    app.history.bucket.full_nodes.add("east")
+    spec = {"type": "Restore", "schedule": NAME, "replaces": [status["origin"]], "to": "east", "backup": first}
+    await put(app.tenant, DATA_OPERATIONS, NAMESPACE, "back", spec=spec)
+    await app.held_by("RestoreFailed")
+    await app.tenant.delete(DATA_OPERATIONS, "back", namespace=NAMESPACE)
+    app.history.bucket.full_nodes.clear()
+    await app.runs_in(app.east, status)
+    assert app.has_all_writes(app.east)
+
+
+def empty(site):
+    """Remove the application from a site, as the deletion of its namespace or a new cluster does."""
+    site.destroy_volume()
+    for kind in (STATEFUL_SETS, SCHEDULES, PODS, CLAIMS):
+        for obj in site.member.objects(kind, NAMESPACE):
+            site.nodes.delete(kind, obj)
+
+
+@scenario()
+async def test_workload_is_not_created_again_without_its_claims(app, status):
+    await asyncio.sleep(12)
+    empty(app.east)
+    written = len(app.history.writes)
+    await app.runs_in(app.east, status)
+    assert app.east.volume[0] == 0
+    assert {write.number for write in app.history.writes[written:]} <= set(app.east.volume), "it has run empty"
+
+
+@scenario()
+async def test_cluster_that_rejoins_empty_under_its_name_gets_a_restore(app, status):
+    await app.api.patch(
+        PROPAGATION_POLICIES,
+        NAME,
+        {"spec": {"placement": {"clusterAffinities": POLICY["placement"]["clusterAffinities"][:1]}}},
+        namespace=NAMESPACE,
+    )
+    await app.history.cut_off()
+    await app.held_by("NoStandby")
+    await app.history.stack.wait_phase("east", phase="Unreachable")
+    await leave(app.api, "east", force=True)
+    empty(app.east)
+    written = len(app.history.writes)
+    await app.east.change(link=True)
+    await join(app.api, "east", app.east.member.config)
+    await app.runs_in(app.east, status)
+    assert app.east.volume[0] == 0
+    assert {write.number for write in app.history.writes[written:]} <= set(app.east.volume), "it has run empty"
+
+
+@scenario()
+async def test_federation_that_knows_nothing_waits_for_a_choice(app, status):
+    """A new federation gets the manifests after the site with the data is lost."""
+    manifests = [(kind, await app.api.get(kind, NAME, namespace=NAMESPACE)) for kind in (SCHEDULES, STATEFUL_SETS)]
+    await app.history.lose_power()
+    for kind, _ in manifests:
+        await app.api.delete(kind, NAME, namespace=NAMESPACE)
+    await app.history.stack.wait_phase("east", phase="Unreachable")
+    await leave(app.api, "east", force=True)
+    for kind, manifest in manifests:
+        await put(app.tenant, kind, NAMESPACE, NAME, spec=manifest["spec"])
+    await asyncio.sleep(2)
+    assert (await app.held_by("BackupsExist"))["command"] == "federate data restore db -n shop"
+    assert (app.west.has_database, app.west.claim()) == (False, None)
+    await app.annotate(RESTORE_IN, "west")
+    await app.until(lambda _: app.west.has_database)
+    assert app.west.volume[0] == 0
+    await app.protected()
+
+
+@scenario()
+async def test_person_can_start_the_application_empty(app, status):
+    with pytest.raises(WrongInputError, match="--force"):
+        await app.operate("Declare", to="west")
+    await app.operate("Declare", to="west", force=True)
+    await app.runs_in(app.west, status)
+    status = await app.protected()
+    assert (0 in app.west.volume, status["unmergedWrites"][0]["cluster"]) == (False, "east")
+
+
+@scenario()
+async def test_damaged_backup_and_failing_standby_are_passed_over(app, status):
+    await asyncio.sleep(25)
+    await app.history.lose_power()
+    last = [snapshot for snapshot in app.history.bucket.snapshots() if "record" in snapshot.tags][-1]
+    name = next(tag for tag in last.tags if tag.startswith("name="))
+    for snapshot in app.history.bucket.snapshots():
+        snapshot.is_damaged = name in snapshot.tags and any(path.endswith(FILE) for path in snapshot.files)
+    app.history.bucket.full_nodes.add("west")
+    status = await app.runs_in(app.north, status)
+    assert (app.north.volume[0], f"name={status['lastRestore']['backup']}" != name) == (0, True)
+
+
+@scenario()
+async def test_only_the_applications_claims_and_secrets_are_touched(app, status):
+    for site in (app.east, app.west):
+        own_object(site, SECRETS, "password", data={"word": base64.b64encode(site.name.encode()).decode()})
+        own_object(site, CLAIMS, "cache", spec=dict(STORAGE))
+    assert "cache" in (await app.held_by("OtherClaims"))["message"]
+    await app.tenant.patch(SCHEDULES, NAME, {"spec": {"secrets": ["password"]}}, namespace=NAMESPACE)
+    await asyncio.sleep(25)
+    cache = app.west.claim("cache")["metadata"]["uid"]
+    await app.history.lose_power()
+    await app.runs_in(app.west, status)
+    assert base64.b64decode(app.west.member.get(SECRETS, "password", NAMESPACE)["data"]["word"]) == b"east"
+    assert (app.west.claim("cache")["metadata"]["uid"], app.history.data["backup"]["claims"]) == (cache, [CLAIM])
+
+
+@scenario()
+async def test_repository_secret_reaches_only_the_policys_clusters(app, status):
+    def holders():
+        return [name for name, site in app.history.sites.items() if site.member.get(SECRETS, "repository", NAMESPACE)]
+
+    assert holders() == ["east", "west", "north"]
+    spec = {
+        "resourceSelectors": POLICY["resourceSelectors"][:3],
+        "placement": {"clusterAffinities": POLICY["placement"]["clusterAffinities"][:2]},
+    }
+    await app.api.patch(PROPAGATION_POLICIES, NAME, {"spec": spec}, namespace=NAMESPACE)
+    await app.until(lambda _: holders() == ["east", "west"])
+
+
+@scenario()
+async def test_requests_need_the_rights_that_they_use(app, status):
+    spec = {"type": "Restore", "schedule": NAME, "replaces": ["earlier"]}
+    await put(app.tenant, DATA_OPERATIONS, NAMESPACE, "first", spec=spec)
+    with pytest.raises(Forbidden, match=r"only spec\.cancel and spec\.force"):
+        await app.tenant.patch(
+            DATA_OPERATIONS, "first", {"spec": {"replaces": [status["origin"]]}}, namespace=NAMESPACE
+        )
+    kinds = [
+        {"apiGroups": [kind.group], "resources": [kind.plural, f"{kind.plural}/status"], "verbs": ["*"]}
+        for kind in (SCHEDULES, DATA_OPERATIONS)
+    ]
+    await put(app.api, dataclasses.replace(BINDINGS, plural="roles", kind="Role"), NAMESPACE, "schedules", rules=kinds)
+    await app.api.delete(BINDINGS, TENANT, namespace=NAMESPACE)
+    role = {"apiGroup": BINDINGS.group, "kind": "Role", "name": "schedules"}
+    await put(app.api, BINDINGS, NAMESPACE, "schedules", roleRef=role, subjects=[{"kind": "User", "name": TENANT}])
+    await asyncio.sleep(2)
+    await app.annotate("example.com/note", "allowed")
+    for request in (
+        app.annotate(RESTORE_IN, "west"),
+        app.annotate(DATA_IN, "west"),
+        put(app.tenant, DATA_OPERATIONS, NAMESPACE, "second", spec=spec),
+        app.tenant.patch(
+            DATA_OPERATIONS, "first", {"status": {"result": None}}, namespace=NAMESPACE, subresource="status"
+        ),
+    ):
+        with pytest.raises(Forbidden, match="acts on the data for the author"):
+            await request
+
+
+@scenario()
+async def test_standby_with_the_api_of_an_earlier_release_takes_over(app, status):
+    definition = copy_object(app.west.member.get(DEFINITIONS, RESTORES.qualified))
+    fields = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]
+    for name in ("dryRun", "secrets", "minSequence", "skipBackups", "stopWorkloads"):
+        del fields[name]
+    fields["existingData"]["enum"] = ["Fail", "BackUp"]
+    app.west.member.put(DEFINITIONS, definition)
+    assert "west runs an earlier release" in (await app.held_by("OutdatedMember"))["message"]
+    await app.history.lose_power()
+    await app.until(lambda _: app.west.member.objects(RESTORES, NAMESPACE))
+    assert app.west.member.objects(RESTORES, NAMESPACE)[0]["spec"]["existingData"] == "BackUp"
+    await app.runs_in(app.west, status)
+    assert app.west.volume[0] == 0
