@@ -101,10 +101,11 @@ def promote(objects: tuple[str, ...], cluster: str, federation: str | None, as_j
     "--repository",
     default="",
     metavar="LOCATION",
-    help="Copy through this directory or s3:URL, with $RESTIC_PASSWORD, instead of a temporary directory.",
+    help="Copy through this s3:URL or directory, with $RESTIC_PASSWORD, instead of the federation's host.",
 )
 @click.option("--image", default="", help="Image with restic and a shell, for the Pods that copy the files.")
-@click.option("--rollback", is_flag=True, help="Undo an unfinished move of data or of a namespace.")
+@click.option("--privileged", is_flag=True, help="Also move cluster-scoped and privileged objects of a namespace.")
+@click.option("--rollback", is_flag=True, help="Undo an unfinished move.")
 @NAMESPACE
 @DRY_RUN
 @click.option(
@@ -125,7 +126,9 @@ def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **opti
     target is not ready in time, the move is rolled back.
 
     With --with-data or namespace/NAME, the source stops before the target starts, and its data is retained. A
-    namespace need not be federated. --dry-run reports what blocks such a move. Repeat the command to resume it.
+    namespace need not be federated. --dry-run reports what blocks such a move.
+
+    The federation runs the move, also if this command is interrupted. Repeat the command to follow it again.
     """
 
     with report_errors(as_json):

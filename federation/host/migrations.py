@@ -6,21 +6,20 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from msgspec.structs import replace
+
 from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
-from cluster.backups.repository import PASSWORD, ClaimDirectory, Repository, parse_location
+from cluster.backups.repository import PASSWORD, ClaimDirectory, Directory, Repository, parse_location
 from cluster.client.rest import ApiClient
-from cluster.machinery.names import dns_label, dns_subdomain
 from cluster.machinery.status_errors import ApiError
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.host.control_plane import client
 from federation.host.fleet import Fleet, fleet
 from federation.host.home import Home
 from federation.host.kinds import find_kind, served
-from federation.migration.cutover.operation import Operation, other_move_error
-from federation.migration.cutover.record import Journal, Request
-from federation.migration.cutover.transfer import Transfer
-from federation.migration.move import Mover, refs_of
+from federation.migration.moves.command import Command
+from federation.migration.moves.record import Request, Settings
 from federation.migration.progress import Unfinished
 from federation.migration.promote import Promoter, Refused
 from federation.migration.rebalance import describe, rebalance as reschedule
@@ -61,6 +60,7 @@ class MoveOptions:
     storage_classes: Sequence[str]
     repository: str
     image: str
+    privileged: bool
     rollback: bool
     dry_run: bool
     seconds: int
@@ -71,42 +71,17 @@ async def move(home: Home, objects: Sequence[str], options: MoveOptions, report:
     source, target = options.source, options.target
     async with fleet(home, () if options.rollback else (source, target)) as members:
         with _convert_errors(f"nothing was moved from {source} to {target}"):
-            named = await _resolve_objects(members, objects)
-            request = await _request(members, named, options)
-            if request.objects and not (options.with_data or options.rollback):
-                summary = await _move_running(members, named, options, report)
-            else:
-                transfer = Transfer(home.path / "moves", _repository(options.repository), options.image)
-                operation = Operation(
-                    members.federation,
-                    lambda name: members.member(name).client,
-                    request,
-                    transfer,
-                    options.seconds,
-                    report,
-                )
-                with transfer.lock(request.namespace):
-                    summary = await (
-                        operation.roll_back() if options.rollback else operation.move(dry_run=options.dry_run)
-                    )
+            request = await _request(members, await _resolve_objects(members, objects), options)
+            repository = _repository(options.repository)
+            if repository and isinstance(repository.location, Directory) and home.require().on_hosts:
+                report(f"Warning: the federation cannot reach {repository.location}, and uses a temporary repository.")
+                repository = None
+            settings = Settings(image=options.image, timeout_seconds=options.seconds)
+            command = Command(
+                members.federation, lambda name: members.member(name).client, request, settings, repository, report
+            )
+            summary = await (command.roll_back() if options.rollback else command.move(dry_run=options.dry_run))
             return {"from": source, "to": target, **summary, "dryRun": options.dry_run}
-
-
-async def _move_running(
-    members: Fleet, named: Sequence[tuple[Resource, str]], options: MoveOptions, report: ProgressCallback
-) -> dict[str, Any]:
-    if record := await Journal(members.federation, options.namespace).read():
-        raise other_move_error(record)
-    phase = (members.clusters[options.target].get("status") or {}).get("phase") or "Pending"
-    if phase != "Ready":
-        raise Refused(f"{options.target} is {phase}")
-    mover = Mover(members.federation, report)
-    plan = await mover.plan(named, options.namespace, options.source, options.target, leave_data=options.leave_data)
-    for line in plan.lines() if options.dry_run else ():
-        report(line)
-    if not options.dry_run:
-        await mover.execute(plan, options.seconds)
-    return {"objects": [str(ref) for ref in refs_of(plan.policies)]}
 
 
 def _invalid(why: str) -> WrongInputError:
@@ -117,32 +92,28 @@ async def _request(members: Fleet, named: Sequence[tuple[Resource, str]], option
     """Check the arguments. Raises WrongInputError."""
     whole = next((name for resource, name in named if resource.qualified == "namespaces"), "")
     namespace = whole or options.namespace
-    classes = {old: new for old, _, new in (text.partition("=") for text in options.storage_classes)}
-    mistakes = {
-        "a namespace moves alone: do not name other objects": whole and len(named) > 1,
-        f"--namespace differs from namespace/{whole}": options.namespace not in ("default", namespace),
-        f"{namespace!r} is not the name of a namespace": dns_label(namespace),
-        "--with-data and --leave-data exclude each other": options.with_data and options.leave_data,
-        "--rollback has no dry run": options.rollback and options.dry_run,
-        "--exclude applies only to a namespace": options.excluded and not whole,
-        "--storage-class must have the form OLD=NEW": any(map(dns_subdomain, classes.values())),
-        "--storage-class needs --with-data or a namespace": classes and not (whole or options.with_data),
-        "--repository and --image need --with-data": (options.repository or options.image)
-        and not (options.with_data or options.rollback),
-    }
-    if mistake := next((message for message, applies in mistakes.items() if applies), ""):
-        raise _invalid(mistake)
-    kinds = await served(members.member(options.source).client) if options.excluded else []
-    return Request(
+    request = Request(
         source=options.source,
         target=options.target,
         namespace=namespace,
         objects=() if whole else tuple(f"{resource.qualified}/{name}" for resource, name in named),
         with_data=options.with_data,
         leave_data=options.leave_data,
-        excluded=tuple(sorted(_excluded(text, kinds) for text in options.excluded)),
-        storage_classes=classes,
+        excluded=tuple(options.excluded),
+        storage_classes={old: new for old, _, new in (text.partition("=") for text in options.storage_classes)},
+        privileged=options.privileged,
     )
+    mistakes = {
+        "a namespace moves alone: do not name other objects": whole and len(named) > 1,
+        f"--namespace differs from namespace/{whole}": options.namespace not in ("default", namespace),
+        "--rollback has no dry run": options.rollback and options.dry_run,
+        "--repository and --image need --with-data": (options.repository or options.image)
+        and not (options.with_data or options.rollback),
+    }
+    if mistake := next((message for message, applies in mistakes.items() if applies), request.mistake):
+        raise _invalid(mistake)
+    kinds = await served(members.member(options.source).client) if options.excluded else []
+    return replace(request, excluded=tuple(sorted(_excluded(text, kinds) for text in options.excluded)))
 
 
 def _excluded(text: str, kinds: Sequence[Resource]) -> str:

@@ -106,7 +106,7 @@ def services(home: Home, description: FederationConfig, identity: Identity) -> l
             *([f"--bind-address={description.bind_address}"] if description.metrics_port else []),
             *_metrics_flags(description.metrics_port, identity),
             *(f"--dns-zone-server={server}" for server in _zone_servers(description)),
-            *provider_flags(home, description), name_servers, version,
+            *provider_flags(home, description), name_servers, version, f"--move-directory={home.path / 'moves'}",
         )),
         Service(DNS_SERVICE, (
             *python, "federation.dns_server", f"--kubeconfig={files[DNS_SERVER]}", f"--zone={description.dns_zone}",

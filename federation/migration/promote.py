@@ -189,7 +189,7 @@ class Promoter:
         for name, group in parts.items():
             known = next((p for p in existing if _is(p, namespace, name)), None)
             if known is not None:
-                self._require_own_policy(known)
+                self._require_own_policy(known, application)
                 before.append(known)
             selectors = [*map(selector_for, group)]
             # Keep the objects that an earlier attempt promoted.
@@ -200,10 +200,14 @@ class Promoter:
                 pins.append(pin(name, application, namespace, selectors, [self.cluster], priority))
         return tuple(pins), tuple(before)
 
-    def _require_own_policy(self, policy: Object) -> None:
+    def _require_own_policy(self, policy: Object, application: str) -> None:
         title = title_of(policy)
         if not is_pin(policy):
             raise Refused(f"{title} already exists and does not belong to a migration: rename it first")
+        if (owner := policy["metadata"]["labels"][MIGRATION]) != application:
+            raise Refused(
+                f"{title} already exists and belongs to {owner}: name another object of the application first"
+            )
         if clusters_of(policy) != [self.cluster]:
             raise Refused(f"{title} keeps an application of this name in {', '.join(clusters_of(policy))}")
 

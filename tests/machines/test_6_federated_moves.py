@@ -1,4 +1,4 @@
-"""Applications move between two clusters with the files of their claims, also if the command is killed."""
+"""Applications move with the files of their claims, also if the command or the federation's leader is killed."""
 
 import json
 import os
@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from federation.trial import Trial
+from federation.trial import Trial, TrialError
 from tests.helm_programs import helm_program
 from tests.long_runs import long_run
 from tests.machines.conftest import BIN, WEB, Kubectl, run
@@ -76,24 +76,25 @@ def kill_at(trial: Trial, line: str, *arguments: str) -> None:
     assert line in printed
 
 
-def test_a_killed_move_resumes_and_dns_follows_the_data(trial: Trial, namespace: str) -> None:
+def test_a_move_outlives_its_killed_command_and_dns_follows_the_data(trial: Trial, namespace: str) -> None:
     federate(trial, "migrate", "promote", "deployment/counter", "-n", namespace, "--cluster=east")
     move = ("migrate", "move", "deployment/counter", "-n", namespace, *THERE, "--with-data")
 
     kill_at(trial, "Stopping the application", *move)
-    print(federate(trial, *move))
+    done = ("--for=jsonpath={.status.result}=Succeeded", "--timeout=180s")
+    trial.kubectl("wait", "dataoperations", "--all", "-n", namespace, *done)
+    print(trial.kubectl("get", "dataoperations", "-n", namespace, "-o", "jsonpath={..log}"))
 
     check_restarts(member(trial, WEST), namespace, 1)
     answers = Answers(trial, servers(trial)[0], f"counter.{namespace}.{trial.name}.svc.{trial.zone}")
     eventually(lambda: answers.now() == {WEST.name}, "the name resolves to west")
     assert "persistentvolumeclaim/counts" in federate(trial, "retained", "list")
-    assert not list((trial.home / "federations" / trial.name / "moves").glob(f"{namespace}*"))
 
 
 @long_run
 def test_a_namespace_is_rolled_back_and_then_moves_there_and_back(trial: Trial, namespace: str) -> None:
     east, west = member(trial, EAST), member(trial, WEST)
-    move = ("migrate", "move", f"namespace/{namespace}", "--with-data")
+    move = ("migrate", "move", f"namespace/{namespace}", "--with-data", "--privileged")
 
     def helm(cluster: Kubectl, verb: str, *values: str) -> None:
         argv = [str(helm_program("4.3")), verb, "shop", str(CHART), "-n", namespace, "--set=jobs=false", *values]
@@ -102,9 +103,14 @@ def test_a_namespace_is_rolled_back_and_then_moves_there_and_back(trial: Trial, 
 
     helm(east, "install", "--set=replicas=1")
     assert json.loads(federate(trial, *move, *THERE, "--dry-run", "--json"))["blockers"] == []
+    west.kubectl("create", "namespace", namespace)
+    west.kubectl(
+        "create", "quota", "one", "-n", namespace, "--hard=count/replicasets.apps=0"
+    )  # the target cannot start
     kill_at(trial, "Starting the application", *move, *THERE)
     assert "back to east" in federate(trial, *move, *THERE, "--rollback")
     check_restarts(east, namespace, 1)
+    west.kubectl("delete", "quota", "one", "-n", namespace)
 
     print(federate(trial, *move, *THERE))
     check_restarts(west, namespace, 2)
@@ -115,3 +121,41 @@ def test_a_namespace_is_rolled_back_and_then_moves_there_and_back(trial: Trial, 
     assert [claim["status"]["phase"] for claim in east.get("pvc", "-n", namespace)["items"]] == ["Bound", "Bound"]
     for cluster in (east, west):
         cluster.kubectl("delete", "-f", str(CHART / "crds"))
+
+
+@long_run
+def test_a_move_to_a_member_in_pull_mode_survives_the_loss_of_the_leader(trial: Trial, namespace: str) -> None:
+    west = member(trial, WEST)
+
+    def leave() -> None:
+        federate(trial, "leave", WEST.name)
+        west.kubectl("wait", "--for=delete", "--timeout=3m", "namespace/federation-system")
+
+    def status() -> dict:
+        try:
+            listed = trial.kubectl("get", "dataoperations", "-n", namespace, "-ojson", "--request-timeout=5s")
+        except TrialError:  # the API's address is moving to another host
+            return {}
+        return json.loads(listed)["items"][0]["status"]
+
+    leave()
+    try:
+        federate(trial, "join", WEST.name, "--pull", f"--kubeconfig={west.kubeconfig}")
+        trial.kubectl("wait", "--for=condition=Ready", f"cluster/{WEST.name}", "--timeout=120s")
+        federate(trial, "migrate", "promote", "deployment/counter", "-n", namespace, "--cluster=east")
+        kill_at(trial, "Stopping the", "migrate", "move", "deployment/counter", "-n", namespace, *THERE, "--with-data")
+        leader = status()["move"]["host"]
+        trial.provision("federation", "kill", trial.name, leader)
+        try:
+            eventually(lambda: "result" in status(), "another leader ends the move", timeout=300)
+            print(ended := status())
+        finally:
+            trial.provision("federation", "start", trial.name, leader)
+        assert (ended["result"], ended["move"]["host"] != leader) == ("Succeeded", True)
+        check_restarts(west, namespace, 1)
+    finally:
+        trial.kubectl("delete", "namespace", namespace, "--timeout=120s")
+        leave()
+        trial.join(WEST)
+        trial.kubectl("wait", "--for=condition=Ready", f"cluster/{WEST.name}")
+        federate(trial, "rebalance", "deployment/web")

@@ -32,7 +32,7 @@ from cluster.log_shipper.positions import Positions, write_positions
 from cluster.snapshots import seal
 from cluster.stored_formats import Content, Format
 from federation.host.home import FederationConfig, Home
-from federation.migration.cutover.record import MoveRecord
+from federation.migration.moves.record import MoveRecord
 from playbooks.library import hanse_files
 from provisioner import operation_record, releases
 from provisioner.actions import user_kubeconfigs
@@ -78,7 +78,7 @@ def example(annotation: Any) -> Any:
         hints = typing.get_type_hints(annotation).items()
         fields = {name: hint for name, hint in hints if typing.get_origin(hint) is not typing.ClassVar}
         return annotation(**{name: example(hint) for name, hint in fields.items()})
-    return {str: ANY, int: 1, bool: True, bytes: b"\0", Path: Path(ANY)}[annotation]
+    return {str: ANY, int: 1, float: 0.5, bool: True, bytes: b"\0", Path: Path(ANY)}[annotation]
 
 
 def fields_of(value: Any, path: str = "") -> Iterator[str]:

@@ -240,7 +240,7 @@ LOG_POSITIONS:
   - .logs.*[0] int
   - .logs.*[1] int
 MOVE:
-  format: 1
+  format: 2
   fields:
   - .awaited[][0] str
   - .awaited[][1] str
@@ -260,17 +260,27 @@ MOVE:
   - .claims.moved[] str
   - .claims.stale[] str
   - .claims.staying[] str
+  - .claims.uids.* str
+  - .downtime float
   - .hasEnded bool
   - .hasHandedOver bool
+  - .hasStopped bool
+  - .host str
   - .id str
+  - .journalStage Planning|Waiting|Clearing|Preparing|Copying|Stopping|BackingUp|Restoring|Switching|Starting|Finishing|Returning|Undoing
+  - .keptIn str
+  - .log[] str
+  - .logged int
   - .objects[][0] str
   - .objects[][1] str
   - .objects[][2] str
   - .objects[][3] str
+  - .privileged[] str
   - .request.excluded[] str
   - .request.leaveData bool
   - .request.namespace str
   - .request.objects[] str
+  - .request.privileged bool
   - .request.source str
   - .request.storageClasses.* str
   - .request.target str
@@ -278,12 +288,11 @@ MOVE:
   - .returned.*.bytes int
   - .returned.*.files int
   - .returned.*.id str
-  - .runs int
-  - .stage Clearing|Preparing|Copying|Stopping|Starting|Finishing|Returning|Undoing
   - .templates.followers[][0] str
   - .templates.followers[][1] str
   - .templates.followers[][2] str
   - .templates.followers[][3] str
+  - .templates.origins[] str
   - .templates.policies[].before.* str
   - .templates.policies[].handed_over bool
   - .templates.policies[].pinned.* str

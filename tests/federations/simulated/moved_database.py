@@ -1,30 +1,36 @@
 """
 A database that writes all the time, and commands that move it between two real control planes.
 
-Simulated Nodes have no files, so each volume is a list of commits. tests/machines copies real files.
+The volumes are directories, which the stand-in for restic copies. tests/machines runs restic itself.
 """
 
 import asyncio
 import contextlib
 import copy
 import dataclasses
+import itertools
 import math
-from collections import defaultdict
+import secrets
+from unittest import mock
 
 import yaml
 
 from cluster.api.resources import NAMESPACES, PODS, named
-from cluster.backups.errors import BackupError
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.volumes import ClaimSnapshot
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, definitions
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key
-from federation.migration.cutover.operation import Operation
-from federation.migration.cutover.record import Journal, Request
-from federation.migration.cutover.site import Site
-from federation.migration.cutover.transfer import Transfer
-from tests.federations.simulated.stack import background
+from federation.api.resources import CLUSTERS
+from federation.controllers.member_sync import deletion_brake
+from federation.migration.moves import steps
+from federation.migration.moves.command import Command
+from federation.migration.moves.record import Request, Settings
+from federation.migration.moves.site import Site
+from federation.migration.moves.state import MoveState
+from federation.migration.promote import Promoter
+from federation.operations.context import Superseded
+from tests.federations.simulated.data_restic import simulated_restic
+from tests.federations.simulated.stack import background, own_task
 from tests.waiting import until
 
 CLAIM = "data-db-0"
@@ -48,6 +54,34 @@ spec:
   - metadata: {name: data}
     spec: {storageClassName: disks, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 """
+SETS = named("statefulsets.apps")
+OTHER = {"east": "west", "west": "east"}
+POLICY = """
+apiVersion: federation.hanse.io/v1beta1
+kind: PropagationPolicy
+metadata: {name: in-east}
+spec:
+  resourceSelectors: [{apiVersion: apps/v1, kind: StatefulSet}, {apiVersion: v1, kind: Service}]
+  placement: {clusterAffinity: {clusterNames: [east]}}
+---"""
+WITH_STANDBY = """
+apiVersion: federation.hanse.io/v1beta1
+kind: PropagationPolicy
+metadata: {name: with-standby}
+spec:
+  resourceSelectors:
+  - {apiVersion: apps/v1, kind: StatefulSet}
+  - {apiVersion: v1, kind: Service}
+  - {apiVersion: backup.hanse.io/v1alpha1, kind: BackupSchedule}
+  placement:
+    clusterAffinities: [{affinityName: first, clusterNames: [east]}, {affinityName: standby, clusterNames: [west]}]
+  failover: {data: {backupSchedule: db}}
+---
+apiVersion: backup.hanse.io/v1alpha1
+kind: BackupSchedule
+metadata: {name: db}
+spec: {schedule: "@daily", suspend: true, repository: {url: "s3:http://127.0.0.1/backups", secretName: repository}}
+---"""
 _CLASS = "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: disks}, provisioner: disks.test}"
 
 
@@ -65,41 +99,90 @@ class Killed(BaseException):
 
 
 class Commands:
-    """Moves that can be killed. `members` has the clients, and `disk` returns the commits of a cluster's claim."""
+    """
+    Moves whose controller can be killed together with the command, so that it cleans up nothing.
 
-    def __init__(self, federation, members, folder, namespace, disk):
+    The next leader begins when a command follows the move again, or with `elect`. `members` has the clients.
+    """
+
+    has_tunnels = False
+    """The simulated agent of a member in pull mode opens none, so the controller uses `members`."""
+
+    def __init__(self, federation, members, folder, namespace):
         self.federation, self.members, self.folder, self.namespace = federation, members, folder, namespace
-        self.disk, self.snapshots = disk, {}
-        self.writer, self.lines = "", []
-        self.is_full = False
-        self._writes_left, self._last_line = math.inf, ""
+        self.lines, self.at_line = [], {}
+        """`at_line` has a coroutine function for the beginning of a line, which runs once before the move goes on."""
+        self._writes_left, self._last_line, self._term = math.inf, "", 0
+        self._has_leader, self._is_killed = asyncio.Event(), asyncio.Event()
+        self.elect()
 
-    async def record(self):
-        return await Journal(self.federation, self.namespace).read()
+    def mortal_controller(self):
+        """Return the context in which the controller manager's moves can be killed."""
+        return mock.patch.object(steps, "MoveState", self._mortal_state)
 
-    def command(self, source, target, *, writes=math.inf, last_line="", **arguments):
-        """Return a command that is killed after a number of writes, or when it prints a line."""
+    def elect(self):
+        self._is_killed.clear()
+        self._has_leader.set()
+
+    async def unfinished(self):
+        return await self._command(Request("", "", self.namespace))._unfinished()
+
+    def command(self, source, target, *, writes=math.inf, last_line="", repository=None, seconds=10, **arguments):
+        """Return a command that is killed after a number of the controller's writes, or when that reports a line."""
         self._writes_left, self._last_line = writes, last_line
         request = Request(source, target, self.namespace, **{"with_data": True, **arguments})
-        members = {name: self._mortal(client) for name, client in self.members.items()}
-        transfer = _ListTransfer(self.folder, sites=self)
-        return Operation(self._mortal(self.federation), members.get, request, transfer, 10, self._print)
+        return self._command(request, repository, seconds)
 
-    def _print(self, line):
-        self.lines.append(line)
-        if self._last_line and line.startswith(self._last_line):
-            raise Killed
+    def _command(self, request, repository=None, seconds=10):
+        commands = self
 
-    def count_write(self):
-        self._writes_left -= 1
-        if self._writes_left <= 0:
-            raise Killed
+        class Mortal(Command):
+            async def _follow(self, *arguments):
+                commands.elect()
+                following = asyncio.ensure_future(Command._follow(self, *arguments))
+                async with background(commands._is_killed.wait()) as killed:
+                    await asyncio.wait([following, killed], return_when=asyncio.FIRST_COMPLETED)
+                if following.cancel():
+                    raise Killed
+                return following.result()
 
-    def _mortal(self, client: ApiClient):
+        settings = Settings(timeout_seconds=seconds)
+        return Mortal(self.federation, self.members.get, request, settings, repository, self.lines.append)
+
+    def _kill(self):
+        self._term, self._writes_left, self._last_line = self._term + 1, math.inf, ""
+        self._has_leader.clear()
+        self._is_killed.set()
+        raise Superseded
+
+    def _mortal_state(self, context):
+        commands, term = self, self._term
+        member = context.member if self.has_tunnels else self.members.get
+
+        class State(MoveState):
+            async def report(self, *lines):
+                await super().report(*lines)
+                for beginning in [text for text in commands.at_line if lines and lines[0].startswith(text)]:
+                    await commands.at_line.pop(beginning)()
+                if commands._last_line and any(line.startswith(commands._last_line) for line in lines):
+                    commands._kill()
+
+        context.federation = self._mortal(context.federation, term)
+        context.member = lambda name: self._mortal(member(name), term)
+        context.environment = dataclasses.replace(context.environment, directory=self.folder)
+        return State(context)
+
+    def _mortal(self, client: ApiClient, term):
         async def request(method, path, **arguments):
+            if term != self._term:
+                raise Superseded
+            await self._has_leader.wait()
             response = await client.request(method, path, **arguments)
-            if method != "GET" and "dryRun" not in (arguments.get("params") or {}):
-                self.count_write()
+            is_renewal = b"/spec/renewTime" in (arguments.get("body") or b"")
+            if method != "GET" and "dryRun" not in (arguments.get("params") or {}) and not is_renewal:
+                self._writes_left -= 1
+                if self._writes_left <= 0:
+                    self._kill()
             return response
 
         mortal = copy.copy(client)
@@ -108,15 +191,20 @@ class Commands:
 
 
 class Sites(Commands):
+    has_tunnels = True
+
     def __init__(self, federation, members, folder, namespace):
-        super().__init__(federation, members, folder, namespace, self._disk)
-        self.disks, self.acknowledged = defaultdict(list), []
+        super().__init__(federation, members, folder / "moves", namespace)
+        self.writer, self.acknowledged, self._provisioned = "", [], set()
+        self.may_run_twice = False
         self._claims = {name: Informer(client, CLAIMS, namespace=namespace) for name, client in members.items()}
         self._pods = {name: Informer(client, PODS, namespace=namespace) for name, client in members.items()}
 
     @contextlib.asynccontextmanager
     async def running(self):
         async with contextlib.AsyncExitStack() as stack:
+            self.storage = stack.enter_context(simulated_restic(self.folder.parent))
+            stack.enter_context(self.mortal_controller())
             for client in self.members.values():
                 await apply(client, "", _CLASS)
             for informer in (*self._claims.values(), *self._pods.values()):
@@ -138,25 +226,30 @@ class Sites(Commands):
                     await self._provision(name, claim)
             pods = {name: informer.get(Key(self.namespace, "db-0")) for name, informer in self._pods.items()}
             running = [name for name, pod in pods.items() if pod and pod["status"].get("phase") == "Running"]
-            assert len(running) < 2, "the database runs twice"
-            self.writer = next(iter(running), "")
+            assert len(running) < 2 or self.may_run_twice, "the database runs twice"
+            self.writer = running[-1] if running else ""
             if self.writer:
                 self.acknowledged.append(len(self.acknowledged))
-                self.disk(self.writer).append(self.acknowledged[-1])
+                with self._file(self.writer, CLAIM).open("a") as file:
+                    print(self.acknowledged[-1], file=file)
 
     async def _provision(self, cluster, claim):
         metadata, spec = claim["metadata"], claim["spec"]
-        if spec.get("volumeName") or metadata["uid"] in self.disks or spec.get("storageClassName") != "disks":
+        if spec.get("volumeName") or metadata["uid"] in self._provisioned or spec.get("storageClassName") != "disks":
             return
-        self.disks[metadata["uid"]] = []
+        self._provisioned.add(metadata["uid"])
         volume = {key: spec[key] for key in ("accessModes", "storageClassName", "volumeMode")}
         volume |= {"capacity": spec["resources"]["requests"], "hostPath": {"path": "/disk"}}
         volume["claimRef"] = {key: metadata[key] for key in ("name", "namespace", "uid")}
         body = {"metadata": {"name": metadata["uid"]}, "spec": volume}
         await self.members[cluster].create(named("persistentvolumes"), body)
 
-    def _disk(self, cluster, claim=CLAIM):
-        return self.disks[self._claims[cluster].get(Key(self.namespace, claim))["spec"]["volumeName"]]
+    def _file(self, cluster, claim):
+        volume = self._claims[cluster].get(Key(self.namespace, claim))["spec"]["volumeName"]
+        return self.storage.volume(volume) / "commits"
+
+    def disk(self, cluster, claim=CLAIM):
+        return list(map(int, self._file(cluster, claim).read_text().split()))
 
     def claims(self, cluster):
         return {claim["metadata"]["name"]: claim for claim in self._claims[cluster].list()}
@@ -165,39 +258,40 @@ class Sites(Commands):
         await until(lambda: self.writer == cluster, f"the database runs in {cluster}")
         await asyncio.sleep(3)
         assert (self.writer, self.disk(cluster)) == (cluster, self.acknowledged)
-        assert await self.record() is None
+        assert await self.unfinished() is None
 
 
-@dataclasses.dataclass(frozen=True)
-class _ListTransfer(Transfer):
-    sites: Commands | None = None
+@contextlib.asynccontextmanager
+async def running_sites(two_members, folder):
+    members = {"east": two_members.east.client, "west": two_members.west.client}
+    namespace = f"shop-{secrets.token_hex(3)}"
+    async with own_task(Sites(two_members.api.client, members, folder, namespace).running()) as running:
+        await confirm_deletions(running, "yes")  # together, these moves exceed the limit
+        yield running
+        await confirm_deletions(running, None)
+        print(*running.lines[-30:], sep="\n")
 
-    @contextlib.asynccontextmanager
-    async def mount(self, site, record, *, writable=False):
-        await asyncio.sleep(1)
-        yield _ListVolumes(self.sites, {claim: self.sites.disk(site.name, claim) for claim in record.claims.copied})
+
+async def confirm_deletions(sites, value):
+    for name in OTHER:
+        await sites.federation.patch(CLUSTERS, name, {"metadata": {"annotations": {deletion_brake.CONFIRM: value}}})
 
 
-@dataclasses.dataclass
-class _ListVolumes:
-    sites: Commands
-    disks: dict[str, list[int]]
-
-    async def claims_with_data(self):
-        return [claim for claim, disk in self.disks.items() if disk]
-
-    async def back_up(self, tags=(), live=True, verify=True):
-        snapshots = {}
-        for claim, disk in self.disks.items():
-            snapshots[claim] = ClaimSnapshot(f"{len(self.sites.snapshots):064x}", len(disk), 1)
-            self.sites.snapshots[snapshots[claim].id] = list(disk)
-        return snapshots
-
-    async def restore(self, snapshots):
-        for claim, disk in self.disks.items():
-            disk[:] = ["half written"]
-            await asyncio.sleep(1)  # a running source writes meanwhile
-            self.sites.count_write()
-            if self.sites.is_full and not self.sites.writer:
-                raise BackupError("no space left on device")
-            disk[:] = self.sites.snapshots[snapshots[claim].id]
+async def install(sites, how):
+    """Start the database in east, and return the arguments that move it."""
+    if how == "with standby":
+        for client, definition in itertools.product(sites.members.values(), definitions()):
+            await client.apply(DEFINITIONS, definition, field_manager="test")
+        await asyncio.sleep(60)  # the federation discovers the members' kinds periodically
+        # A new application would wait until a member has searched the repository for its backups.
+        await sites.install(sites.federation, POLICY.replace("in-east", "with-standby") + DATABASE)
+        await apply(sites.federation, sites.namespace, WITH_STANDBY.removesuffix("---"))
+        await asyncio.sleep(5)
+    elif how.startswith("federated"):
+        await sites.install(sites.federation, POLICY + DATABASE)
+    else:
+        await sites.install(sites.members["east"])
+    if how == "promoted":
+        promoter = Promoter(sites.federation, "east", sites.members["east"])
+        await promoter.execute(await promoter.plan([(SETS, "db")], sites.namespace), 30)
+    return {} if how.endswith("namespace") else {"objects": ("statefulsets.apps/db",)}

@@ -21,6 +21,7 @@ DEFAULTS = {field.name: "" for field in dataclasses.fields(MoveOptions)} | {"nam
         ([WEB], {"with_data": True, "leave_data": True}, "exclude each other"),
         ([WEB], {"rollback": True, "dry_run": True}, "no dry run"),
         ([WEB], {"excluded": ["pods"]}, "only to a namespace"),
+        ([WEB], {"privileged": True}, "only to a namespace"),
         ([SHOP], {"storage_classes": ["fast"]}, "OLD=NEW"),
         ([WEB], {"storage_classes": ["old=new"]}, "needs --with-data"),
         ([SHOP], {"image": "restic"}, "need --with-data"),

@@ -1,13 +1,11 @@
 """Operators with different versions of Hanse share the record of an unfinished move."""
 
-import json
-
 import pytest
 
-from federation.migration.cutover.record import Claims, MoveRecord, Request, Stage, Templates, decode_record
+from federation.migration.moves.record import Claims, MoveRecord, Request, Templates, decode_record
 from federation.migration.promote import Refused
 
-RECORD = MoveRecord("1", Request("east", "west", "shop"), (), Templates(), Claims(("data",)), (), (), Stage.COPYING)
+RECORD = MoveRecord("1", Request("east", "west", "shop"), (), Templates(), Claims(("data",)), has_stopped=True)
 
 
 def test_record_is_read_as_written():
@@ -15,9 +13,9 @@ def test_record_is_read_as_written():
 
 
 def test_newer_record_names_the_version_that_can_resume_the_move():
-    newer = json.loads(RECORD.encode()) | {"format": 99, "hanse": "9.0.0"}
+    newer = RECORD.encode() | {"format": 99, "hanse": "9.0.0"}
     with pytest.raises(Refused, match=r"Use Hanse 9\.0\.0 or newer"):
-        decode_record(json.dumps(newer), "ConfigMap move-shop")
+        decode_record(newer, "ConfigMap move-shop")
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}"])

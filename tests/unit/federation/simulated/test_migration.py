@@ -14,13 +14,17 @@ from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from federation.api.resources import PROPAGATION_POLICIES
-from federation.migration.move import Mover
+from federation.errors import FederateError
+from federation.migration.moves.command import Command
+from federation.migration.moves.policies import Mover
+from federation.migration.moves.record import Request, Settings
 from federation.migration.promote import Promoter, Refused
 from federation.placement.rendering.render import MANAGED
 from tests.federations.simulated.objects import Objects
 from tests.federations.simulated.rollout_fleet import stage, staged, workload
 from tests.federations.simulated.settling import settle
 from tests.integration.federation.members import config_map, deployment, get
+from tests.long_runs import long_run
 from tests.waiting import until_passes
 
 WEB: list[tuple[Resource, str]] = [(resources.DEPLOYMENTS, "web")]
@@ -36,6 +40,11 @@ class World:
 
     def promoter(self) -> Promoter:
         return Promoter(self.federation, "east", self.east, self.said.append)
+
+    def mover(self, namespace: str, seconds: int = 40, name: str = "web") -> Command:
+        request = Request("east", "west", namespace, (f"deployments.apps/{name}",))
+        members = {"east": self.east, "west": self.west}
+        return Command(self.federation, members.get, request, Settings(timeout_seconds=seconds), None, self.said.append)
 
 
 @pytest.fixture
@@ -92,6 +101,11 @@ async def ready_pods(member: ApiClient, namespace: str) -> int:
     )
 
 
+async def policies(world: World, namespace: str) -> dict[str, Object]:
+    listed = (await world.federation.list(PROPAGATION_POLICIES, namespace=namespace))["items"]
+    return {policy["metadata"]["name"]: policy["spec"] for policy in listed}
+
+
 async def cordon(member: ApiClient, *, unschedulable: bool) -> None:
     for node in (await member.list(resources.NODES))["items"]:
         await member.patch(resources.NODES, node["metadata"]["name"], {"spec": {"unschedulable": unschedulable}})
@@ -122,9 +136,6 @@ async def test_workload_is_promoted_without_restart_and_moved_without_downtime(w
     with pytest.raises(Refused, match="is already federated"):
         await world.promoter().plan(WEB, "whole")
 
-    mover = Mover(world.federation, world.said.append)
-    plan = await mover.plan(WEB, "whole", "east", "west", leave_data=False)
-    assert len(plan.policies) == 2
     least = 2
 
     async def count() -> None:
@@ -134,11 +145,12 @@ async def test_workload_is_promoted_without_restart_and_moved_without_downtime(w
             await asyncio.sleep(0.02)
 
     counting = asyncio.create_task(count())
-    await mover.execute(plan, 40)
+    summary = await world.mover("whole").move()
     counting.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await counting
-    assert least >= 2
+    assert (least, len(summary["objects"])) == (2, 3)
+    assert "Deployment.apps whole/web is ready in west." in world.said
     assert (await ready(world.west, "whole"))["spec"]["replicas"] == 2
     for resource, name in WHOLE:
         assert await get(world.east, resource, name, "whole") is None
@@ -163,14 +175,26 @@ async def test_cluster_scoped_object_is_promoted_and_stays_in_place(world: World
         await Mover(world.federation).plan([(roles, "looks")], "default", "east", "west", leave_data=False)
 
 
-async def test_move_is_rolled_back_if_the_target_is_not_ready(world: World) -> None:
+@pytest.mark.parametrize(
+    "interrupted", [pytest.param("not", marks=long_run), "in this release", "in an earlier release"]
+)
+async def test_move_is_rolled_back_if_the_target_is_not_ready(world: World, stack, interrupted: str) -> None:
     await shop(world, "stuck")
     await world.promoter().execute(await world.promoter().plan(WEB, "stuck"), 40)
-    running = await pods(world.east, "stuck")
+    running, before = await pods(world.east, "stuck"), await policies(world, "stuck")
     await cordon(world.west, unschedulable=True)
-    mover = Mover(world.federation)
-    with pytest.raises(Refused, match=r"not ready in west.*the policies were restored"):
-        await mover.execute(await mover.plan(WEB, "stuck", "east", "west", leave_data=False), 3)
+    if interrupted == "in this release":
+        with pytest.raises(TimeoutError):
+            await killed_after(2, world.mover("stuck", 3).move())
+        await stack.stop_manager()
+        await stack.start_manager()
+    elif interrupted == "in an earlier release":
+        patch = {"spec": {"placement": {"clusterAffinity": {"clusterNames": ["west"]}}}}
+        await world.federation.patch(PROPAGATION_POLICIES, "deployment-web", patch, namespace="stuck")
+        await asyncio.sleep(2)
+    with pytest.raises(FederateError, match=r"(?s)was rolled back.*not ready in west"):
+        await world.mover("stuck", 3).move()
+    assert await policies(world, "stuck") == before
 
     async def back() -> bool:
         gone = await get(world.west, resources.DEPLOYMENTS, "web", "stuck") is None
@@ -179,6 +203,21 @@ async def test_move_is_rolled_back_if_the_target_is_not_ready(world: World) -> N
     await until_passes(back, "west has nothing of it")
     await cordon(world.west, unschedulable=False)
     assert await pods(world.east, "stuck") == running
+
+
+async def test_a_workload_whose_name_ends_like_the_policy_of_parts_is_a_workload(world: World) -> None:
+    await shop(world, "cars")
+    await world.east.create(resources.DEPLOYMENTS, deployment("auto-parts", "cars"))
+    await world.east.create(resources.DEPLOYMENTS, deployment("web-parts", "cars"))
+    await asyncio.sleep(2)
+    for name in ("auto-parts", "web"):
+        await world.promoter().execute(await world.promoter().plan([(resources.DEPLOYMENTS, name)], "cars"), 40)
+
+    await world.mover("cars", name="auto-parts").move(dry_run=True)
+
+    assert "Deployment.apps cars/auto-parts: ready in west, then removed from east" in world.said
+    with pytest.raises(Refused, match="belongs to deployment-web"):
+        await world.promoter().plan([(resources.DEPLOYMENTS, "web-parts")], "cars")
 
 
 async def test_rejected_promotion_reports_why_and_changes_nothing(world: World) -> None:
@@ -236,13 +275,8 @@ async def test_interrupted_migration_resumes_when_rerun(world: World) -> None:
         assert await get(world.west, resource, name, "killed") is None
     assert await pods(world.east, "killed") == running
 
-    mover = Mover(world.federation)
-    for seconds in (0.05, 0.2, 0.5, 1.0):
-        with contextlib.suppress(TimeoutError, Refused):
-            plan_of_move = await mover.plan(WEB, "killed", "east", "west", leave_data=False)
-            await killed_after(seconds, mover.execute(plan_of_move, 40))
-    with contextlib.suppress(Refused):
-        await mover.execute(await mover.plan(WEB, "killed", "east", "west", leave_data=False), 40)
+    with pytest.raises(TimeoutError):
+        await killed_after(0.1, world.mover("killed").move())
     await ready(world.west, "killed")
 
     async def left() -> bool:

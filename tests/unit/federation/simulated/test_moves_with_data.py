@@ -3,59 +3,44 @@
 import asyncio
 import contextlib
 import itertools
-import secrets
 
 import pytest
 import pytest_asyncio
 
-from cluster.api.resources import CONFIG_MAPS, NAMESPACES, NODES, SERVICES, named
-from cluster.backups.kinds import DEFINITIONS, definitions
-from federation.api.resources import CLUSTERS
+from cluster.api.resources import CONFIG_MAPS, LEASES, NAMESPACES, NODES, SECRETS, SERVICES, named
+from cluster.backups.history.contents import contents_of
+from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.backups.repository import Bucket, Repository
+from cluster.backups.session import EXCLUSIVE, open_session
+from cluster.backups.stopping import workloads_using
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.resources import DATA_OPERATIONS
 from federation.controllers.member_sync import deletion_brake
 from federation.errors import FederateError
-from federation.membership.retention.marks import is_retained
-from federation.migration.cutover.member_objects import is_left_behind
-from federation.migration.cutover.record import Journal, Stage
-from federation.migration.cutover.run import Cutover
-from federation.migration.cutover.site import Site
-from federation.migration.move import Mover
-from federation.migration.promote import Promoter, Refused
+from federation.membership.retention.marks import RETAINED, is_retained
+from federation.migration.moves import transfer
+from federation.migration.moves.member_objects import is_left_behind
+from federation.migration.moves.site import Site
+from federation.migration.promote import Refused
+from federation.placement.data.operation import Stage
 from federation.placement.tenancy.allowed_clusters import NAMES
-from tests.federations.simulated.moved_database import CLAIM, DATABASE, Killed, Sites, apply
-from tests.federations.simulated.stack import own_task
+from tests.federations.simulated.moved_database import (
+    CLAIM,
+    DATABASE,
+    OTHER,
+    SETS,
+    Killed,
+    apply,
+    confirm_deletions,
+    install,
+    running_sites,
+)
+from tests.federations.simulated.stack import background
 from tests.integration.federation.members import get
 from tests.long_runs import long_run
 from tests.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
-SETS = named("statefulsets.apps")
-OTHER = {"east": "west", "west": "east"}
-POLICY = """
-apiVersion: federation.hanse.io/v1beta1
-kind: PropagationPolicy
-metadata: {name: in-east}
-spec:
-  resourceSelectors: [{apiVersion: apps/v1, kind: StatefulSet}, {apiVersion: v1, kind: Service}]
-  placement: {clusterAffinity: {clusterNames: [east]}}
----"""
-WITH_STANDBY = """
-apiVersion: federation.hanse.io/v1beta1
-kind: PropagationPolicy
-metadata: {name: with-standby}
-spec:
-  resourceSelectors:
-  - {apiVersion: apps/v1, kind: StatefulSet}
-  - {apiVersion: v1, kind: Service}
-  - {apiVersion: backup.hanse.io/v1alpha1, kind: BackupSchedule}
-  placement:
-    clusterAffinities: [{affinityName: first, clusterNames: [east]}, {affinityName: standby, clusterNames: [west]}]
-  failover: {data: {backupSchedule: db}}
----
-apiVersion: backup.hanse.io/v1alpha1
-kind: BackupSchedule
-metadata: {name: db}
-spec: {schedule: "@daily", suspend: true, repository: {url: "s3:http://127.0.0.1/backups", secretName: repository}}
----"""
 OPERATOR = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -101,6 +86,13 @@ spec:
   schedule: "@yearly"
   jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: job, image: registry.test/job}]}}}}
 """
+BINDING = """
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: root-NAMESPACE}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}
+subjects: [{kind: ServiceAccount, name: default, namespace: NAMESPACE}]
+"""
 OF_K3S = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -131,35 +123,8 @@ spec: {storageClassName: of-k3s, accessModes: [ReadWriteOnce], resources: {reque
 
 @pytest_asyncio.fixture(loop_scope="module")
 async def sites(two_members, tmp_path):
-    members = {"east": two_members.east.client, "west": two_members.west.client}
-    namespace = f"shop-{secrets.token_hex(3)}"
-    async with own_task(Sites(two_members.api.client, members, tmp_path, namespace).running()) as running:
-        await confirm_deletions(running, "yes")  # together, these moves exceed the limit
+    async with running_sites(two_members, tmp_path) as running:
         yield running
-        await confirm_deletions(running, None)
-        print(*running.lines[-30:], sep="\n")
-
-
-async def confirm_deletions(sites, value):
-    for name in OTHER:
-        await sites.federation.patch(CLUSTERS, name, {"metadata": {"annotations": {deletion_brake.CONFIRM: value}}})
-
-
-async def install(sites, how):
-    """Start the database in east, and return the arguments that move it."""
-    if how == "with standby":
-        for client, definition in itertools.product(sites.members.values(), definitions()):
-            await client.apply(DEFINITIONS, definition, field_manager="test")
-        await asyncio.sleep(60)  # the federation discovers the members' kinds periodically
-        await sites.install(sites.federation, WITH_STANDBY + DATABASE)
-    elif how.startswith("federated"):
-        await sites.install(sites.federation, POLICY + DATABASE)
-    else:
-        await sites.install(sites.members["east"])
-    if how == "promoted":
-        promoter = Promoter(sites.federation, "east", sites.members["east"])
-        await promoter.execute(await promoter.plan([(SETS, "db")], sites.namespace), 30)
-    return {} if how.endswith("namespace") else {"objects": ("statefulsets.apps/db",)}
 
 
 def long_runs(*values):
@@ -169,6 +134,36 @@ def long_runs(*values):
 async def kill(command):
     with pytest.raises(Killed):
         await command
+
+
+async def operate(sites, spec, namespace="", status=None):
+    """Create a DataOperation without the command, and return its status once it has ended or has an error."""
+    namespace = namespace or sites.namespace
+    body = {"metadata": {"generateName": "move-", "namespace": namespace}, "spec": spec}
+    sites._has_leader.clear()
+    name = (await sites.federation.create(DATA_OPERATIONS, body))["metadata"]["name"]
+    await asyncio.sleep(1)
+    if status:
+        await sites.federation.patch(
+            DATA_OPERATIONS, name, {"status": status}, namespace=namespace, subresource="status"
+        )
+        sites._term += 1
+    sites.elect()
+
+    async def ended():
+        current = (await sites.federation.get(DATA_OPERATIONS, name, namespace=namespace)).get("status") or {}
+        return current if "result" in current or current.get("attempts") else None
+
+    return await until(ended, "the operation ends", timeout=300)
+
+
+async def replay(sites, operation):
+    """Bring an outdated operation back, as a restore of the federation does."""
+    return await operate(sites, operation.spec.as_json(), operation.key.namespace, operation.status.as_json())
+
+
+async def cordon(sites, *, unschedulable):
+    await sites.members["west"].patch(NODES, "node-1", {"spec": {"unschedulable": unschedulable}})
 
 
 @pytest.mark.parametrize(
@@ -181,7 +176,9 @@ async def test_a_database_moves_there_and_back_and_each_old_copy_is_retained(sit
     await sites.check_runs_in("west")
     assert await get(sites.members["west"], SERVICES, "db", sites.namespace)
     assert [is_retained(sites.claims(name)[CLAIM]) for name in OTHER] == [True, False]
-    first = list(sites.disk("east"))
+    first, copied = sites.disk("east"), contents_of(sites.claims("west")[CLAIM])
+    assert copied.id != contents_of(sites.claims("east")[CLAIM]).id in dict(copied.ancestors)
+    assert not list(sites.folder.iterdir())
     with pytest.raises(Refused, match=r"has not placed|has already moved"):
         await sites.command("east", "west", **what).move()
 
@@ -224,9 +221,12 @@ async def test_a_kill_after_any_write_loses_nothing(sites, how, ending):
             assert writes > 10
             return
         await asyncio.sleep(1)
-        record = await sites.record()
-        goes_back = ending == "killed rollback" or (ending == "rollback" and record and record.stage != Stage.FINISHING)
-        if record:
+        unfinished = await sites.unfinished()
+        can_go_back = unfinished and unfinished.status.stage != Stage.FINISHING
+        goes_back = ending == "killed rollback" or (ending == "rollback" and can_go_back)
+        if unfinished is None:
+            sites.elect()
+        else:
             command = sites.command(*route, **what)
             await (command.roll_back() if goes_back else command.move())
         await sites.check_runs_in(route[not goes_back])
@@ -235,52 +235,53 @@ async def test_a_kill_after_any_write_loses_nothing(sites, how, ending):
 @pytest.mark.parametrize("how", ["namespace", *long_runs("promoted")])
 async def test_a_full_disk_or_a_target_that_cannot_start_rolls_the_move_back(sites, how):
     what = await install(sites, how)
-    sites.is_full = True
+
+    async def fill_disks():
+        sites.storage.full_nodes.add("node-1")
+
+    sites.at_line["Stopping"] = fill_disks
     with pytest.raises(FederateError, match=r"(?s)was rolled back.*no space left"):
         await sites.command("east", "west", **what).move()
     await sites.check_runs_in("east")
     assert sites.claims("west") == {}
 
-    sites.is_full = False
-    await sites.members["west"].patch(NODES, "node-1", {"spec": {"unschedulable": True}})
+    sites.storage.full_nodes.clear()
+    sites.at_line["Stopping"] = lambda: cordon(sites, unschedulable=True)
     try:
         with pytest.raises(FederateError, match=r"(?s)was rolled back.*unschedulable"):
             await sites.command("east", "west", **what).move()
     finally:
-        await sites.members["west"].patch(NODES, "node-1", {"spec": {"unschedulable": False}})
+        await cordon(sites, unschedulable=False)
     await sites.check_runs_in("east")
 
 
 @long_run
-async def test_a_target_that_starts_after_the_timeout_returns_its_commits(sites, monkeypatch):
+async def test_a_target_that_starts_after_the_timeout_returns_its_commits(sites):
     await install(sites, "namespace")
-    roll_back = Cutover.roll_back
 
-    async def start_and_roll_back(cutover, **arguments):
-        await sites.members["west"].patch(NODES, "node-1", {"spec": {"unschedulable": False}})
+    async def start_target():
+        await cordon(sites, unschedulable=False)
         await until(lambda: sites.writer == "west", "the target writes")
-        await roll_back(cutover, **arguments)
 
-    monkeypatch.setattr(Cutover, "roll_back", start_and_roll_back)
-    await sites.members["west"].patch(NODES, "node-1", {"spec": {"unschedulable": True}})
+    sites.at_line["Stopping the application in east"] = lambda: cordon(sites, unschedulable=True)
+    sites.at_line["Stopping the application in west"] = start_target
     with pytest.raises(FederateError, match="was rolled back"):
         await sites.command("east", "west").move()
     await sites.check_runs_in("east")
 
 
 @long_run
-async def test_a_rollback_does_not_overwrite_a_source_that_runs_again(sites):
+async def test_an_outdated_operation_neither_overwrites_the_source_nor_starts_the_target(sites):
     await install(sites, "namespace")
     await kill(sites.command("east", "west", last_line="The application is ready").move())
-    outdated = await sites.record()
+    outdated = [await sites.unfinished()]
+    await kill(sites.command("east", "west", last_line="Stopping").roll_back())
+    outdated.append(await sites.unfinished())
     await sites.command("east", "west").roll_back()
-    await sites.check_runs_in("east")
-    await Journal(sites.federation, sites.namespace).write(outdated)
 
-    with pytest.raises(FederateError, match="in use by Pod db-0"):
-        await sites.command("east", "west").roll_back()
-    await sites.command("east", "west", leave_data=True).roll_back()
-    await sites.check_runs_in("east")
+    for operation in outdated:
+        assert (await replay(sites, operation))["result"] == "RolledBack"
+        await sites.check_runs_in("east")
 
 
 @long_run
@@ -301,14 +302,189 @@ async def test_a_rollback_is_unfinished_while_a_blocked_deletion_keeps_the_datab
 async def test_an_outdated_record_neither_overwrites_the_target_nor_starts_the_source(sites):
     await install(sites, "namespace")
     await kill(sites.command("east", "west", last_line="Copied").move())
-    outdated = await sites.record()
+    outdated = await sites.unfinished()
     await sites.command("east", "west").move()
-    await Journal(sites.federation, sites.namespace).write(outdated)
 
-    with pytest.raises(FederateError, match="no longer the copy that this move began"):
-        await sites.command("east", "west").move()
+    assert "no longer the copy that this move began" in (await replay(sites, outdated))["message"]
 
     await sites.check_runs_in("west")
+
+
+async def test_a_move_outlives_its_command_and_its_leader_and_changes_no_template(sites):
+    what = await install(sites, "federated")
+    template = await sites.federation.get(SETS, "db", namespace=sites.namespace)
+    await kill(sites.command("east", "west", last_line="Stopping", **what).move())
+
+    sites.elect()
+
+    await until(lambda: sites.writer == "west", "the target writes", timeout=120)
+    await asyncio.sleep(10)
+    await sites.check_runs_in("west")
+    now = await sites.federation.get(SETS, "db", namespace=sites.namespace)
+    assert [entry["manager"] for entry in now["metadata"]["managedFields"] if not entry.get("subresource")] == ["test"]
+    assert now["metadata"].get("annotations") == template["metadata"].get("annotations")
+    assert await get(sites.members["east"], LEASES, EXCLUSIVE, sites.namespace) is None
+
+
+@long_run
+async def test_deleting_the_operation_rolls_the_move_back(sites):
+    what = await install(sites, "federated")
+    await kill(sites.command("east", "west", last_line="The application is ready", **what).move())
+
+    await sites.federation.delete_collection(DATA_OPERATIONS, namespace=sites.namespace)
+    sites.elect()
+
+    await until(lambda: sites.writer == "east", "the source writes", timeout=120)
+    await asyncio.sleep(10)
+    await sites.check_runs_in("east")
+
+
+@long_run
+async def test_a_move_names_the_data_that_it_replaces_and_leaves_the_schedule_alone(sites):
+    what = await install(sites, "with standby")
+    await sites.command("east", "west", **what).move()
+    [first] = (await sites.federation.list(DATA_OPERATIONS, namespace=sites.namespace))["items"]
+    await sites.command("west", "east", **what).move()
+
+    again = await operate(sites, first["spec"])
+
+    assert (again["result"], "spec.replaces" in again["message"]) == ("Rejected", True)
+    schedule = await sites.federation.get(SCHEDULES, "db", namespace=sites.namespace)
+    assert not schedule["metadata"].get("annotations")
+    await sites.check_runs_in("east")
+
+
+async def test_a_backup_that_overlaps_a_move_does_not_start_the_source_again(sites):
+    east, has_stopped = sites.members["east"], asyncio.Event()
+    await sites.install(east, DATABASE.replace(": Delete", ": Retain"))
+
+    async def back_up():
+        async with open_session(east, sites.namespace) as session:
+            await session.stop(await workloads_using(east, sites.namespace, [CLAIM]))
+            has_stopped.set()
+            await asyncio.sleep(8)  # its last pass to a slow bucket
+
+    async with contextlib.AsyncExitStack() as exits:
+
+        async def begin_backup():
+            await exits.enter_async_context(background(back_up()))
+            await asyncio.wait_for(has_stopped.wait(), 5)
+
+        sites.at_line["Copied"] = begin_backup
+        await sites.command("east", "west").move()
+    await sites.check_runs_in("west")
+    assert (await east.get(SETS, "db", namespace=sites.namespace))["spec"]["replicas"] == 0
+
+
+@long_run
+async def test_a_source_that_was_started_again_is_stopped_and_reported(sites):
+    await install(sites, "namespace")
+    sites.may_run_twice = True
+
+    async def start_source():
+        await sites.members["east"].patch(SETS, "db", {"spec": {"replicas": 1}}, namespace=sites.namespace)
+        await asyncio.sleep(3)
+
+    sites.at_line["The application is ready"] = start_source
+    await sites.command("east", "west").move()
+
+    sites.may_run_twice = False
+    await sites.check_runs_in("west")
+    assert any("may have writes that were not moved" in line for line in sites.lines)
+
+
+@long_run
+async def test_the_keys_of_a_bucket_are_in_a_secret_until_the_move_ends(sites):
+    what = await install(sites, "federated")
+    keys = {"AWS_ACCESS_KEY_ID": "the-key", "AWS_SECRET_ACCESS_KEY": "the-secret"}
+    what["repository"] = Repository(Bucket("http://127.0.0.1/moves", keys), "the-password")
+    await kill(sites.command("east", "west", last_line="Copied", **what).move())
+    operation = await sites.unfinished()
+    assert "the-" not in str(operation)
+    assert await get(sites.federation, SECRETS, operation.key.name, SYSTEM_NAMESPACE)
+
+    await sites.command("east", "west", objects=what["objects"]).move()
+
+    await sites.check_runs_in("west")
+    assert [name.partition("move-")[0] for name in sites.storage.repositories] == ["s3:http://127.0.0.1/moves/"]
+    assert await get(sites.federation, SECRETS, operation.key.name, SYSTEM_NAMESPACE) is None
+
+
+@long_run
+async def test_a_copy_does_not_fill_the_disk_of_the_federation(sites, monkeypatch):
+    what = await install(sites, "federated")
+    monkeypatch.setattr(transfer, "_RESERVE_BYTES", 2**62)
+
+    with pytest.raises(FederateError, match=r"(?s)was rolled back.*use --repository"):
+        await sites.command("east", "west", **what).move()
+
+    await sites.check_runs_in("east")
+    assert not list(sites.folder.iterdir())
+
+
+async def test_an_operation_stays_within_its_namespace_and_its_allowed_clusters(sites):
+    what = {"objects": list((await install(sites, "federated"))["objects"]), "withData": True}
+    await sites.federation.patch(NAMESPACES, sites.namespace, {"metadata": {"annotations": {NAMES: "east"}}})
+    cases = [
+        ({"withData": True}, "can move a whole namespace"),
+        (what | {"repository": {"url": str(sites.folder), "secretName": "keys"}}, "that is not in S3"),
+        (what | {"resumes": "1"}, "can take over"),
+        (what | {"privileged": True}, "applies only to a namespace"),
+        (what, "west is not an allowed cluster"),
+        (what | {"withData": False, "leaveData": True}, "west is not an allowed cluster"),
+    ]
+    for move, why in cases:
+        status = await operate(sites, {"type": "Move", "from": "east", "to": "west", "move": move})
+        assert (status["result"], why in status["message"]) == ("Rejected", True), status
+    assert sites.claims("west") == {}
+
+
+async def test_privileged_objects_move_only_with_the_flag_and_only_as_planned(sites):
+    east, west = sites.members.values()
+    await sites.install(east)
+    labels = {"pod-security.kubernetes.io/enforce": "privileged"}
+    await east.patch(NAMESPACES, sites.namespace, {"metadata": {"labels": labels}})
+    binding = BINDING.replace("NAMESPACE", sites.namespace)
+
+    sites.at_line["Copied"] = lambda: apply(east, "", binding)
+    with pytest.raises(FederateError, match=r"(?s)was rolled back.*cluster-admin.*during the move"):
+        await sites.command("east", "west").move()
+    assert not labels.items() <= (await west.get(NAMESPACES, sites.namespace))["metadata"]["labels"].items()
+    with pytest.raises(Refused, match=r"binds ClusterRole cluster-admin.*--privileged"):
+        await sites.command("east", "west").move()
+
+    sites.at_line["Copied"] = lambda: apply(east, "", binding.replace("name: root-", "name: late-"))
+    with pytest.raises(FederateError, match=r"late-.*during the move"):
+        await sites.command("east", "west", privileged=True).move()
+    bindings = named("clusterrolebindings.rbac.authorization.k8s.io")
+    assert sites.namespace not in str(await west.list(bindings))
+
+
+@long_run
+async def test_a_move_does_not_take_the_volume_of_another_namespace(sites):
+    what = await install(sites, "federated")
+    west, volumes = sites.members["west"], named("persistentvolumes")
+    size = {"accessModes": ["ReadWriteOnce"], "storageClassName": "other"}
+    owner = {"namespace": "other", "name": "data"}
+    volume = size | {"capacity": {"storage": "1Gi"}, "hostPath": {"path": "/disk"}, "claimRef": owner}
+    await west.create(volumes, {"metadata": {"name": sites.namespace}, "spec": volume})
+    spec = size | {"resources": {"requests": {"storage": "1Gi"}}, "volumeName": sites.namespace}
+    if await get(west, NAMESPACES, sites.namespace) is None:
+        await west.create(NAMESPACES, {"metadata": {"name": sites.namespace}})
+
+    async def plant(name):
+        metadata = {"name": name, "namespace": sites.namespace, "labels": {RETAINED: "true"}}
+        await west.create(CLAIMS, {"metadata": metadata, "spec": spec})
+
+    await plant(CLAIM)
+    await kill(sites.command("east", "west", writes=1, **what).move())
+    await kill(sites.command("east", "west", writes=2, **what).move())
+    unfinished = await sites.unfinished()
+    assert unfinished.status.stage == Stage.CLEARING
+    await plant(f"{CLAIM}-before-{unfinished.status.move['id']}")
+    await sites.command("east", "west", **what).move()
+
+    assert (await west.get(volumes, sites.namespace))["spec"]["claimRef"] == owner
 
 
 async def test_a_namespace_moves_with_its_definitions_permissions_owners_and_webhooks(sites):
@@ -325,7 +501,7 @@ async def test_a_namespace_moves_with_its_definitions_permissions_owners_and_web
     await east.patch(await read(east, CONFIG_MAPS, "key"), {"metadata": {"ownerReferences": [owner]}})
 
     for source, target in ((east, west), (west, east)):
-        await sites.command(source.name, target.name).move()
+        await sites.command(source.name, target.name, privileged=True).move()
         await sites.check_runs_in(target.name)
 
         [owner] = (await read(target, CONFIG_MAPS, "key"))["metadata"]["ownerReferences"]
@@ -353,6 +529,7 @@ async def test_a_dry_run_reports_every_blocker_and_writes_nothing(sites):
     report = await sites.command("east", "west", writes=1, with_data=False).move(dry_run=True)
 
     expected = ("--with-data", "debug cannot be", "twice already", "controller of k3s", "of-k3s=NEW", "Class traefik")
+    assert "--privileged" in report["blockers"].pop(0)
     assert [text in blocker for text, blocker in zip(expected, report["blockers"], strict=True)] == [True] * 6, report
     with pytest.raises(Refused, match="IngressClass traefik"):
         await sites.command("east", "west", writes=1).move()
@@ -366,7 +543,7 @@ async def test_a_dry_run_reports_every_blocker_and_writes_nothing(sites):
 async def test_data_is_neither_left_by_accident_nor_sent_to_a_disallowed_cluster(sites):
     what = await install(sites, "promoted")
     with pytest.raises(Refused, match="db keeps data in PersistentVolumeClaims"):
-        await Mover(sites.federation).plan([(SERVICES, "db")], sites.namespace, "east", "west", leave_data=False)
+        await sites.command("east", "west", objects=("services/db",), with_data=False).move()
 
     await sites.federation.patch(NAMESPACES, sites.namespace, {"metadata": {"annotations": {NAMES: "east"}}})
     with pytest.raises(Refused, match="west is not an allowed cluster"):

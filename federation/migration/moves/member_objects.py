@@ -8,7 +8,7 @@ that the target now uses.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from cluster.api.resources import ALL, NAMESPACES, by_kind, named
+from cluster.api.resources import ALL, by_kind, named
 from cluster.backups.creation import create_objects
 from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.backups.selection import list_all, read_application
@@ -16,8 +16,8 @@ from cluster.machinery.objects import Object, labels_of, name_of
 from federation.api.refs import Ref, ref_of
 from federation.membership.retention.marks import is_managed, is_retained
 from federation.membership.retention.protect import protect_data
-from federation.migration.cutover.record import Request
-from federation.migration.cutover.site import Site
+from federation.migration.moves.record import Request
+from federation.migration.moves.site import Site
 from federation.migration.promote import Refused
 from federation.multicluster.kinds import IMPORTED
 from federation.placement.roles.extensions import BINDINGS, CALLERS, RBAC, bound_role, called_services
@@ -141,8 +141,7 @@ async def remove_left_behind(target: Site, request: Request, seconds: float) -> 
         await target.wait_until_gone(obj, seconds)
 
 
-async def create_prerequisites(source: Site, target: Site, objects: MemberObjects) -> None:
-    namespace = await source.client.get(NAMESPACES, source.namespace)
+async def create_prerequisites(target: Site, namespace: Object, objects: MemberObjects) -> None:
     early = [obj for obj in objects.shared if obj["kind"] in _NEEDED_EARLY]
     await create_objects(target.client, [namespace, *early], target.namespace)
 

@@ -7,17 +7,19 @@ from cluster.backups.kinds import SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
+from cluster.machinery.names import path_segment
 from cluster.machinery.objects import Object
 from cluster.machinery.tolerations import first_untolerated
 from federation.api.refs import Ref, ref_of_template
 from federation.api.resources import PLACEMENTS
-from federation.migration.cutover.findings import Findings
-from federation.migration.cutover.record import Request, Templates
-from federation.migration.move import CHOOSE_DATA, WORKLOAD_KINDS, Mover, PolicyChange, is_workload, refs_of
+from federation.migration.moves.findings import Findings
+from federation.migration.moves.policies import CHOOSE_DATA, WORKLOAD_KINDS, Mover, PolicyChange, is_workload, refs_of
+from federation.migration.moves.record import Request, Templates
 from federation.migration.pinned_policies import clusters_of, title_of
 from federation.migration.progress import Placed
 from federation.migration.promote import Refused
 from federation.migration.templates import keeps_data, selects
+from federation.placement.data.operation import Type
 from federation.placement.data.requests import STOPPED_IN, annotation
 from federation.placement.members import Member
 from federation.placement.policies import propagation_policy_of
@@ -31,6 +33,22 @@ class TemplatePlanner:
         self._federation, self._request, self._findings = federation, request, findings
         self._kinds: dict[tuple[str, str], Resource] = dict(WORKLOAD_KINDS)
         self._placed: dict[Ref, Placed] = {}
+
+    async def plan_policies(self) -> Templates:
+        """Plan a move during which the workloads keep running."""
+        request = self._request
+        served, _ = await preferred_resources(self._federation)
+        kinds = {resource.qualified: resource for resource in served}
+        named = [name.partition("/") for name in request.objects]
+        if unknown := [kind for kind, _, name in named if kind not in kinds or not name or path_segment(name)]:
+            raise Refused(
+                f"an object of {unknown[0]!r} does not have the form RESOURCE/NAME, or its resource is unknown"
+            )
+        wanted, mover = [(kinds[kind], name) for kind, _, name in named], Mover(self._federation)
+        move = await mover.plan(
+            wanted, request.namespace, request.source, request.target, leave_data=request.leave_data
+        )
+        return Templates(move.policies)
 
     async def plan(self, target: Member) -> Templates:
         request = self._request
@@ -58,17 +76,18 @@ class TemplatePlanner:
         for ref in self._lacking():
             if ref not in (*templates, *own) and ref.kind in ("Ingress", "Gateway", "HTTPRoute", "NetworkPolicy"):
                 self._findings.warn(f"{ref} is not in {request.target}: name it to move it too")
-        return Templates(
-            policies, tuple(schedules), tuple(ref for ref in followers if ref in templates), tuple(stopped)
-        )
+        states = [self._placed[schedule].data for schedule in own if schedule in self._placed]
+        origins = tuple(state.origin for state in states if state)
+        moving = tuple(ref for ref in followers if ref in templates)
+        return Templates(policies, tuple(schedules), moving, tuple(stopped), origins)
 
     async def _check_schedule(self, schedule: Ref, target: Member) -> None:
         record = self._placed[schedule].record if schedule in self._placed else None
         policy = await Mover(self._federation).policy(record.policy) if record else None
         if not self._request.with_data:
             self._findings.block(f"objects run where the data of {schedule} is: use --with-data")
-        if record and record.data and record.data.restore:
-            self._findings.block(f"{schedule} is failing over to {record.data.restore.cluster}: wait for it")
+        if record and record.data and (holder := record.data.operation) and holder.type != Type.MOVE:
+            self._findings.block(f"DataOperation {holder.name} of {schedule} has not finished: wait for it")
         if policy is None or not any(group.matches(target) for group in propagation_policy_of(policy).affinities):
             self._findings.block(f"the policy of {schedule} does not select {target.name}")
 

@@ -11,7 +11,7 @@ from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import AlreadyExists, BadRequest, Forbidden, Invalid
 from federation.api.refs import ref_of
-from federation.migration.cutover.findings import (
+from federation.migration.moves.findings import (
     CLASS_KINDS,
     Findings,
     check_classes,
@@ -19,9 +19,9 @@ from federation.migration.cutover.findings import (
     check_kinds,
     check_nodes,
 )
-from federation.migration.cutover.member_objects import MemberObjects, is_left_behind, read_existing
-from federation.migration.cutover.record import Request
-from federation.migration.cutover.site import Site
+from federation.migration.moves.member_objects import MemberObjects, is_left_behind, read_existing
+from federation.migration.moves.record import Request
+from federation.migration.moves.site import Site
 from federation.placement.dropped_fields import ALLOW, allows_dropped_fields, dropped_fields
 
 _DRY_RUN = {"dryRun": "All"}

@@ -1,7 +1,6 @@
-"""Plans a move that stops the application, and finds what blocks it. It changes nothing."""
+"""Plans a move, and finds what blocks it. It changes nothing."""
 
 import base64
-import contextlib
 import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -18,15 +17,16 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.refs import Ref, ref_of
 from federation.api.resources import CLUSTERS
 from federation.membership.retention.marks import CLAIM, is_managed, is_retained
-from federation.migration.cutover.claims import has_volume
-from federation.migration.cutover.findings import Findings, check_claims, check_identity, check_source
-from federation.migration.cutover.member_objects import MemberObjects, is_default_account, read_moving
-from federation.migration.cutover.record import Claims, MoveRecord, Request
-from federation.migration.cutover.site import Site
-from federation.migration.cutover.target_checks import check_target
-from federation.migration.cutover.template_plan import TemplatePlanner
-from federation.migration.cutover.workloads import Workloads, is_ready
-from federation.migration.move import CHOOSE_DATA, refs_of
+from federation.migration.moves import privileges
+from federation.migration.moves.claims import has_volume
+from federation.migration.moves.findings import Findings, check_claims, check_identity, check_source
+from federation.migration.moves.member_objects import MemberObjects, is_default_account, read_moving
+from federation.migration.moves.policies import CHOOSE_DATA, Move, refs_of
+from federation.migration.moves.record import Claims, MoveRecord, Request
+from federation.migration.moves.site import Site
+from federation.migration.moves.target_checks import check_target
+from federation.migration.moves.template_plan import TemplatePlanner
+from federation.migration.moves.workloads import Workloads, is_ready
 from federation.migration.promote import Refused
 from federation.placement.members import Member, member_of
 from federation.placement.tenancy.allowed_clusters import allowed_clusters
@@ -39,6 +39,8 @@ class Plan:
 
     def lines(self) -> list[str]:
         record, request = self.record, self.record.request
+        if request.keeps_running:
+            return Move(request.source, request.target, record.templates.policies).lines()
         actions = dict.fromkeys(record.objects, f"copied to {request.target}")
         actions |= dict.fromkeys(record.workloads, f"stopped in {request.source}, then started in {request.target}")
         for name in record.claims.moved:
@@ -52,10 +54,14 @@ class Plan:
 async def plan_move(federation: ApiClient, request: Request, source: Site, target: Site) -> Plan:
     """Raises Refused, BackupError or ApiError if there can be no plan."""
     findings = Findings()
-    member = await _check_clusters(findings, federation, request)
+    member = await check_clusters(findings, federation, request)
+    planner = TemplatePlanner(federation, request, findings)
+    if request.keeps_running:
+        templates = await planner.plan_policies()
+        return Plan(MoveRecord(secrets.token_hex(4), request, tuple(refs_of(templates.policies)), templates), findings)
     if await source.find_namespace() is None:
         raise Refused(f"{source.name} has no namespace {request.namespace}")
-    templates = await TemplatePlanner(federation, request, findings).plan(member)
+    templates = await planner.plan(member)
     objects = await read_moving(source, request)
     own = [ref_of(obj) for obj in objects.all if not is_default_account(obj)]
     refs = [*refs_of(templates.policies), *templates.followers, *own]
@@ -71,6 +77,7 @@ async def plan_move(federation: ApiClient, request: Request, source: Site, targe
         claims=_plan_claims(request, refs, running, claims, await target.claims()),
         workloads=workloads,
         awaited=tuple(ref_of(workload) for workload in running.among(workloads) if is_ready(workload)),
+        privileged=await privileges.check(findings, federation, source, target, request, objects),
     )
     if record.claims.moved and not (request.with_data or request.leave_data):
         findings.block(f"namespace {request.namespace} has PersistentVolumeClaims: {CHOOSE_DATA}")
@@ -82,24 +89,38 @@ async def plan_move(federation: ApiClient, request: Request, source: Site, targe
     return Plan(record, findings)
 
 
-async def _check_clusters(findings: Findings, federation: ApiClient, request: Request) -> Member:
+async def check_clusters(findings: Findings, federation: ApiClient, request: Request) -> Member:
     """Return the target."""
     if request.source == request.target:
         raise Refused(f"the source and target are both {request.source}")
-    if request.namespace in (SYSTEM_NAMESPACE, "kube-system", "kube-public", "kube-node-lease"):
+    if not request.keeps_running and request.namespace in (
+        SYSTEM_NAMESPACE,
+        "kube-system",
+        "kube-public",
+        "kube-node-lease",
+    ):
         raise Refused(f"namespace {request.namespace} belongs to its cluster")
     source, target = [member_of(await federation.get(CLUSTERS, name)) for name in (request.source, request.target)]
-    for member in (source, target):
+    for member in (target,) if request.keeps_running else (source, target):
         if not member.ready:
             raise Refused(f"{member.name} is {member.phase}")
-    if source.version.split(".")[:2] != target.version.split(".")[:2]:
+    if not request.keeps_running and source.version.split(".")[:2] != target.version.split(".")[:2]:
         findings.warn(f"{source.name} runs Kubernetes {source.version}, and {target.name} runs {target.version}")
-    with contextlib.suppress(NotFound):
-        allowed = allowed_clusters(await federation.get(NAMESPACES, request.namespace))
-        if allowed is not None and not allowed.matches(target):
-            # Not even a dry run may send the objects there.
-            raise Refused(f"{target.name} is not an allowed cluster of namespace {request.namespace}")
+    await require_allowed(federation, request)  # not even a dry run may send the objects there
     return target
+
+
+async def require_allowed(federation: ApiClient, request: Request) -> None:
+    """Raise Refused unless the namespace may use the target."""
+    target = member_of(await federation.get(CLUSTERS, request.target))
+    try:
+        allowed = allowed_clusters(await federation.get(NAMESPACES, request.namespace))
+    except NotFound:
+        return
+    except ValueError as error:
+        raise Refused(f"in namespace {request.namespace}, the {error}") from error
+    if allowed is not None and not allowed.matches(target):
+        raise Refused(f"{target.name} is not an allowed cluster of namespace {request.namespace}")
 
 
 async def _authority(site: Site) -> str:
@@ -129,6 +150,7 @@ def _plan_claims(
         stale=tuple(stale),
         existing=tuple(name for name in map(name_of, taken) if name not in stale),
         exclusive=any(map(is_exclusive, copied)),
+        uids={name_of(claim): claim["metadata"]["uid"] for claim in copied},
     )
 
 
@@ -143,6 +165,11 @@ def change_since_plan(
     for name in sorted(needed - {*record.claims.copied, *record.claims.staying}):
         if record.request.with_data and has_volume(claims[name]):
             return f"claim {name} got its volume during the move"
+    return why_still_used(record, running)
+
+
+def why_still_used(record: MoveRecord, running: Workloads) -> str:
+    """Return why the application or its data may be in use in a cluster, or an empty string."""
     for pod in running.active:
         if is_using(pod, record.claims.copied):
             return f"{ref_of(pod)} uses a claim that moves"

@@ -1,19 +1,17 @@
 """Creates, renames and retains the claims of a move. Each step can be repeated, and deletes only incomplete copies."""
 
-from cluster.api.resources import named
+from cluster.backups.claims import record_copy, set_aside
 from cluster.backups.creation import create_objects
-from cluster.backups.kinds import CLAIMS
-from cluster.backups.objects import cleaned
-from cluster.backups.waiting import wait_until
 from cluster.machinery.objects import Object, annotations_of, name_of
 from federation.membership.retention.marks import is_managed, is_retained, retain_patch, reuse_patch
-from federation.migration.cutover.record import MoveRecord
-from federation.migration.cutover.site import Site
+from federation.migration.moves.record import MoveRecord
+from federation.migration.moves.site import Site
 from federation.migration.promote import Refused
 
 INCOMPLETE = "federation.hanse.io/incomplete-copy"
 """Annotation: the move that found the claim empty and writes to it. It is removed before a workload starts."""
-_VOLUMES = named("persistentvolumes")
+UNFINISHED = "federation.hanse.io/unfinished-move"
+"""Annotation of the copied claims in both clusters, from the handover until the move's last action."""
 
 
 def has_volume(claim: Object) -> bool:
@@ -28,34 +26,9 @@ async def set_stale_claims_aside(target: Site, record: MoveRecord, seconds: floa
     """Free the names of retained claims, by binding their volumes to new retained claims."""
     for claim in await _moved(target, record):
         if name_of(claim) in record.claims.stale and is_retained(claim):
-            if has_volume(claim):
-                await _rebind(target, claim, f"{name_of(claim)[:230].rstrip('.')}-before-{record.id}", seconds)
-            await target.delete(claim)
-            await target.wait_until_gone(claim, seconds)
-
-
-async def _rebind(site: Site, claim: Object, name: str, seconds: float) -> None:
-    """The volume always refers to a claim that exists, so it is never reclaimed."""
-    volume = claim["spec"]["volumeName"]
-    wanted = cleaned(claim, site.namespace)
-    wanted["metadata"] = {"name": name, "namespace": site.namespace}
-    wanted["spec"]["volumeName"] = volume
-    renamed = await site.find(wanted)
-    stored = await site.find({"apiVersion": "v1", "kind": _VOLUMES.kind, "metadata": {"name": volume}})
-    holder = ((stored or {}).get("spec", {}).get("claimRef") or {}).get("uid")
-    if renamed is None and holder != claim["metadata"]["uid"]:
-        return  # it has lost its volume
-    renamed = renamed or await site.client.create(CLAIMS, wanted)
-    reference = {field: renamed["metadata"][field] for field in ("name", "uid", "resourceVersion")}
-    await site.client.patch(_VOLUMES, volume, {"spec": {"claimRef": reference}})
-    # This change also makes the volume controller look at the pending claim again.
-    await _retain(site, renamed, f"it has the data of {name_of(claim)} from before a move to this cluster")
-
-    async def obstacle() -> str:
-        phase = ((await site.find(renamed) or {}).get("status") or {}).get("phase")
-        return "" if phase == "Bound" else f"claim {name} is not bound in {site.name}"
-
-    await wait_until(obstacle, seconds)
+            name = f"{name_of(claim)[:230].rstrip('.')}-before-{record.id}"
+            why = f"it has the data of {name_of(claim)} from before a move to this cluster"
+            await set_aside(target.client, claim, why, seconds, name)
 
 
 async def create_claims(source: Site, target: Site, record: MoveRecord) -> None:
@@ -66,10 +39,23 @@ async def create_claims(source: Site, target: Site, record: MoveRecord) -> None:
             await target.patch(claim, retain_patch(claim, f"a move from {source.name} has not finished"))
 
 
-async def mark_incomplete(target: Site, record: MoveRecord, *, incomplete: bool) -> None:
-    for claim in await _moved(target, record):
-        if name_of(claim) in record.claims.copied:
-            await target.patch(claim, {"metadata": {"annotations": {INCOMPLETE: record.id if incomplete else None}}})
+async def mark(site: Site, record: MoveRecord, annotation: str, *, present: bool) -> None:
+    for claim in await _moved(site, record):
+        if name_of(claim) in record.claims.copied and (annotations_of(claim).get(annotation) == record.id) != present:
+            await site.patch(claim, {"metadata": {"annotations": {annotation: record.id if present else None}}})
+
+
+async def is_unfinished(site: Site, record: MoveRecord) -> bool:
+    return any(annotations_of(claim).get(UNFINISHED) == record.id for claim in await _moved(site, record))
+
+
+async def record_copies(source: Site, target: Site, record: MoveRecord) -> None:
+    """Make the contents of each copied claim in the target a descendant of those in the source."""
+    originals, copies = await source.claims(), await target.claims()
+    for name in record.claims.copied:
+        if name not in originals or name not in copies:
+            raise Refused(f"claim {name} was deleted during the move")
+        await record_copy(target.client, copies[name], originals[name])
 
 
 async def require_incomplete(target: Site, record: MoveRecord) -> None:
@@ -78,6 +64,14 @@ async def require_incomplete(target: Site, record: MoveRecord) -> None:
     for name in record.claims.copied:
         if annotations_of(claims.get(name, {})).get(INCOMPLETE) != record.id:
             raise Refused(f"claim {name} in {target.name} is no longer the copy that this move began")
+
+
+async def require_same_source(source: Site, record: MoveRecord) -> None:
+    """A claim that was created again is empty, or has other data."""
+    claims = await source.claims()
+    for name, uid in record.claims.uids.items():
+        if name not in claims or claims[name]["metadata"]["uid"] != uid:
+            raise Refused(f"claim {name} in {source.name} is no longer the one that this move began with")
 
 
 async def use_claims(site: Site, record: MoveRecord) -> None:

@@ -1,4 +1,4 @@
-"""The namespace of a move in its source or target cluster. Every method raises ApiError or FederateError."""
+"""The namespace of a move in its source or target cluster. Every method raises ApiError, or the error of `connect`."""
 
 import asyncio
 import contextlib
@@ -15,7 +15,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import ref_of
-from federation.migration.cutover.workloads import Workloads
+from federation.migration.moves.workloads import Workloads
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,20 +1,19 @@
 """
-Moves an application between clusters. The old copy is deleted only after the new one is ready.
+Plans and changes the policies of a move.
 
-The move is a sequence of policy changes. First, Services and Pod dependencies are placed in both clusters. Then
-workloads are assigned to the target, and the federation keeps the old replicas until the new ones are ready. The
-remaining objects leave the source last. If the target is not ready in time, the policies are restored and the old
-copies are never deleted.
+First, Services and Pod dependencies are placed in both clusters. Then workloads are assigned to the target, and the
+federation keeps running replicas until the new ones are ready. The remaining objects leave the source last.
 """
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+import contextlib
+from collections.abc import Sequence
+from dataclasses import dataclass
 
 from cluster.api.resources import Resource
 from cluster.backups.stopping import WORKLOADS
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.objects import Object, key_of
+from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref, ref_of
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, CLUSTERS, PROPAGATION_POLICIES
 from federation.migration.pinned_policies import (
@@ -25,8 +24,9 @@ from federation.migration.pinned_policies import (
     is_pin,
     is_probe,
     retarget_policy,
+    title_of,
 )
-from federation.migration.progress import Placed, Unfinished, read_placement, until
+from federation.migration.progress import read_placement
 from federation.migration.promote import Refused
 from federation.migration.templates import keeps_data
 from federation.placement.members import member_of
@@ -77,10 +77,9 @@ class Move:
         ]
 
 
-@dataclass
+@dataclass(frozen=True, slots=True)
 class Mover:
     federation: ApiClient
-    report: Callable[[str], None] = field(default=lambda _: None)
 
     async def plan(
         self, wanted: Sequence[tuple[Resource, str]], namespace: str, source: str, target: str, *, leave_data: bool
@@ -88,15 +87,11 @@ class Mover:
         """Plan the move without changing anything. Raises Refused or ApiError."""
         if any(not resource.namespaced for resource, _ in wanted):
             raise Refused("to move a cluster-scoped object, change the cluster in its ClusterPropagationPolicy")
-        if source == target:
-            raise Refused(f"the source and target are both {source}")
         templates = [await self._template(resource, name, namespace) for resource, name in wanted]
-        if not templates:
-            raise Refused("nothing to move: specify objects, for example deployment/web")
         application = application_name(ref_of(templates[0]))
         changes: dict[str, PolicyChange] = {}
         for template in templates:
-            for change in await self._policies(template, application, source):
+            for change in await self._policies(template, application, source, target):
                 changes.setdefault(_key(change.pinned), change)
         refs = [ref for planned in changes.values() for ref in planned.refs]
         # After an interrupted move, the workloads may already be in the target.
@@ -135,7 +130,7 @@ class Mover:
             raise Refused(f'the federation has no {resource.qualified} "{name}" in namespace {namespace}') from None
         return {"apiVersion": resource.api_version, "kind": resource.kind, **obj}
 
-    async def _policies(self, template: Object, application: str, source: str) -> list[PolicyChange]:
+    async def _policies(self, template: Object, application: str, source: str, target: str) -> list[PolicyChange]:
         """Return the policies of the object's migration, or a new policy for this object only."""
         ref = ref_of(template)
         placed = await read_placement(self.federation, ref)
@@ -147,7 +142,7 @@ class Mover:
         if policy is not None and is_pin(policy):
             label = f"{MIGRATION}={policy['metadata']['labels'][MIGRATION]}"
             all_of_it = await self.federation.list(PROPAGATION_POLICIES, namespace=ref.namespace, label_selector=label)
-            return [await self._policy_change(item) for item in all_of_it.get("items") or ()]
+            return [await self._policy_change(item, source, target) for item in all_of_it.get("items") or ()]
         if placed.record.evicting:
             raise Refused(f"{ref} is already moving: wait until its Placement has no evictions")
         clusters = {assignment.cluster for assignment in placed.record.clusters}
@@ -157,18 +152,25 @@ class Mover:
         derived = derive_policy(policy, name, application, template, clusters)
         return [PolicyChange(None, derived, (ref,), pod_template(template) is not None)]
 
-    async def _policy_change(self, policy: Object) -> PolicyChange:
+    async def _policy_change(self, policy: Object, source: str, target: str) -> PolicyChange:
         namespace = policy["metadata"]["namespace"]
+        if not all(selector.get("name") for selector in policy["spec"]["resourceSelectors"]):
+            raise Refused(f"{title_of(policy)} has the label {MIGRATION}, so each of its selectors needs a name")
         refs = tuple(
             ref_of({**selector, "metadata": {"name": selector["name"], "namespace": namespace}})
             for selector in policy["spec"]["resourceSelectors"]
             if not is_probe(selector)
         )
-        refs = tuple([ref for ref in refs if (await read_placement(self.federation, ref)).record is not None])
-        # Both promotion and move keep workloads and other objects in separate policies.
-        workloads = not policy["metadata"]["name"].endswith("-parts") and any(is_workload(ref) for ref in refs)
+        placed = [await read_placement(self.federation, ref) for ref in refs]
+        refs = tuple(entry.ref for entry in placed if entry.record is not None)
         typed = {"apiVersion": PROPAGATION_POLICIES.api_version, "kind": PROPAGATION_POLICIES.kind, **policy}
-        return PolicyChange(typed, typed, refs, workloads)
+        typed["metadata"] = {key: policy["metadata"][key] for key in ("name", "namespace", "labels")}
+        clusters = clusters_of(policy)
+        if target in clusters and source not in clusters and any(entry.holds(source) for entry in placed):
+            # An interrupted command of an earlier release has changed it, and a rollback must reach the source.
+            typed = retarget_policy(typed, target, source, both=False)
+        # Both promotion and move keep workloads and other objects in separate policies.
+        return PolicyChange(typed, typed, refs, any(map(is_workload, refs)))
 
     async def policy(self, key: str) -> Object | None:
         if not key:
@@ -177,41 +179,9 @@ class Mover:
         resource = PROPAGATION_POLICIES if namespace else CLUSTER_PROPAGATION_POLICIES
         return await self.federation.get(resource, name, namespace=namespace)
 
-    async def execute(self, move: Move, seconds: float) -> None:
-        """Execute the move. Raises Refused if it was rolled back, or ApiError."""
-        others, workloads = move.others, move.workloads
-        try:
-            await self.put(move, others, seconds, both=True)
-            await self._wait(others, lambda placed: placed.lacks(move.target), seconds)
-            if others:
-                self.report(f"{_names(others)} in {move.source} and {move.target}.")
-            await self.put(move, workloads, seconds, both=False)
-            await self._wait(workloads, lambda placed: placed.lacks(move.target), seconds)
-            if workloads:
-                self.report(f"{_names(workloads)} ready in {move.target}.")
-        except (Unfinished, ApiError, TimeoutError) as error:
-            await self.restore_policies(move)
-            raise Refused(
-                f"{str(error) or 'timed out'}; the policies were restored, and {move.source} is unchanged"
-            ) from error
-        # The target now serves. The federation completes the move even if this command stops.
-        await self.leave_source(move, seconds)
-
-    async def leave_source(self, move: Move, seconds: float) -> None:
-        await self.put(move, move.others, seconds, both=False)
-
-        def lacks(placed: Placed) -> str:
-            return f"{placed.ref} is still in {move.source}" if placed.holds(move.source) else ""
-
-        try:
-            await self._wait(move.policies, lacks, seconds)
-        except Unfinished as error:
-            self.report(f"{error}. The federation continues to remove it.")
-        else:
-            self.report(f"{_names(move.policies)} removed from {move.source}.")
-
-    async def put(self, move: Move, policies: Sequence[PolicyChange], seconds: float, *, both: bool) -> None:
-        """Point the policies to the target instead of the source, or to `both`."""
+    async def put(self, move: Move, policies: Sequence[PolicyChange], seconds: float, *, both: bool) -> list[str]:
+        """Point the policies to the target instead of the source, or to `both`. Return a line for each."""
+        lines = []
         for change in policies:
             wanted = retarget_policy(change.pinned, move.source, move.target, both=both)
             spec = wanted["spec"]
@@ -226,26 +196,18 @@ class Mover:
                 "spec": {**spec, "failover": {**failover, "gracePeriodSeconds": grace}},
             }
             await self.federation.apply(PROPAGATION_POLICIES, body, field_manager="federate")
-            self.report(f"PropagationPolicy {_key(change.pinned)}: {', '.join(clusters_of(wanted))}.")
-
-    async def _wait(self, policies: Sequence[PolicyChange], lacks: Callable[[Placed], str], seconds: float) -> None:
-        await until(self.federation, refs_of(policies), lacks, seconds)
+            lines.append(f"PropagationPolicy {_key(change.pinned)}: {', '.join(clusters_of(wanted))}.")
+        return lines
 
     async def restore_policies(self, move: Move) -> None:
-        for policy_change in move.policies:
-            metadata = policy_change.pinned["metadata"]
-            if policy_change.before is None:
-                try:
-                    await self.federation.delete(
-                        PROPAGATION_POLICIES, metadata["name"], namespace=metadata["namespace"]
-                    )
-                except NotFound:
-                    continue
-            else:
-                change = {"spec": {"placement": policy_change.before["spec"].get("placement")}}
-                await self.federation.patch(
-                    PROPAGATION_POLICIES, metadata["name"], change, namespace=metadata["namespace"]
-                )
+        for change in move.policies:
+            namespace, name = key_of(change.pinned)
+            with contextlib.suppress(NotFound):
+                if change.before is None:
+                    await self.federation.delete(PROPAGATION_POLICIES, name, namespace=namespace)
+                else:
+                    before = {field: change.before["spec"].get(field) for field in ("placement", "failover")}
+                    await self.federation.patch(PROPAGATION_POLICIES, name, {"spec": before}, namespace=namespace)
 
 
 def refs_of(policies: Sequence[PolicyChange]) -> list[Ref]:
@@ -256,7 +218,7 @@ def is_workload(ref: Ref) -> bool:
     return (ref.group, ref.kind) in WORKLOAD_KINDS
 
 
-def _names(policies: Sequence[PolicyChange]) -> str:
+def subject_of(policies: Sequence[PolicyChange]) -> str:
     refs = [str(ref) for change in policies for ref in change.refs]
     return f"{', '.join(refs)} {'is' if len(refs) == 1 else 'are'}"
 

@@ -11,9 +11,9 @@ from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.wording import pluralize
 from federation.api.refs import Ref, ref_of
 from federation.membership.retention.marks import is_managed
-from federation.migration.cutover.member_objects import MOVED, MemberObjects, is_left_behind
-from federation.migration.cutover.record import MoveRecord
-from federation.migration.cutover.workloads import Workloads
+from federation.migration.moves.member_objects import MOVED, MemberObjects, is_left_behind
+from federation.migration.moves.record import MoveRecord
+from federation.migration.moves.workloads import Workloads
 
 CLASS_KINDS = ("StorageClass", "IngressClass", "GatewayClass", "PriorityClass", "RuntimeClass")
 _CONTROLLERS = {
