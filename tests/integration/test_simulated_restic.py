@@ -2,26 +2,21 @@
 
 import json
 import os
-import pathlib
 import subprocess
 
 import pytest
 
 from cluster.clock import monotonic
-from provisioner.bundle.debian.fetch import unpack_packages
 from tests.fakes import virtual_time
 from tests.federations.simulated.data_restic import Exit, Lock, Process, Storage, read_files
+from tests.released_restic import released_restic
 
 pytestmark = pytest.mark.timeout(240)
 
 
 @pytest.fixture(scope="module")
 def restic(tmp_path_factory):
-    """Unpack the restic of the Debian version that releases use."""
-    folder = pathlib.Path(os.environ.get("HANSE_TEST_HOME", "/var/tmp/hanse-test-home")) / "cache" / "restic"
-    if not (folder / "usr/bin/restic").exists():
-        unpack_packages({"trixie": ("restic",)}, tmp_path_factory.mktemp("apt"), folder)
-    return str(folder / "usr/bin/restic")
+    return released_restic(tmp_path_factory.mktemp("apt"))
 
 
 class Real:

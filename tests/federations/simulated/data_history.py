@@ -1,5 +1,5 @@
 """
-Random histories of a tenant's application that fails over and moves with its data, in a whole federation (stack.py).
+A tenant's application that fails over and moves with its data, in a whole federation (stack.py).
 
 `west` and `north` begin without nodes. The pool of `west` is declared; `north` publishes its own and is in pull mode.
 """
@@ -7,14 +7,11 @@ Random histories of a tenant's application that fails over and moves with its da
 import asyncio
 import base64
 import contextlib
-import dataclasses
-import math
 import random
-import tempfile
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator
 from pathlib import Path
 
-from cluster.api.resources import DEPLOYMENTS, NAMESPACES, SECRETS
+from cluster.api.resources import DEPLOYMENTS, NAMESPACES, SECRETS, Resource
 from cluster.backups.kinds import CLAIMS, RESTORES, SCHEDULES
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
@@ -22,15 +19,11 @@ from cluster.machinery.objects import Object, copy_object
 from federation.api.refs import Ref, placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.controllers.placement.effective_policy import REBALANCE
-from federation.errors import FederateError
 from federation.membership.join import join
 from federation.membership.retention.marks import is_retained
-from federation.migration.cutover.record import Stage
-from federation.migration.cutover.transfer import Transfer
 from federation.migration.recovery.run import adopt, overwrite
 from federation.migration.recovery.survey import survey
 from federation.placement.data.requests import DATA_IN, RESTORE_IN
-from tests.fakes import virtual_time
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_network import simulated_network
@@ -47,10 +40,8 @@ from tests.federations.simulated.data_sites import (
     numbers_in,
     separate_clocks,
 )
-from tests.federations.simulated.moved_database import Commands, Killed
-from tests.federations.simulated.platform_history import START
+from tests.federations.simulated.moved_database import Commands
 from tests.federations.simulated.properties import BINDINGS
-from tests.federations.simulated.repeatable import repeatable
 from tests.federations.simulated.stack import TENANT, Stack, background, running_apiserver
 from tests.federations.simulated.staged_application import put
 from tests.federations.templates import stateful_set
@@ -69,33 +60,24 @@ POLICY = {
 BACKUP_SECONDS = 12
 CREDENTIALS = ("RESTIC_PASSWORD", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 SCHEDULE = {"schedule": "@every 10s", "repository": {"url": "s3:http://127.0.0.1/backups", "secretName": "repository"}}
-EVENTS = (
-    "cut_off", "lose_power", "lose_standby", "reconnect", "fail_over", "break_backups", "drill", "taint", "rebalance",
-    "lose_policy", "restart", "restore_store",
-)  # fmt: skip
-MOVES = ("move", "resume_move", "roll_back_move")
-DURING_MOVES = ("reconnect", "outage", "outage", "drill", "restart", "taint", "rebalance")
 MOVED = (f"{STATEFUL_SETS.qualified}/{NAME}",)
 
 
-class _Commands(Commands):
-    def command(self, *route, **options):
-        command = super().command(*route, **options)
-        return dataclasses.replace(command, transfer=Transfer(self.folder))
-
-
 class DataHistory:
-    """Each of EVENTS and MOVES is a method. `owner` is the site whose writes count."""
+    """Events for scripted tests. data_generator.py draws its own. `owner` is the site whose writes count."""
 
     def __init__(self, stack: Stack, chance: random.Random, clients: dict[str, ApiClient], bucket: Storage) -> None:
         self.stack, self._chance, self.bucket = stack, chance, bucket
         self.writes: list[Write] = []
         self.sites = {name: Site(member, bucket, self.writes) for name, member in stack.members.items()}
         self.owner, self.data = self.sites["east"], Object()
-        self.commands = _Commands(stack.api, clients, bucket.folder / "moves", NAMESPACE, None)
+        self.commands = Commands(stack.api, clients, bucket.folder / "moves", NAMESPACE)
         self._acknowledged: Volume = ()
         """The writes that the database must have whenever it runs. Only a failover drops any."""
         self.watching = contextlib.AsyncExitStack()
+        self.agent = contextlib.AsyncExitStack()
+        """Closing it stops the agent of `north`."""
+        self.manifests: list[tuple[Resource, Object]] = []
         self._story: list[str] = []
         self._is_recovering = False
 
@@ -145,6 +127,20 @@ class DataHistory:
             else:
                 self.expect(site.volume == self._acknowledged, "a move has made a stale copy current")
             self.owner = site
+
+    async def deploy(self) -> None:
+        role = {"apiGroup": BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
+        await put(self.stack.api, NAMESPACES, "", NAMESPACE)
+        await put(
+            self.stack.api, BINDINGS, NAMESPACE, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}]
+        )
+        await asyncio.sleep(5)
+        await self.apply_manifests()
+
+    async def apply_manifests(self) -> None:
+        for kind, manifest in self.manifests:
+            metadata = {"name": NAME, **manifest.get("metadata", {}), "namespace": NAMESPACE}
+            await put(self.stack.tenant, kind, NAMESPACE, NAME, **{**manifest, "metadata": metadata})
 
     async def annotate(self, key: str, cluster: str) -> None:
         patch = {"metadata": {"annotations": {key: f"{cluster}/{len(self._story)}"}}}
@@ -246,40 +242,11 @@ class DataHistory:
         await self.reconnect()
 
     async def move(self) -> None:
-        source, target = await self._route()
+        await self.calm_down()
+        source = self.owner.name
+        target = self._chance.choice([name for name in NAMES if name != source])
         await self.commands.command(source, target, objects=MOVED).move()
         self.expect(self.owner is self.sites[target], "the move has not taken place")
-
-    async def resume_move(self) -> None:
-        await self._interrupt_move(rolls_back=False)
-
-    async def roll_back_move(self) -> None:
-        await self._interrupt_move(rolls_back=True)
-
-    async def _route(self) -> tuple[str, str]:
-        await self.calm_down()
-        source = self.owner.member.name
-        return source, self._chance.choice([name for name in NAMES if name != source])
-
-    async def _interrupt_move(self, *, rolls_back: bool) -> None:
-        """Kill a move and then the command that continues it, with another event after each. The third one must end."""
-        route, record = await self._route(), None
-        for writes in (self._chance.randint(1, 36), self._chance.randint(1, 18), math.inf):
-            command = self.commands.command(*route, objects=MOVED, writes=writes)
-            stage = record and record.stage
-            goes_back = stage == Stage.UNDOING or (rolls_back and stage not in (None, Stage.FINISHING))
-            self.tell(f"{'roll back' if goes_back else 'move'} {route} from the stage {stage}, for {writes} writes")
-            try:
-                await (command.roll_back() if goes_back else command.move())
-            except Killed:
-                self.tell(f"killed, then {(event := self._chance.choice(DURING_MOVES))}")
-                await getattr(self, event)()
-                await asyncio.sleep(self._chance.uniform(0, 25))
-            except FederateError as error:
-                self.expect("has failed over" in error.why, f"{error.what}: {error.why}")
-            if (record := await self.commands.record()) is None:
-                break
-        self.expect(record is None, "the move cannot be ended")
 
     async def restore_store(self) -> None:
         """Return the federation's store to before a failover, and recover."""
@@ -307,9 +274,27 @@ class DataHistory:
         self._is_recovering = False
 
 
+def application(*, fencing: bool, has_web: bool = True, **schedule: object) -> Iterator[tuple[Resource, Object]]:
+    policy = copy_object(POLICY)
+    policy["failover"]["data"] |= {"fencing": True} if fencing else {}
+    yield PROPAGATION_POLICIES, {"spec": policy}
+    keys = dict.fromkeys(CREDENTIALS, base64.b64encode(b"secret").decode())
+    yield SECRETS, {"metadata": {"name": "repository"}, "data": keys}
+    yield STATEFUL_SETS, {"spec": stateful_set(NAME, 1)["spec"]}
+    if has_web:
+        yield DEPLOYMENTS, deployment("web", NAMESPACE, replicas=2)
+    yield SCHEDULES, {"spec": SCHEDULE, **schedule}
+
+
 @contextlib.asynccontextmanager
 async def running_application(
-    home: Path, seed: int = 0, *, fencing: bool = False, has_probes: bool = False
+    home: Path,
+    seed: int = 0,
+    *,
+    fencing: bool = False,
+    has_probes: bool = False,
+    pulls: bool = True,
+    manifests: Iterable[tuple[Resource, Object]] | None = None,
 ) -> AsyncIterator[DataHistory]:
     """Yield a history whose application runs in `east` and has a backup."""
     async with running_apiserver(home) as stack, contextlib.AsyncExitStack() as exits:
@@ -320,20 +305,24 @@ async def running_application(
         clients = {name: await exits.enter_async_context(ApiClient(stack.members[name].config)) for name in NAMES}
         history = DataHistory(stack, random.Random(seed), clients, bucket)
         stack.exits.enter_context(simulated_network(bucket, history.sites, has_probes=has_probes))
+        stack.exits.enter_context(history.commands.mortal_controller())
         for site in history.sites.values():
             await exits.enter_async_context(site.running())
         history.sites["east"].nodes.add_node()
         history.sites["north"].nodes.publish_pool()
         history.sites["north"].publishes_pool = True
-        await exits.enter_async_context(stack.pulling(stack.members["north"]))
-        for name in ("east", "west"):
+        await exits.enter_async_context(history.agent)
+        if pulls:
+            await history.agent.enter_async_context(stack.pulling(stack.members["north"], tunnel=True))
+        for name in NAMES[:2] if pulls else NAMES:
             await join(stack.api, name, stack.members[name].config)
         await stack.api.patch(CLUSTERS, "west", {"spec": {"nodePools": [POOL]}})
         await stack.start_manager("--multicluster-services=false")
         await exits.enter_async_context(history.watching)
         await history.watch_placement()
         await exits.enter_async_context(background(history.run_sites()))
-        await _deploy(stack, fencing=fencing)
+        history.manifests = list(manifests or application(fencing=fencing))
+        await history.deploy()
         await until(lambda: any(map(_has_numbers, bucket.snapshots())) and history.has_backup(), "the first backup")
         await asyncio.sleep(2)
         yield history
@@ -341,37 +330,3 @@ async def running_application(
 
 def _has_numbers(snapshot) -> bool:
     return any(path.endswith(FILE) for path in snapshot.files)
-
-
-async def _deploy(stack: Stack, *, fencing: bool) -> None:
-    await put(stack.api, NAMESPACES, "", NAMESPACE)
-    role = {"apiGroup": BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
-    await put(stack.api, BINDINGS, NAMESPACE, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}])
-    await asyncio.sleep(5)
-    policy = copy_object(POLICY)
-    policy["failover"]["data"] |= {"fencing": True} if fencing else {}
-    await put(stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, spec=policy)
-    keys = dict.fromkeys(CREDENTIALS, base64.b64encode(b"secret").decode())
-    await put(stack.tenant, SECRETS, NAMESPACE, "repository", data=keys)
-    await put(stack.tenant, STATEFUL_SETS, NAMESPACE, NAME, spec=stateful_set(NAME, 1)["spec"])
-    await stack.tenant.create(DEPLOYMENTS, deployment("web", NAMESPACE, replicas=2))
-    await put(stack.tenant, SCHEDULES, NAMESPACE, NAME, spec=SCHEDULE)
-    await asyncio.sleep(5)
-
-
-def run_data_history(seed: int, script: Sequence[str] = ()) -> None:
-    """Run random events, or those that `script` names. Raises AssertionError with the log if a property breaks."""
-
-    async def live_through(home: Path) -> None:
-        chance = random.Random(seed)
-        events = ["fail_over", "fail_over", *chance.choices(EVENTS, k=7), *MOVES]
-        async with running_application(home, seed) as history:
-            for event in script or chance.sample(events, len(events)):
-                history.tell(f"* {event}")
-                await getattr(history, event)()
-                await asyncio.sleep(BACKUP_SECONDS + 1 if script else chance.uniform(0, 25))
-                history.check()
-            await history.calm_down()
-
-    with tempfile.TemporaryDirectory() as home, repeatable(seed):
-        virtual_time.run(live_through(Path(home)), START)

@@ -27,7 +27,7 @@ from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.requests import NoSuchPath
-from tests.federations.simulated.data_nodes import Nodes
+from tests.federations.simulated.data_nodes import VOLUMES, Nodes
 from tests.federations.simulated.data_restic import Storage
 
 NAMESPACE, NAME, CLAIM, FILE = "shop", "db", "data-db-0", "numbers"
@@ -143,6 +143,9 @@ class Site:
         bound = [claim for claim in self.member.objects(CLAIMS, NAMESPACE) if claim["status"].get("phase") == "Bound"]
         return {name_of(claim): numbers_on(self.folder(claim)) for claim in bound}
 
+    def volumes(self) -> list[Volume]:
+        return [numbers_on(self._storage.volume(name_of(volume))) for volume in self.member.objects(VOLUMES)]
+
     def tick(self) -> None:
         """Run for a second."""
         if not self.has_power:
@@ -202,6 +205,14 @@ class Site:
 
     # Programs.
 
+    async def run_command(self, command: Callable[[ApiClient], Awaitable[None]], seconds: float) -> None:
+        """Run a command against the site's API, and kill it after some seconds."""
+        self._start(name := f"command {id(command)}", command)
+        try:
+            await asyncio.wait([self._programs[name][0]], timeout=seconds)
+        finally:
+            await self._kill(name)
+
     def _start_programs(self) -> None:
         if self.has_power:
             self._start("controller", self._control_backups)
@@ -236,7 +247,9 @@ class Site:
         if name in self._programs:
             return
         # A killed program cannot clean up, because its client no longer works.
-        client = _LocalClient(self._inside, lambda: self.has_api and self._programs.get(name, (0, 0))[1] is client)
+        client = _LocalClient(
+            self._inside, lambda: self.has_power and self.has_api and self._programs.get(name, (0, 0))[1] is client
+        )
         context = contextvars.copy_context()
         context.run(_site.set, self)
         self._programs[name] = asyncio.create_task(program(client), context=context), client
@@ -244,6 +257,7 @@ class Site:
     async def _kill(self, *names: str) -> None:
         for task, client in [self._programs.pop(name) for name in names if name in self._programs]:
             task.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await task
+            await asyncio.wait([task])
             await client.close()
+            if not task.cancelled():
+                task.result()

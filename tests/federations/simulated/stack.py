@@ -24,6 +24,7 @@ from cluster.store.embedded.writer import Writer
 from federation.agent.cluster_status import report
 from federation.agent.heartbeat import send_heartbeats
 from federation.agent.propagation import propagate
+from federation.agent.tunnel_client import serve_tunnels
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.apiserver.__main__ import federation_flags
@@ -151,7 +152,7 @@ class Stack(FakeFleet):
         return self.members[name]
 
     @contextlib.asynccontextmanager
-    async def pulling(self, member: FakeMember) -> AsyncIterator[None]:
+    async def pulling(self, member: FakeMember, *, tunnel: bool = False) -> AsyncIterator[None]:
         """Run the loops of an agent with an agent's permissions, but with a token instead of a certificate."""
         name, head = member.name, {"apiVersion": CLUSTERS.api_version, "kind": CLUSTERS.kind}
         cluster = await self.api.create(CLUSTERS, {**head, "metadata": {"name": name}, "spec": {"syncMode": "Pull"}})
@@ -167,6 +168,7 @@ class Stack(FakeFleet):
             background(send_heartbeats(federation, own, name, lambda: None)),
             background(report(federation, own, name)),
             background(propagate(federation, federation, own, name, ())),
+            background(serve_tunnels(federation, own, name)) if tunnel else contextlib.nullcontext(),
         ):
             yield
 
@@ -175,6 +177,11 @@ class Stack(FakeFleet):
 
     async def restore(self) -> None:
         await self._copy("backup", "data")
+
+    async def rebuild(self) -> None:
+        """Start again with an empty store."""
+        (self._home / "nothing").mkdir(exist_ok=True)
+        await self._copy("nothing", "data")
 
     async def _copy(self, source: str, target: str) -> None:
         await self.stop()

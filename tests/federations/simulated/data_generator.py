@@ -1,0 +1,475 @@
+"""
+Random histories of faults and commands, in which an application with data must keep its properties.
+
+`python -m tests.federations.simulated.data_generator SEED...` prints histories. No event waits for its end, so they
+overlap. In the end all trouble stops, and an operator follows the advice of the status.
+"""
+
+import asyncio
+import contextlib
+import logging
+import random
+import shutil
+import sys
+import tempfile
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from pathlib import Path
+from types import SimpleNamespace
+
+from cluster.api.resources import SECRETS
+from cluster.backups.backup import BackupRequest, back_up
+from cluster.backups.errors import BackupError
+from cluster.backups.history.lines import Consistency
+from cluster.backups.kinds import RESTORES, SCHEDULES
+from cluster.backups.repository import declared_repository
+from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
+from cluster.fencing import maintenance
+from cluster.machinery.objects import Key, name_of
+from cluster.machinery.status_errors import ApiError
+from cluster.process.environment import collect_garbage_rarely
+from federation.api.resources import CLUSTERS
+from federation.errors import FederateError
+from federation.host.data import operate
+from federation.host.fleet import Fleet
+from federation.host.retained import choose_all, delete_retained, list_retained
+from federation.membership.join import JoinError, join
+from federation.membership.leave import LeaveError, leave
+from federation.membership.member_clients import MemberError
+from federation.membership.ownership.claim import Claim
+from federation.migration.promote import Refused
+from federation.migration.recovery.run import Contradiction, adopt, overwrite
+from federation.migration.recovery.survey import survey
+from federation.placement.data.requests import DATA_IN, RESTORE_IN
+from federation.placement.status.data import data_summary
+from tests.fakes import virtual_time
+from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations.simulated.data_history import (
+    MOVED,
+    NAMES,
+    SCHEDULE,
+    DataHistory,
+    application,
+    running_application,
+)
+from tests.federations.simulated.data_nodes import POOL
+from tests.federations.simulated.data_properties import Properties, numbers_of
+from tests.federations.simulated.data_sites import NAME, NAMESPACE, Site
+from tests.federations.simulated.moved_database import Killed
+from tests.federations.simulated.platform_history import START
+from tests.federations.simulated.repeatable import repeatable
+from tests.federations.simulated.stack import background
+
+EVENTS = {
+    "partition": 5, "api_outage": 3, "power_loss": 5, "reboot": 1, "lose_volume": 3, "wrong_clock": 3, "crash": 2,
+    "bucket_fault": 3, "federation_outage": 1, "apply_again": 3, "leave": 2, "delete_retained": 3, "drill": 3,
+    "move": 5, "roll_back": 1, "manual_backup": 2, "restore_store": 1, "lose_federation": 2,
+}  # fmt: skip
+"""The methods of Generator, with their weights."""
+EVENTS_PER_HISTORY = 7
+END_SECONDS, PATIENCE_SECONDS = 400, 20
+REFUSALS = (ApiError, BackupError, FederateError, JoinError, LeaveError, MemberError, Refused, Killed)
+"""The errors that commands show to their users."""
+
+
+class Generator:
+    """An event takes its choices as arguments from a script, or else draws them."""
+
+    def __init__(self, history: DataHistory, properties: Properties, chance: random.Random) -> None:
+        self._history, self._properties, self._chance = history, properties, chance
+        self._stack, self._sites, self._bucket = history.stack, history.sites, history.bucket
+        self._clients: dict[str, ApiClient] = history.commands.members
+        self._tell = properties.tell
+        self._commands: list[asyncio.Task] = []
+        self._faults: list[asyncio.Task] = []
+        self._is_calm = asyncio.Event()
+        self._outages: list[tuple[Site, str]] = []
+        self._members, self._has_federation, self._has_damage = set(NAMES), True, False
+        self._has_snapshot = False
+
+    async def observe(self) -> None:
+        await asyncio.sleep(0.5)
+        while True:
+            data, template = self._history.data, {"namespace": NAMESPACE, "name": NAME}
+            status = data_summary({"spec": {"data": data, "template": template}}, utc_now()) if data else {}
+            if not self._has_federation:
+                self._properties.trouble(*NAMES)
+            self._properties.trouble(*(set(NAMES) - self._members))
+            self._properties.observe(status)
+            await asyncio.sleep(1)
+
+    async def stop(self) -> None:
+        for task in (*self._commands, *self._faults):
+            task.cancel()
+        for result in await asyncio.gather(*self._commands, *self._faults, return_exceptions=True):
+            if isinstance(result, Exception):
+                raise result
+
+    def _site(self, name: str) -> Site:
+        """The site with the data is the most interesting, and then the one that is getting it."""
+        target = (self._history.data.get("restore") or {}).get("cluster") or self._chance.choice(NAMES)
+        return self._sites[name or self._chance.choice([*[self._properties.owner] * 3, target])]
+
+    def _reachable(self) -> list[str]:
+        return [name for name, site in self._sites.items() if site.has_power and site.has_api and site.is_connected]
+
+    def _run(self, title: str, command: Coroutine) -> asyncio.Task:
+        """Run a command in another terminal."""
+
+        async def run() -> None:
+            self._tell(f"$ {title}")
+            try:
+                await command
+            except REFUSALS as error:
+                self._tell(f"  `{title}` failed: {getattr(error, 'why', '') or repr(error)}")
+
+        self._commands.append(task := asyncio.create_task(run()))
+        return task
+
+    def _for_a_while(self, title: str, seconds: str, end: Callable[[], Coroutine | None]) -> None:
+        duration = int(seconds) if seconds else self._chance.choice((4, 15, 30, 60, 90))
+        self._tell(f"* {title} for {duration} s")
+
+        async def wait() -> None:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(duration):
+                    await self._is_calm.wait()
+            self._tell(f"* end of {title}")
+            if ending := end():
+                await ending
+
+        self._faults.append(asyncio.create_task(wait()))
+
+    async def _outage(self, site: Site, seconds: str, *parts: str) -> None:
+        async def apply() -> None:
+            failed = {part for other, part in self._outages if other is site}
+            self._bucket.cut_off_nodes = {other.name for other, part in self._outages if part == "bucket"}
+            await site.change(**{part: part not in failed for part in ("power", "api", "link")})
+
+        def end() -> Coroutine:
+            for part in parts:
+                self._outages.remove((site, part))
+            return apply()
+
+        self._outages += [(site, part) for part in parts]
+        self._for_a_while(f"{site.name} without {' and '.join(parts)}", seconds, end)
+        await apply()
+
+    # Faults.
+
+    async def wait(self, seconds: str) -> None:
+        await asyncio.sleep(int(seconds))
+
+    async def partition(self, name: str = "", seconds: str = "", bucket: str = "") -> None:
+        with_bucket = (bucket or self._chance.choice(("bucket", "no"))) == "bucket"
+        await self._outage(self._site(name), seconds, "link", *["bucket"] * with_bucket)
+
+    async def api_outage(self, name: str = "", seconds: str = "") -> None:
+        await self._outage(self._site(name), seconds, "api")
+
+    async def power_loss(self, name: str = "", seconds: str = "") -> None:
+        await self._outage(self._site(name), seconds, "power")
+
+    async def reboot(self, seconds: str = "") -> None:
+        """Announce maintenance, as `provision os-update` does."""
+        name = self._properties.owner
+        with contextlib.suppress(ApiError, TimeoutError):
+            async with asyncio.timeout(10):
+                if announcement := await maintenance.announce(self._clients[name], "test", "a reboot", 120):
+                    await maintenance.wait_received(self._clients[name], announcement)
+                    if not self._properties.status["operation"]:
+                        self._properties.has_maintenance.add(name)
+                        asyncio.get_running_loop().call_later(100, self._properties.has_maintenance.discard, name)
+                    await self.power_loss(name, seconds)
+
+    async def lose_volume(self) -> None:
+        site = self._sites[self._properties.owner]
+        if site.name in self._reachable() and site.volume:
+            self._tell(f"* {site.name} loses its volume")
+            self._properties.destroys(site)
+            self._properties.has_maintenance.clear()
+            site.destroy_volume()
+
+    async def wrong_clock(self, name: str = "", error: str = "") -> None:
+        site = self._site(name)
+        site.clock_error = int(error) if error else self._chance.choice((-7200, -40, 40, 7200, 365 * 86400))
+        self._for_a_while(
+            f"a clock error of {site.clock_error} s in {site.name}", "", lambda: setattr(site, "clock_error", 0)
+        )
+
+    async def crash(self, program: str = "") -> None:
+        site, program = self._site(""), program or self._chance.choice(("controller", "kubelet", "federation"))
+        self._tell(f"* the {program} crashes" + f" in {site.name}" * (program != "federation"))
+        if program != "federation":
+            await site.restart(program)
+        elif self._has_federation:
+            await self._history.restart()
+
+    async def bucket_fault(self, fault: str = "", seconds: str = "") -> None:
+        fault = fault or self._chance.choice(("is_down", "is_read_only", "lock", "damage"))
+        if fault == "lock":
+            self._bucket.abandon_lock()
+            self._for_a_while("a lock of a lost client", seconds, self._bucket.remove_abandoned_locks)
+        elif fault != "damage":
+            setattr(self._bucket, fault, True)
+            self._for_a_while(f"the bucket {fault}", seconds, lambda: setattr(self._bucket, fault, False))
+        elif not self._has_damage:
+            origin = f"origin={self._history.data.get('origin')}"
+            records = [entry.tags for entry in self._bucket.snapshots() if {"record", origin} <= {*entry.tags}]
+            if len(records := [tags for tags in records if "unrelated=true" not in tags]) > 1:
+                self._tell("* the newest backup is damaged")
+                for snapshot in self._bucket.snapshots():
+                    snapshot.is_damaged |= bool(numbers_of(snapshot)) and snapshot.id in " ".join(records[-1])
+                self._has_damage = True
+                self._properties.loses_copies()
+
+    async def federation_outage(self, seconds: str = "") -> None:
+        async def end() -> None:
+            await self._stack.start_manager()
+            self._has_federation = True
+
+        if self._has_federation:
+            self._has_federation = False
+            await self._stack.stop_manager()
+            self._for_a_while("an outage of the federation", seconds, end)
+
+    async def restore_store(self) -> None:
+        """The first time, take a snapshot of the federation's store and begin a failover. Later, return to it."""
+        if self._has_federation and not self._has_snapshot:
+            self._tell("* a snapshot of the federation's store")
+            await self._stack.back_up()
+            self._has_snapshot = True
+            await getattr(self, self._chance.choice(("move", "drill", "power_loss")))()
+            await asyncio.sleep(self._chance.uniform(5, 50))
+        if self._has_federation:
+            self._tell("* the federation's store is restored")
+            await self._restart_federation(self._stack.restore())
+            self._members = {name_of(cluster) for cluster in (await self._stack.api.list(CLUSTERS))["items"]}
+            await self._recover()
+
+    async def lose_federation(self, with_site: str = "") -> None:
+        """Create a new federation with the same manifests. A site that it cannot reach was lost with the old one."""
+        if not self._has_federation:
+            return
+        self._tell("* the federation is lost")
+        owner = self._sites[self._properties.owner]
+        if (with_site or self._chance.choice(("site", "no"))) == "site" or owner.name not in self._reachable():
+            await self._outage(owner, "120", "power")
+        await self._history.agent.aclose()
+        self._has_snapshot, self._members = False, set()
+        await self._restart_federation(self._stack.rebuild())
+        await self._join()
+        await self._history.deploy()
+        await self._recover()
+        await asyncio.sleep(PATIENCE_SECONDS)
+        await self._follow_advice()
+
+    async def _restart_federation(self, change: Coroutine) -> None:
+        for command in self._commands:
+            command.cancel()
+        self._properties.has_maintenance.clear()
+        self._has_federation = False
+        await change
+        self._history.data = {}
+        await self._history.watch_placement()
+
+    # Commands.
+
+    async def apply_again(self) -> None:
+        """The manifest still says `data-in: east`, which someone has removed from the stored object."""
+
+        async def command() -> None:
+            patch = {"metadata": {"annotations": {DATA_IN: None}}}
+            await self._stack.tenant.patch(SCHEDULES, NAME, patch, namespace=NAMESPACE)
+            await asyncio.sleep(1)
+            await self._history.apply_manifests()
+
+        self._run("kubectl apply -f manifests/", command())
+
+    async def leave(self, name: str = "", force: str = "") -> None:
+        name, is_forced = self._site(name).name, (force or self._chance.choice(("force", "no"))) == "force"
+
+        async def command() -> None:
+            await leave(self._stack.api, name, force=is_forced)
+            self._members.discard(name)
+            if name == "north":
+                await self._history.agent.aclose()
+            self._for_a_while(f"{name} outside the federation", "", self._join)
+
+        await self._run(f"federate leave {name}{' --force' * is_forced}", command())
+
+    async def delete_retained(self) -> None:
+        async def command(name: str) -> None:
+            fleet = Fleet(self._stack.api, {}, {name: SimpleNamespace(client=self._clients[name])})
+            chosen = choose_all((await list_retained(fleet, NAMESPACE))[0])
+            await delete_retained(self._clients[name], chosen)
+            if chosen:
+                self._tell(f"  deleted {', '.join(obj.title for obj in chosen)} in {name}")
+
+        for name in sorted(self._members.intersection(self._reachable())):
+            await self._run(f"federate retained delete --all --cluster {name}", command(name))
+
+    async def drill(self, name: str = "") -> None:
+        value = f"{name or self._chance.choice(NAMES)}/{len(self._properties.story)}"
+        patch = {"metadata": {"annotations": {RESTORE_IN: value}}}
+        self._run(f"kubectl annotate {value}", self._stack.tenant.patch(SCHEDULES, NAME, patch, namespace=NAMESPACE))
+
+    async def move(self, name: str = "", writes: str = "") -> None:
+        """In half of the moves, the command and the controller are killed after some writes."""
+        source = self._properties.owner
+        target = name or self._chance.choice([other for other in NAMES if other != source])
+        limit = int(writes) if writes else self._chance.choice((10**6, self._chance.randint(1, 40)))
+        command = self._history.commands.command(source, target, objects=MOVED, writes=limit, seconds=40)
+        self._run(f"federate migrate move --from {source} --to {target}", self._electing(command.move()))
+
+    async def roll_back(self) -> None:
+        await self.move()
+        await asyncio.sleep(self._chance.uniform(1, 20))
+        command = self._history.commands.command("", "", objects=MOVED, seconds=40)
+        self._run("federate migrate move --rollback", self._electing(command.roll_back()))
+
+    async def _electing(self, command: Coroutine) -> None:
+        try:
+            await command
+        except Killed:
+            self._for_a_while("no leader for the move", "15", self._history.commands.elect)
+
+    async def manual_backup(self) -> None:
+        """Take a backup that stops the application. Half of these commands are killed, and clean up nothing."""
+        site, lifetime = self._sites[self._properties.owner], self._chance.choice((600, self._chance.uniform(1, 9)))
+
+        async def command(client: ApiClient) -> None:
+            secret = await client.get(SECRETS, "repository", namespace=NAMESPACE)
+            repository = declared_repository(SCHEDULE["repository"]["url"], secret)
+            request = BackupRequest(namespace=NAMESPACE, repository=repository, consistency=Consistency.STOPPED)
+            await back_up(client, request, lambda _: None)
+
+        self._run(f"provision backup create {site.name} --consistency stopped", site.run_command(command, lifetime))
+
+    # The operator.
+
+    async def _join(self) -> None:
+        for name in sorted(set(self._reachable()) - self._members):
+
+            async def command(name: str = name) -> None:
+                await join(self._stack.api, name, self._sites[name].member.config, claim=Claim(take_over=True))
+                await self._stack.api.patch(CLUSTERS, name, {"spec": {"nodePools": [POOL]}})
+                self._members.add(name)
+
+            await self._run(f"federate join {name} --take-over", command())
+
+    async def _recover(self) -> None:
+        await asyncio.sleep(8)
+        with contextlib.suppress(*REFUSALS):
+            reachable = {name: self._clients[name] for name in self._reachable() if name in self._members}
+            if (surveyed := await survey(self._stack.api, reachable)).held:
+                if self._has_snapshot and self._chance.random() < 0.5:
+                    with contextlib.suppress(Contradiction):
+                        await self._run("federate recover --adopt", adopt(self._stack.api, surveyed, prefer=NAMES))
+                else:
+                    await self._run("federate recover --overwrite", overwrite(self._stack.api, surveyed))
+        self._has_federation = True
+
+    async def _follow_advice(self) -> None:
+        """An operator who has to name a cluster knows where the application last ran."""
+        commands = [hold["command"] for hold in self._properties.status.get("holds", ())]
+        if command := next((command for command in commands if command.startswith("federate data")), ""):
+            words = command.replace("CLUSTER", self._properties.owner).split()
+            options = {word: value for word, value in zip(words, [*words[1:], ""], strict=True) if word[0] == "-"}
+            spec = {"type": "Restore" if words[2] == "restore" else "Declare", "force": "--force" in options}
+            spec |= {"to": options.get("--cluster"), "backup": options.get("--backup")}
+            self._run(" ".join(words), operate(self._stack.api, Key(NAMESPACE, NAME), spec, lambda _: None))
+
+    async def end(self) -> None:
+        self._tell("* all trouble ends")
+        self._is_calm.set()
+        for second in range(1, END_SECONDS):
+            await asyncio.sleep(1)
+            if not (unfinished := self._unfinished()) and second > 5:
+                break
+            if second % PATIENCE_SECONDS == 0:
+                await self._join()
+                await self._recover()
+                await self._follow_advice()
+        self._properties.expect(not unfinished, f"in the end, {unfinished}")
+        self._properties.check()
+        await self.delete_retained()
+        await asyncio.sleep(6)
+        await self._properties.check_end()
+
+    def _unfinished(self) -> str:
+        status, owner = self._properties.status, self._properties.owner
+        if self._members != set(NAMES) or any(not task.done() for task in (*self._faults, *self._commands)):
+            return "a command has not ended"
+        for kind, expected in ((STATEFUL_SETS, [owner]), (SCHEDULES, [owner]), (RESTORES, [])):
+            if (names := [name for name in NAMES if self._sites[name].member.objects(kind, NAMESPACE)]) != expected:
+                return f"{names} have a {kind.kind}"
+        if not self._sites[owner].has_database:
+            return "the database is stopped"
+        if any(not kept["until"] for kept in status["unmergedWrites"]):
+            return "a former cluster was not seen to stop"
+        # The damaged backup stays until retention deletes it, and a standby tries the repository again only later.
+        holds = {hold["reason"] for hold in status["holds"]} - {
+            "RepositoryDamaged",
+            "StandbyCannotRestore",
+            "Maintenance",
+        }
+        return status["message"] if holds or status["operation"] else ""
+
+
+@contextlib.contextmanager
+def _folder() -> Iterator[Path]:
+    """On a tmpfs, backups do not depend on the real time, which decides the files that they read again."""
+    folder = tempfile.mkdtemp(dir="/dev/shm" if Path("/dev/shm").is_dir() else None)
+    try:
+        yield Path(folder)
+    finally:
+        shutil.rmtree(folder)
+
+
+def run_data_history(seed: int, script: Sequence[str] = (), **settings: bool) -> list[str]:
+    """
+    Run random events, or those of a script such as `["power_loss east 60", "wait 30"]`, and return the story.
+
+    Raises AssertionError with the story if a property breaks.
+    """
+    chance = random.Random(seed)
+    drawn = {"fencing": seed % 2 == 1, "has_probes": seed % 4 < 2, "pulls": seed % 5 == 0}
+    settings = drawn | settings
+
+    schedule = {**SCHEDULE, "schedule": "@every 15s", "retention": {"last": 2}}
+    metadata = {"annotations": {DATA_IN: "east"}}
+    manifests = application(fencing=settings["fencing"], has_web=False, metadata=metadata, spec=schedule)
+
+    async def live_through(home: Path) -> list[str]:
+        async with running_application(home, seed, manifests=manifests, **settings) as history:
+            options = {key: settings[key] for key in ("fencing", "has_probes")}
+            properties = Properties(history.sites, history.bucket, history.writes, **options)
+            properties.tell(f"seed {seed}, {', '.join(name for name, value in settings.items() if value)}")
+            generator = Generator(history, properties, chance)
+            try:
+                async with background(generator.observe()):
+                    await asyncio.sleep(1)
+                    for line in script or chance.choices(list(EVENTS), list(EVENTS.values()), k=EVENTS_PER_HISTORY):
+                        event, *arguments = line.split()
+                        await getattr(generator, event)(*arguments)
+                        await asyncio.sleep(
+                            0 if script else chance.choice((2, 6, 15, 30, 50)) * chance.uniform(0.7, 1.3)
+                        )
+                        properties.check_copies()
+                        properties.check()
+                    await generator.end()
+                    properties.check()
+            finally:
+                await generator.stop()
+            return properties.story
+
+    with _folder() as home, repeatable(seed):
+        return virtual_time.run(live_through(home), START)
+
+
+if __name__ == "__main__":
+    logging.disable(logging.CRITICAL)
+    collect_garbage_rarely()
+    for argument in sys.argv[1:]:
+        sys.stdout.write("\n".join(run_data_history(int(argument))) + "\n")
