@@ -11,6 +11,7 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.controllers.placement.application_data import ApplicationData
 from federation.controllers.watch_members import ClusterStatusController
 from federation.membership.member_clients import MemberClients, MemberError, secret_name
+from federation.migration.moves import steps as moves
 from federation.operations.checks import MemberChecks
 from federation.operations.context import Environment, OpenSteps
 from federation.operations.controller import OperationController
@@ -39,6 +40,7 @@ async def run_operations(
 
     environment = Environment(federation=client, member=member, data=data.state_of, directory=directory)
     steps: dict[Type, OpenSteps] = dict.fromkeys((Type.FAILOVER, Type.RESTORE, Type.DECLARE), partial(open_steps, data))
+    steps[Type.MOVE] = moves.open_steps
     await members.secrets.wait_synced()
     await data.started.wait()
     try:
