@@ -2,7 +2,7 @@
 
 import msgspec
 
-from cluster.fencing.fences import LEASE_SECONDS, Fence
+from cluster.fencing.fences import LEASE_SECONDS, RENEW_SECONDS, Fence
 
 BUCKET_AFTER_SECONDS = 12.0
 """The age of a confirmation at which the node turns to the bucket. The federation's are up to nine seconds old."""
@@ -12,6 +12,8 @@ class Lease(msgspec.Struct):
     fence: Fence
     deadline: float | None = None
     """None until the first confirmation after the machine has started."""
+    confirmed: float | None = None
+    """The last time at which the federation is known to have agreed."""
     pods: set[str] = set()
     """The UIDs of the Pods that the fence covers."""
     seen: dict[int, float] = {}
@@ -21,7 +23,8 @@ class Lease(msgspec.Struct):
         return self.deadline is not None and now < self.deadline
 
     def needs_bucket(self, now: float) -> bool:
-        return self.is_held(now) and not self.is_held(now + LEASE_SECONDS - BUCKET_AFTER_SECONDS)
+        is_confirmed = self.confirmed is not None and now < self.confirmed + BUCKET_AFTER_SECONDS
+        return self.is_held(now) and not is_confirmed and not self.is_held(now + LEASE_SECONDS - RENEW_SECONDS)
 
     def read(self, fence: Fence, requested: float) -> None:
         """
@@ -33,7 +36,8 @@ class Lease(msgspec.Struct):
         if fence.renewals < self.fence.renewals:
             self.seen.clear()
         for renewals in [renewals for renewals in self.seen if renewals <= fence.renewals - 2]:
-            self._extend(self.seen.pop(renewals))
+            self.confirmed = self.seen.pop(renewals)
+            self._extend(self.confirmed)
         self.fence, self.seen[fence.renewals] = fence, requested
 
     def renewed_in_bucket(self, began: float, now: float) -> None:

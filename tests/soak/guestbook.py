@@ -28,8 +28,11 @@ PAGE, HOST = "survive-site-loss", "guestbook.fed.example.com"
 IN_NAMESPACE = "--namespace=guestbook"
 CLIENT_MARK = 0x6775
 """Marks the packets of this module's client, which `blocked` lets through."""
-WITHOUT_POOL = {"--inventory standby.yaml": "--inventory primary.yaml"}
-"""A replacement that gives the standby one machine for everything."""
+WITHOUT_POOL = {
+    "--inventory standby.yaml": "--inventory primary.yaml",
+    r"--for=jsonpath=\S*headroom\S*": "--for=condition=Ready",
+}
+"""Replacements that give the standby one machine for everything."""
 IMAGES = "image_archives: [image.tar]\n"
 
 

@@ -45,10 +45,10 @@ def test_a_restored_store_that_counts_again_confirms_nothing():
 
 
 def test_the_bucket_extends_a_lease_but_does_not_revive_one():
-    lease = Lease(fence(), deadline=30)
+    lease = Lease(fence(), deadline=30, confirmed=0)
     assert [lease.needs_bucket(now) for now in (5, 15, 30)] == [False, True, False]
     lease.renewed_in_bucket(began=20, now=25)
-    assert lease.deadline == 50
+    assert (lease.deadline, lease.needs_bucket(22), lease.needs_bucket(23)) == (50, False, True)
     lease.renewed_in_bucket(began=49, now=51)
     assert lease.deadline == 50
 

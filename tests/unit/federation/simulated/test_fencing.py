@@ -1,0 +1,159 @@
+"""The federation gives up an application's writes only when it is silent, not under maintenance, and has stopped."""
+
+import asyncio
+
+import pytest
+
+from cluster.api.resources import CONFIG_MAPS
+from cluster.client.rest import ApiClient
+from cluster.fencing import fences, maintenance
+from cluster.fencing.node import NodeFences
+from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
+from federation.placement.data.requests import RESTORE_IN
+from tests.federations.simulated.data_history import POLICY, DataHistory, running_application
+from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.staged_application import put
+from tests.long_runs import long_run
+from tests.waiting import until
+
+OUTAGE_SECONDS = 70
+
+
+async def wait(condition, what: str) -> None:
+    await until(condition, what, timeout=200, interval=1)
+
+
+async def wait_for_fence(history: DataHistory, name: str = "east") -> str:
+    async def term() -> str:
+        status = (await history.stack.api.get(CLUSTERS, name))["status"]
+        [grant] = status.get("applications") or [{"withdrawn": "none"}]
+        return "withdrawn" not in grant and {"term": grant["term"]} in status.get("fences", ()) and grant["term"]
+
+    return await until(term, f"{name} enforces the fence", timeout=200, interval=1)
+
+
+async def assert_keeps_running(history: DataHistory, seconds: int = OUTAGE_SECONDS) -> None:
+    for _ in range(seconds):
+        await asyncio.sleep(1)
+        assert [name for name, site in history.sites.items() if site.has_database] == ["east"]
+
+
+async def wait_for_failover(history: DataHistory) -> None:
+    await wait(lambda: any(site.has_database for name, site in history.sites.items() if name != "east"), "a failover")
+
+
+def assert_one_writer(history: DataHistory) -> None:
+    sites = [write.site for write in history.writes]
+    assert "east" not in sites[next(index for index, site in enumerate(sites) if site != "east") :]
+
+
+@long_run
+async def test_no_single_outage_stops_the_application_also_if_nothing_can_be_probed(tmp_path):
+    async with running_application(tmp_path, fencing=True) as history:
+        east = history.sites["east"]
+        await wait_for_fence(history)
+
+        await history.stop_api()
+        await east.restart("kubelet")
+        await assert_keeps_running(history)
+        assert "still renew their lease" in str(history.data["holds"])
+        await history.reconnect()
+        await wait_for_fence(history)
+
+        await history.stack.stop_manager()
+        await assert_keeps_running(history, 40)
+        await history.stack.start_manager()
+        await asyncio.sleep(10)
+
+        history.bucket.is_down = True
+        await assert_keeps_running(history, 40)
+
+
+@pytest.mark.parametrize(
+    "fault", ["partition", *(pytest.param(fault, marks=long_run) for fault in ("read-only bucket", "bucket only"))]
+)
+async def test_the_old_site_stops_first_and_does_not_start_again(tmp_path, fault):
+    async with running_application(tmp_path, fencing=True, has_probes=True) as history:
+        east = history.sites["east"]
+        await wait_for_fence(history)
+        await asyncio.sleep(16)  # the application answers a probe
+
+        history.bucket.is_read_only = fault == "read-only bucket"
+        history.bucket.cut_off_nodes |= {"east"} if fault == "partition" else set()
+        await east.change(link=False, api=False)
+        await east.restart("kubelet")
+        await wait_for_failover(history)
+
+        history.bucket.is_read_only = False
+        history.bucket.cut_off_nodes.clear()
+        await east.change(power=False)
+        await east.change(power=True, api=True)
+        await asyncio.sleep(10)
+        await history.reconnect()
+        await wait(lambda: not east.member.get(CONFIG_MAPS, fences.NAME, fences.NAMESPACE), "the fence is removed")
+        assert_one_writer(history)
+
+
+@long_run
+async def test_a_canceled_revocation_begins_a_new_term_and_turning_fencing_off_stops_nothing(tmp_path):
+    async with running_application(tmp_path, fencing=True, has_probes=True) as history:
+        east, first = history.sites["east"], await wait_for_fence(history)
+        await asyncio.sleep(16)
+        await history.cut_off()
+        await wait(lambda: not east.has_database, "the lease is revoked")
+        await history.reconnect()
+        await wait(lambda: east.has_database, "the application runs again")
+        await asyncio.sleep(10)
+        assert await wait_for_fence(history) != first
+
+        await put(history.stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, spec=POLICY)
+        await assert_keeps_running(history, 10)
+        assert east.member.get(CONFIG_MAPS, fences.NAME, fences.NAMESPACE) is None
+
+
+@long_run
+async def test_a_member_that_cannot_fence_is_reported_and_fails_over_only_on_request(tmp_path, monkeypatch):
+    async def run_as_released(node: NodeFences) -> None:
+        node.synced.set()
+        await asyncio.Future()
+
+    monkeypatch.setattr(NodeFences, "run", run_as_released)
+    async with running_application(tmp_path, fencing=True) as history:
+        await wait(lambda: "east cannot fence" in str(history.data), "the status says so")
+        await history.lose_power()
+        await asyncio.sleep(OUTAGE_SECONDS)
+        assert history.data["cluster"] == "east"
+
+        await history.annotate(RESTORE_IN, "west")
+        await wait_for_failover(history)
+
+
+@long_run
+async def test_without_fencing_the_failover_waits_while_the_application_answers(tmp_path):
+    async with running_application(tmp_path, has_probes=True) as history:
+        await history.stop_api()
+        await assert_keeps_running(history)
+        assert "still answers in east" in str(history.data["holds"])
+
+        await history.lose_power()
+        await wait_for_failover(history)
+
+
+@pytest.mark.parametrize("name", ["east", "north"], ids=["push", "pull"])
+@long_run
+async def test_announced_maintenance_delays_a_failover_until_it_expires(tmp_path, name):
+    async with running_application(tmp_path, fencing=True) as history:
+        site = history.sites[name]
+        if name != "east":
+            await history.annotate(RESTORE_IN, name)
+            await wait(lambda: site.has_database, "the application has moved")
+        await wait_for_fence(history, name)
+        site.clock_error = 86400
+        async with ApiClient(site.member.config) as client, asyncio.timeout(10):
+            await maintenance.wait_received(client, await maintenance.announce(client, "test", "new disks", 80))
+
+        await site.change(power=False)
+        await asyncio.sleep(OUTAGE_SECONDS)
+        assert history.data["cluster"] == name
+        assert "(new disks)" in str(history.data["holds"])
+        await wait(lambda: history.data["cluster"] != name, "the announcement has expired")
