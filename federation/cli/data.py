@@ -26,7 +26,7 @@ def data() -> None:
 )
 @click.option("--backup", default="", help="Backup to restore (default: the newest of the current data).")
 @click.option(
-    "--force", is_flag=True, help="Go on without a last backup or fencing, and with an old or partial backup."
+    "--force", is_flag=True, help="Continue without a last backup or fencing, and with an old or partial backup."
 )
 @YES
 @FEDERATION
@@ -55,7 +55,7 @@ def restore(
 @click.argument("schedule")
 @NAMESPACE
 @click.option("--cluster", required=True, help="Cluster whose claims become the current data.")
-@click.option("--force", is_flag=True, help="Go on although another cluster has the data, or may still run.")
+@click.option("--force", is_flag=True, help="Continue although another cluster has the data, or may still run.")
 @YES
 @FEDERATION
 @JSON

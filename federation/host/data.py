@@ -66,6 +66,6 @@ async def _create(federation: ApiClient, schedule: Key, spec: Object) -> Object:
 
 
 def _progress(status: Status) -> str:
-    holds = (f"{hold.message} (to go on: {hold.command})" if hold.command else hold.message for hold in status.holds)
+    holds = (f"{hold.message} (to continue: {hold.command})" if hold.command else hold.message for hold in status.holds)
     details = "; ".join(filter(None, (status.message, *holds)))
     return f"{status.stage or 'Pending'}{': ' * bool(details)}{details}"

@@ -43,7 +43,7 @@ _FAILURES = (ApiError, MemberError, TimeoutError)
 Check = Callable[[Key, str, DataState, Situation], Awaitable[float]]
 """Checks an application in one cluster, and returns the seconds until it is due again."""
 _Job = tuple[Key, str, Check, str]
-"""A BackupSchedule, a cluster, the check, and a value whose change repeats it at once."""
+"""A BackupSchedule, a cluster, the check, and a value whose change repeats it immediately."""
 
 
 class MemberChecks:

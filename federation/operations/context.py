@@ -28,7 +28,7 @@ OpenSteps = Callable[["Context"], AbstractAsyncContextManager[Mapping[Stage, Ste
 
 
 class Refusal(Exception):
-    """The operation cannot go on. Equivalent to the event FAILED, in a stage that has it."""
+    """The operation cannot continue. Equivalent to the event FAILED, in a stage that has it."""
 
 
 class Superseded(BaseException):

@@ -26,7 +26,7 @@ log = logging.getLogger(__name__)
 POLL_SECONDS = 0.5
 STOP_SECONDS = 300.0
 """Seconds for the Pods to end."""
-PATIENCE_SECONDS = 90.0
+ATTEMPT_TIMEOUT = 90.0
 """Seconds for which a cluster may fail to restore, or not begin, before the next one is tried."""
 PROBE_SECONDS = 30.0
 """An application that still seems to answer this long after a failover began was really running."""
@@ -177,7 +177,7 @@ class _Steps:
             if outcome := decider.interruption() or self._is_held(decider):
                 return outcome
             restore, targets = status.order.restore, decider.targets()
-            is_stuck = monotonic() - working > PATIENCE_SECONDS
+            is_stuck = monotonic() - working > ATTEMPT_TIMEOUT
             if restore is not None and is_stuck and status.final_backup and len(targets) < 2:
                 return Outcome(Event.FAILED, f"in {restore.cluster}, {situation.messages.get(restore.cluster)}")
             is_lost = (

@@ -5,6 +5,7 @@ import base64
 import dataclasses
 import functools
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -25,7 +26,8 @@ from federation.placement.data.requests import DATA_IN, RESTORE_IN
 from federation.placement.status.data import data_summary
 from tests.fakes import virtual_time
 from tests.fakes.member.controllers import STATEFUL_SETS
-from tests.federations.simulated.data_history import HOME, POLICY, running_application
+from tests.federations.simulated import stack
+from tests.federations.simulated.data_history import HOME, MOVED, POLICY, running_application
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
 from tests.federations.simulated.platform_history import START
 from tests.federations.simulated.properties import BINDINGS
@@ -87,7 +89,10 @@ class Application:
         return site.volume == tuple(range(len(self.history.writes)))
 
 
-def scenario(**options):
+def scenario(*, tunnel=True, **options):
+    async def no_tunnel(*_):
+        await asyncio.Event().wait()
+
     def decorate(live):
         async def run(home):
             async with running_application(home, **options) as history:
@@ -95,7 +100,7 @@ def scenario(**options):
                 await live(application, await application.protected())
 
         def test(tmp_path):
-            with repeatable(0):
+            with repeatable(0), mock.patch.object(stack, "serve_tunnels", stack.serve_tunnels if tunnel else no_tunnel):
                 virtual_time.run(run(tmp_path), START)
 
         functools.update_wrapper(test, live)
@@ -110,12 +115,12 @@ def own_object(site, kind, name, **fields):
     site.member.put(kind, {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata, **fields})
 
 
-@scenario()
+@scenario(tunnel=False)
 async def test_drill_loses_nothing_and_no_request_acts_twice(app, status):
     await app.annotate(DATA_IN, "east")
     status = await app.runs_in(app.east, status)
     await app.protected()
-    for site in (app.north, app.west):  # the second source is in pull mode
+    for site in (app.north, app.west):  # the second source is in pull mode, without a tunnel
         await app.annotate(RESTORE_IN, site.name)
         status = await app.runs_in(site, status)
         assert (app.has_all_writes(site), status["lastRestore"]["lossless"], status["unmergedWrites"]) == (
@@ -255,6 +260,27 @@ async def test_application_does_not_start_on_the_claims_of_a_canceled_restore(ap
     app.history.bucket.full_nodes.clear()
     await app.runs_in(app.east, status)
     assert app.has_all_writes(app.east)
+
+
+@scenario()
+async def test_manifest_that_is_applied_after_a_move_changes_nothing(app, status):
+    await app.annotate(DATA_IN, "east")
+    status = await app.runs_in(app.east, status)
+    await app.history.commands.command("east", "north", objects=MOVED).move()
+    status = await app.runs_in(app.north, status)
+    for value in (None, "east"):
+        await app.annotate(DATA_IN, value)
+        await asyncio.sleep(10)
+    assert ((await app.protected())["origin"], app.has_all_writes(app.north)) == (status["origin"], True)
+    assert (len(await app.results()) <= 2, (await app.status())["unmergedWrites"]) == (True, [])
+
+
+@scenario()
+async def test_restored_store_does_not_return_to_the_data_that_it_knows(app, status):
+    await app.history.restore_store()
+    await app.history.calm_down()
+    status = await app.protected()
+    assert (status["cluster"], [kept["cluster"] for kept in status["unmergedWrites"]]) == ("west", ["east"])
 
 
 def empty(site):

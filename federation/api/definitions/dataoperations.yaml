@@ -64,7 +64,7 @@ spec:
               backup: {type: string, maxLength: 512, description: The backup to restore. The default is the newest of the current data.}
               force:
                 type: boolean
-                description: Go on although writes will be lost, and although the application may still run in its cluster.
+                description: Continue although writes will be lost, and although the application may still run in its cluster.
               cancel:
                 type: string
                 enum: [Rollback, RollbackLeavingData]

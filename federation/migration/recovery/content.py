@@ -13,6 +13,7 @@ from federation.controllers.member_sync.copies import LAST_APPLIED, item_of, own
 from federation.membership.retention.stateful_sets import POLICY_FIELD, users_policy
 from federation.placement.kind_rules import Path, value_at
 from federation.placement.rendering import member_owned
+from federation.placement.workloads import BACKUP_SCHEDULE, group_kind
 
 _ABSENT: Any = object()
 
@@ -50,6 +51,9 @@ def comparable(applied: Object, ignored: Iterable[Path] = ()) -> Object:
     if (resource := by_kind(normalized["apiVersion"], normalized["kind"])) is not None:
         apply_defaults(resource, normalized)
     normalized.pop("status", None)
+    if group_kind(normalized) == BACKUP_SCHEDULE and "generation" in normalized["spec"]:
+        for ordered in ("generation", "replaces", "finalBackup"):  # in a template, they would act for ever
+            normalized["spec"].pop(ordered, None)
     for path in ignored:
         parent = value_at(normalized, path[:-1]) if len(path) > 1 else normalized
         if isinstance(parent, dict):

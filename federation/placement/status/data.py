@@ -83,7 +83,7 @@ def data_lines(summary: Object) -> list[str]:
     if operation := summary["operation"]:
         lines.append(_operation_text(**operation))
     for hold in summary["holds"]:
-        lines += [hold["message"], *([f"  to go on: {hold['command']}"] if hold["command"] else [])]
+        lines += [hold["message"], *([f"  to continue: {hold['command']}"] if hold["command"] else [])]
     return [*lines, *(f"warning: {warning['message']}" for warning in summary["warnings"])]
 
 

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from cluster.machinery.objects import Key
 from federation.fencing.gate import Evidence
+from federation.migration.recovery.content import comparable
 from federation.operations.restoring import Decider
 from federation.operations.table import TABLE, Event
 from federation.placement.data.claims import application_claims, may_have_data, replica_claims, required_claims
@@ -202,6 +203,11 @@ def test_status_names_what_would_prevent_a_failover(changes, reason):
 def test_status_warns_of_live_backups_and_of_data_outside_the_first_group():
     state = with_risks(IN_EAST, situation(schedule=schedule(consistency="Live"), preferred=["west"]))
     assert [warning["reason"] for warning in summary(state)["warnings"]] == ["LiveBackups", "NotPreferred"]
+
+
+def test_recovery_adopts_no_order_of_an_operation():
+    copy = {"apiVersion": "backup.hanse.io/v1alpha1", "kind": "BackupSchedule"}
+    assert comparable(copy | schedule(generation=2, finalBackup="1", replaces="east-1"))["spec"] == schedule()["spec"]
 
 
 def test_state_of_an_earlier_release_continues():
