@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import re
 import subprocess
 from collections.abc import Iterator
 
@@ -66,7 +67,8 @@ def check_restarts(cluster: Kubectl, namespace: str, restarts: int) -> None:
     eventually(lambda: log() == ["start", "stop"] * restarts + ["start"], "the claim has every write", timeout=120)
 
 
-def kill_at(trial: Trial, line: str, *arguments: str) -> None:
+def kill_at(trial: Trial, line: str, *arguments: str) -> tuple[str, str]:
+    """Return the arguments with which kubectl finds the operation."""
     argv, printed = [BIN / "federate", *arguments, f"--federation={trial.name}"], ""
     environment = {**os.environ, "HANSE_HOME": str(trial.home)}
     with subprocess.Popen(argv, env=environment, stdout=subprocess.PIPE, text=True) as command:
@@ -74,16 +76,17 @@ def kill_at(trial: Trial, line: str, *arguments: str) -> None:
             printed += more
         command.kill()
     assert line in printed
+    return f"dataoperation/{re.search(r'move-[0-9a-f]{8}', printed)[0]}", "--namespace=federation-system"
 
 
 def test_a_move_outlives_its_killed_command_and_dns_follows_the_data(trial: Trial, namespace: str) -> None:
     federate(trial, "migrate", "promote", "deployment/counter", "-n", namespace, "--cluster=east")
     move = ("migrate", "move", "deployment/counter", "-n", namespace, *THERE, "--with-data")
 
-    kill_at(trial, "Stopping the application", *move)
+    operation = kill_at(trial, "Stopping the application", *move)
     done = ("--for=jsonpath={.status.result}=Succeeded", "--timeout=180s")
-    trial.kubectl("wait", "dataoperations", "--all", "-n", namespace, *done)
-    print(trial.kubectl("get", "dataoperations", "-n", namespace, "-o", "jsonpath={..log}"))
+    trial.kubectl("wait", *operation, *done)
+    print(trial.kubectl("get", *operation, "-o", "jsonpath={..log}"))
 
     check_restarts(member(trial, WEST), namespace, 1)
     answers = Answers(trial, servers(trial)[0], f"counter.{namespace}.{trial.name}.svc.{trial.zone}")
@@ -133,17 +136,18 @@ def test_a_move_to_a_member_in_pull_mode_survives_the_loss_of_the_leader(trial: 
 
     def status() -> dict:
         try:
-            listed = trial.kubectl("get", "dataoperations", "-n", namespace, "-ojson", "--request-timeout=5s")
+            stored = trial.kubectl("get", *operation, "-ojson", "--request-timeout=5s")
         except TrialError:  # the API's address is moving to another host
             return {}
-        return json.loads(listed)["items"][0]["status"]
+        return json.loads(stored)["status"]
 
     leave()
     try:
         federate(trial, "join", WEST.name, "--pull", f"--kubeconfig={west.kubeconfig}")
         trial.kubectl("wait", "--for=condition=Ready", f"cluster/{WEST.name}", "--timeout=120s")
         federate(trial, "migrate", "promote", "deployment/counter", "-n", namespace, "--cluster=east")
-        kill_at(trial, "Stopping the", "migrate", "move", "deployment/counter", "-n", namespace, *THERE, "--with-data")
+        move = ("migrate", "move", "deployment/counter", "-n", namespace, *THERE, "--with-data")
+        operation = kill_at(trial, "Stopping the application", *move)
         leader = status()["move"]["host"]
         trial.provision("federation", "kill", trial.name, leader)
         try:

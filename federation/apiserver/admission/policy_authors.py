@@ -21,7 +21,7 @@ from federation.api.refs import group_of
 from federation.apiserver.admission.annotations import annotation_of, set_annotation
 from federation.membership import agents
 from federation.placement.not_propagated import is_propagated_kind
-from federation.placement.tenancy.author_rights import AUTHORIZED, EVERY_KIND, RBAC, AuthorRights, kind_name
+from federation.placement.tenancy.author_rights import AUTHORIZED, EVERY_KIND, FOR_TENANT, RBAC, AuthorRights, kind_name
 
 _DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")
 _OVERRIDES = frozenset({own.OVERRIDE_POLICIES.qualified, own.CLUSTER_OVERRIDE_POLICIES.qualified})
@@ -88,6 +88,7 @@ class PolicyAuthors(Plugin):
     async def _rights(self, request: AdmissionRequest, policy: Object) -> AuthorRights:
         policies = own.CLUSTER_PROPAGATION_POLICIES
         administrator = await self._may(request, "create", policies.group, policies.plural, "")
+        administrator = administrator and request.options.get("fieldManager") != FOR_TENANT
         if spec_of(policy).get("resourceSelectors") or request.resource.qualified not in _OVERRIDES:
             kinds = {
                 kind_name(target.group, target.kind) for target in _targets(request, policy)

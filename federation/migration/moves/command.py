@@ -173,18 +173,14 @@ class Command:
         )
 
     async def _create(self, request: Request, settings: Settings, replaces: tuple[str, ...] = ()) -> Operation:
-        """The operation is in the application's namespace, unless it needs an administrator or has credentials."""
         name = f"move-{secrets.token_hex(4)}"
         if self.repository:
             settings = replace(settings, repository=RepositoryRef(str(self.repository.location), name))
-        namespace = (
-            SYSTEM_NAMESPACE if self.repository or settings.resumes or not request.objects else request.namespace
-        )
         spec = spec_of(request, settings) | ({"replaces": list(replaces)} if replaces else {})
-        body = {"metadata": {"name": name, "namespace": namespace}, "spec": spec}
+        body = {"metadata": {"name": name, "namespace": SYSTEM_NAMESPACE}, "spec": spec}
         operation = operation_of(await self.federation.create(DATA_OPERATIONS, body))
         await self._store_credentials(operation)
-        self.report(f"{operation.title} in namespace {namespace} runs the move, also if this command is interrupted.")
+        self.report(f"{operation.title} in {SYSTEM_NAMESPACE} runs the move, also if this command is interrupted.")
         return operation
 
     async def _store_credentials(self, operation: Operation) -> None:

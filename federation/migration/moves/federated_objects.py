@@ -11,6 +11,7 @@ from federation.migration.pinned_policies import clusters_of
 from federation.migration.progress import Placed, Unfinished, read_placement, until
 from federation.migration.promote import Refused
 from federation.placement.data.orders import Stop
+from federation.placement.tenancy.author_rights import FOR_TENANT
 
 _DEPENDENCIES = ("ConfigMap", "Secret", "ServiceAccount", "PersistentVolumeClaim")
 """Other workloads can keep these in a cluster."""
@@ -21,7 +22,8 @@ class FederatedObjects:
         self._state, self._context, self._federation = state, state.context, state.context.federation
         self._record, self._seconds = state.record, state.seconds
         self._templates, self._source, self._target = state.record.templates, state.source.name, state.target.name
-        self._mover, self._move = Mover(self._federation), Move(self._source, self._target, self._templates.policies)
+        self._mover = Mover(self._federation, FOR_TENANT) if state.is_tenant else Mover(self._federation)
+        self._move = Move(self._source, self._target, self._templates.policies)
 
     async def wait_until_target_is_standby(self) -> None:
         """Wait until only this move writes to the target. Raises Refused unless the source has the current data."""

@@ -4,14 +4,21 @@ from pathlib import PurePath
 
 from msgspec.structs import replace
 
+from cluster.backups.stopping import WORKLOADS
+from cluster.machinery.objects import key_of
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.migration.moves import journal
 from federation.migration.moves.plan import plan_move
+from federation.migration.moves.policies import Mover, refs_of
+from federation.migration.moves.record import MoveRecord
 from federation.migration.moves.state import MoveState
 from federation.migration.moves.transfer import Transfer
+from federation.migration.pinned_policies import title_of
+from federation.migration.progress import read_placement
 from federation.migration.promote import Refused
 from federation.operations.table import DONE, Event, Outcome
 from federation.placement.data.operation import Stage
+from federation.placement.policies import propagation_policy_of
 
 _UNDONE_BY = {Stage.STARTING: Stage.RETURNING, Stage.RETURNING: Stage.RETURNING}
 
@@ -40,11 +47,23 @@ async def plan(state: MoveState) -> Outcome:
     planned = await plan_move(context.federation, request, state.source, state.target)
     if planned.findings.blockers:
         raise Refused("; ".join(planned.findings.blockers))
+    if state.is_tenant:
+        await _require_own_policies(state, planned.record)
     await context.hold(planned.record.templates.schedules)
     await context.save(move=planned.record.encode(), source=request.source, target=request.target)
     if state.settings.repository:
         await Transfer(state).repository()
     return DONE
+
+
+async def _require_own_policies(state: MoveState, record: MoveRecord) -> None:
+    """A tenant's move writes the policies of a tenant, which cannot replace a binding one."""
+    federation = state.context.federation
+    for ref in refs_of(record.templates.policies):
+        placed = (await read_placement(federation, ref)).record
+        policy = await Mover(federation).policy(placed.policy) if placed else None
+        if policy and not key_of(policy).namespace and propagation_policy_of(policy).priority > 0:
+            raise Refused(f"{title_of(policy)} places {ref}, so only an administrator can move it")
 
 
 def require_undoable(stage: Stage | None, target: str) -> None:
@@ -53,16 +72,18 @@ def require_undoable(stage: Stage | None, target: str) -> None:
 
 
 def _check_spec(state: MoveState) -> None:
-    """Only administrators can create an operation in the federation's own namespace."""
     request, settings, namespace = state.request, state.settings, state.context.operation.key.namespace
+    workloads = {resource.qualified for resource in WORKLOADS}
     is_directory = settings.repository is not None and not settings.repository.url.startswith("s3:")
     reserved = {
-        "act on another namespace": request.namespace != namespace,
+        "act on another namespace": (state.context.operation.spec.move or {}).get("namespace", namespace) != namespace,
         "move a whole namespace": not request.objects,
+        "name an object that is not a built-in workload": {name.partition("/")[0] for name in request.objects}
+        - workloads,
         "use a repository that is not in S3": is_directory,
         "take over the move of an earlier release": settings.resumes,
     }
-    if namespace != SYSTEM_NAMESPACE and (what := next((what for what, asked in reserved.items() if asked), "")):
+    if state.is_tenant and (what := next((what for what, asked in reserved.items() if asked), "")):
         raise Refused(f"only an operation in namespace {SYSTEM_NAMESPACE} can {what}")
     if not request.source:
         raise Refused("spec.from is required")

@@ -80,6 +80,7 @@ class Move:
 @dataclass(frozen=True, slots=True)
 class Mover:
     federation: ApiClient
+    field_manager: str = "federate"
 
     async def plan(
         self, wanted: Sequence[tuple[Resource, str]], namespace: str, source: str, target: str, *, leave_data: bool
@@ -195,7 +196,7 @@ class Mover:
                 "metadata": metadata,
                 "spec": {**spec, "failover": {**failover, "gracePeriodSeconds": grace}},
             }
-            await self.federation.apply(PROPAGATION_POLICIES, body, field_manager="federate")
+            await self.federation.apply(PROPAGATION_POLICIES, body, field_manager=self.field_manager)
             lines.append(f"PropagationPolicy {_key(change.pinned)}: {', '.join(clusters_of(wanted))}.")
         return lines
 
@@ -207,7 +208,13 @@ class Mover:
                     await self.federation.delete(PROPAGATION_POLICIES, name, namespace=namespace)
                 else:
                     before = {field: change.before["spec"].get(field) for field in ("placement", "failover")}
-                    await self.federation.patch(PROPAGATION_POLICIES, name, {"spec": before}, namespace=namespace)
+                    await self.federation.patch(
+                        PROPAGATION_POLICIES,
+                        name,
+                        {"spec": before},
+                        namespace=namespace,
+                        field_manager=self.field_manager,
+                    )
 
 
 def refs_of(policies: Sequence[PolicyChange]) -> list[Ref]:

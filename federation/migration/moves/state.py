@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.migration.moves.record import MoveRecord, decode_record, request_of, settings_of
 from federation.migration.moves.site import Site
@@ -23,6 +24,8 @@ class MoveState:
     def __init__(self, context: Context) -> None:
         self.context = context
         self.request, self.settings = request_of(context.operation), settings_of(context.operation)
+        self.is_tenant = context.operation.key.namespace != SYSTEM_NAMESPACE
+        """Only administrators can create an operation in the federation's own namespace."""
         self.seconds = self.settings.timeout_seconds
         self.source, self.target = (
             Site(name, self.request.namespace, context.member) for name in (self.request.source, self.request.target)

@@ -16,6 +16,8 @@ AUTHORIZED = "federation.hanse.io/authorized"
 """Policy annotation: `AuthorRights` as JSON."""
 RBAC = "rbac.authorization.k8s.io"
 EVERY_KIND = "*"
+FOR_TENANT = "federation-for-tenant"
+"""The field manager with which a controller writes a policy on behalf of a tenant, and so not as an administrator."""
 
 
 @dataclass(frozen=True, slots=True)

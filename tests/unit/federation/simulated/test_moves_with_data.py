@@ -14,7 +14,7 @@ from cluster.backups.repository import Bucket, Repository
 from cluster.backups.session import EXCLUSIVE, open_session
 from cluster.backups.stopping import workloads_using
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.api.resources import DATA_OPERATIONS
+from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, DATA_OPERATIONS
 from federation.controllers.member_sync import deletion_brake
 from federation.errors import FederateError
 from federation.membership.retention.marks import RETAINED, is_retained
@@ -331,7 +331,7 @@ async def test_deleting_the_operation_rolls_the_move_back(sites):
     what = await install(sites, "federated")
     await kill(sites.command("east", "west", last_line="The application is ready", **what).move())
 
-    await sites.federation.delete_collection(DATA_OPERATIONS, namespace=sites.namespace)
+    await sites.federation.delete(DATA_OPERATIONS, (await sites.unfinished()).key.name, namespace=SYSTEM_NAMESPACE)
     sites.elect()
 
     await until(lambda: sites.writer == "east", "the source writes", timeout=120)
@@ -342,8 +342,8 @@ async def test_deleting_the_operation_rolls_the_move_back(sites):
 @long_run
 async def test_a_move_names_the_data_that_it_replaces_and_leaves_the_schedule_alone(sites):
     what = await install(sites, "with standby")
-    await sites.command("east", "west", **what).move()
-    [first] = (await sites.federation.list(DATA_OPERATIONS, namespace=sites.namespace))["items"]
+    namespace, name = (await sites.command("east", "west", **what).move())["operation"].split("/")
+    first = await sites.federation.get(DATA_OPERATIONS, name, namespace=namespace)
     await sites.command("west", "east", **what).move()
 
     again = await operate(sites, first["spec"])
@@ -428,6 +428,8 @@ async def test_an_operation_stays_within_its_namespace_and_its_allowed_clusters(
     cases = [
         ({"withData": True}, "can move a whole namespace"),
         (what | {"repository": {"url": str(sites.folder), "secretName": "keys"}}, "that is not in S3"),
+        (what | {"namespace": "default"}, "act on another namespace"),
+        ({"objects": ["services/db"]}, "not a built-in workload"),
         (what | {"resumes": "1"}, "can take over"),
         (what | {"privileged": True}, "applies only to a namespace"),
         (what, "west is not an allowed cluster"),
@@ -437,6 +439,24 @@ async def test_an_operation_stays_within_its_namespace_and_its_allowed_clusters(
         status = await operate(sites, {"type": "Move", "from": "east", "to": "west", "move": move})
         assert (status["result"], why in status["message"]) == ("Rejected", True), status
     assert sites.claims("west") == {}
+
+
+async def test_the_operation_of_a_tenant_does_not_replace_a_binding_policy(sites):
+    what = {"objects": list((await install(sites, "federated"))["objects"]), "withData": True}
+    assert (await operate(sites, {"type": "Move", "from": "east", "to": "west", "move": what}))["result"] == "Succeeded"
+    await sites.check_runs_in("west")
+    selector = {"apiVersion": "apps/v1", "kind": "StatefulSet", "namespace": sites.namespace}
+    spec = {
+        "resourceSelectors": [selector],
+        "priority": 1,
+        "placement": {"clusterAffinity": {"clusterNames": ["west"]}},
+    }
+    await sites.federation.create(CLUSTER_PROPAGATION_POLICIES, {"metadata": {"name": sites.namespace}, "spec": spec})
+    await asyncio.sleep(5)
+
+    status = await operate(sites, {"type": "Move", "from": "west", "to": "east", "move": what})
+
+    assert (status["result"], "only an administrator" in status["message"]) == ("Rejected", True)
 
 
 async def test_privileged_objects_move_only_with_the_flag_and_only_as_planned(sites):
