@@ -22,12 +22,16 @@ from federation.host.fleet import Fleet
 from federation.host.retained import choose, choose_all, delete_retained, list_retained
 from federation.membership.join import join
 from federation.membership.leave import HasDataError, leave
+from federation.membership.ownership.claim import Claim
+from federation.migration.recovery.run import overwrite
+from federation.migration.recovery.survey import survey
 from federation.placement.data.requests import DATA_IN, RESTORE_IN
 from federation.placement.status.data import data_summary
 from tests.fakes import virtual_time
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import stack
 from tests.federations.simulated.data_history import HOME, MOVED, POLICY, running_application
+from tests.federations.simulated.data_nodes import POOL
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
 from tests.federations.simulated.platform_history import START
 from tests.federations.simulated.properties import BINDINGS
@@ -323,23 +327,30 @@ async def test_cluster_that_rejoins_empty_under_its_name_gets_a_restore(app, sta
 
 
 @scenario()
-async def test_federation_that_knows_nothing_waits_for_a_choice(app, status):
-    """A new federation gets the manifests after the site with the data is lost."""
-    manifests = [(kind, await app.api.get(kind, NAME, namespace=NAMESPACE)) for kind in (SCHEDULES, STATEFUL_SETS)]
-    await app.history.lose_power()
-    for kind, _ in manifests:
-        await app.api.delete(kind, NAME, namespace=NAMESPACE)
-    await app.history.stack.wait_phase("east", phase="Unreachable")
-    await leave(app.api, "east", force=True)
-    for kind, manifest in manifests:
-        await put(app.tenant, kind, NAMESPACE, NAME, spec=manifest["spec"])
-    await asyncio.sleep(2)
+async def test_new_federation_waits_for_a_choice(app, status):
+    """The site with the data is lost with the federation. The new one gets the workloads before their policy."""
+    history = app.history
+    await history.lose_power()
+    await history.agent.aclose()
+    await history.stack.rebuild()
+    await history.watch_placement()
+    await join(app.api, "west", app.west.member.config, claim=Claim(take_over=True))
+    await app.api.patch(CLUSTERS, "west", {"spec": {"nodePools": [POOL]}})
+    manifests = history.manifests
+    history.manifests = [(kind, manifest) for kind, manifest in manifests if kind == STATEFUL_SETS]
+    await history.deploy()
+    await asyncio.sleep(10)
+    history.manifests = manifests
+    await history.apply_manifests()
+    await asyncio.sleep(5)
+    await overwrite(app.api, await survey(app.api, {"west": history.commands.members["west"]}), prune=False)
     assert (await app.held_by("BackupsExist"))["command"] == "federate data restore db -n shop"
     assert (app.west.has_database, app.west.claim()) == (False, None)
     await app.annotate(RESTORE_IN, "west")
     await app.until(lambda _: app.west.has_database)
     assert app.west.volume[0] == 0
-    await app.protected()
+    status = await app.until(lambda now: [hold["reason"] for hold in now["holds"]] == ["NoStandby"])
+    assert "east" in [kept["cluster"] for kept in status["unmergedWrites"]]
 
 
 @scenario()

@@ -2,7 +2,7 @@
 
 import asyncio
 import datetime as dt
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 import msgspec
@@ -13,12 +13,13 @@ from cluster.backups.kinds import CLAIMS, SCHEDULES
 from cluster.client.informer import Informer
 from cluster.machinery.objects import Key, Object, name_of
 from federation.api.refs import Ref, ref_of, ref_of_template
+from federation.controllers.assignments import PENDING
 from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.placement.effective_policy import EffectivePolicies, rebalance_request
 from federation.controllers.placement.fleet import Fleet
 from federation.controllers.placement.operation_index import OperationIndex
 from federation.controllers.placement.policy_index import PolicyIndex
-from federation.controllers.placement.reports import NO_REPORT
+from federation.controllers.placement.reports import NO_REPORT, Report
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.templates import Change, Templates
@@ -70,6 +71,16 @@ def is_data_schedule(info: TemplateInfo) -> bool:
 
 def _followed(data: Object | None) -> object:
     return data and ([data.get(name) for name in _FOLLOWED], (data.get("backup") or {}).get("claims"))
+
+
+def _with_copies_only(record: Record, reports: Mapping[str, Report]) -> Record:
+    """An assignment to a member whose writes are held, for example, has created no claim there."""
+
+    def has_copy(report: Report) -> bool:
+        return report.state not in ("", PENDING) or report.generation > 0 or report.status is not None
+
+    copies = tuple(copy for copy in record.clusters if has_copy(reports.get(copy.cluster, NO_REPORT)))
+    return msgspec.structs.replace(record, clusters=copies)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -187,7 +198,16 @@ class ApplicationData:
         if not info.ref.namespace or group_kind(info.template) == QUOTA or is_managed_secret(info.template):
             return None
         schedule = _schedule_key(info)
+        if before is not None and before.follows is None:
+            before = _with_copies_only(before, info.reports)
         return info.policy.fault or next_following(info.template, before, schedule.name, self.state_of(schedule))
+
+    def must_not_start(self, info: TemplateInfo) -> bool:
+        """Return whether a waiting object was assigned before its policy existed, and has not been created yet."""
+        before = info.before
+        if before is None or before.follows is not None or not before.clusters or not may_have_data(info.template):
+            return False
+        return not _with_copies_only(before, info.reports).clusters
 
     def is_stopped(self, info: TemplateInfo) -> bool:
         if not info.policy.failover.backup_schedule or not _has_pods(info.template):
@@ -223,7 +243,6 @@ class ApplicationData:
         candidates, reasons = candidates_for(str(ref), members, policy, demands)
         with_data = [template for template in followers if may_have_data(template)]
         records = list(map(self._record, with_data))
-        certain = (self._record(template) for template in with_data if _has_pods(template))
         excluded = [
             name_of(claim) for claim in self.templates.list_kind("", CLAIMS.kind, ref.namespace) if is_excluded(claim)
         ]
@@ -245,8 +264,7 @@ class ApplicationData:
             suspended={member.name for member in members if member.suspends_failover},
             is_isolated=self.fleet.isolated(),
             last_contact=self._last_contact(state.cluster),
-            with_claims=set[str]().union(*map(running_clusters, certain))
-            or set[str]().union(*map(running_clusters, records)),
+            with_claims=self._clusters_with(filter(_has_pods, with_data)) or self._clusters_with(with_data),
             holders={
                 name
                 for record in records
@@ -268,6 +286,13 @@ class ApplicationData:
             evidence=self.evidence(key),
         )
         return situation, reasons
+
+    def _clusters_with(self, templates: Iterable[Object]) -> set[str]:
+        clusters = set[str]()
+        for template in templates:
+            if (record := self._record(template)) and (stored := self.store.get(ref_of(template))):
+                clusters |= running_clusters(_with_copies_only(record, self.store.reports(stored)))
+        return clusters
 
     def _status(self, cluster: str) -> Object:
         return (self.clusters.get(Key("", cluster)) or {}).get("status") or {}

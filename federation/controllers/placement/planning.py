@@ -95,7 +95,8 @@ class Planning:
         if follows is None:
             return self._transition(info, *self._plan(info))
         if isinstance(follows, str):
-            info = replace(info, policy=replace(info.policy, fault=follows))
+            is_suspended = info.policy.suspended or self.data.must_not_start(info)
+            info = replace(info, policy=replace(info.policy, fault=follows, suspended=is_suspended))
             follows = info.before.follows if info.before is not None else None
         info = replace(info, policy=follower_policy(info.policy))
         decision = self._transition(info, *self._plan(info, follows))

@@ -6,6 +6,7 @@ federation/decisions/0032-failover-with-data.md.
 """
 
 import datetime as dt
+import re
 from collections.abc import Collection, Iterable
 
 import msgspec
@@ -19,6 +20,7 @@ from federation.placement.data.situation import Situation
 from federation.placement.data.state import DataState, Holder, Line, ReportedBackup, Unmerged
 
 _MAX_UNMERGED = 64
+_ORIGIN = re.compile(r"(?P<cluster>.{1,31})-[0-9]+-[0-9]{14}")
 
 
 def next_state(before: DataState | None, situation: Situation) -> DataState:
@@ -132,6 +134,8 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
     state = replace(state, generation=max(state.generation, switch.generation), is_new=False, is_incomplete=False)
     state = replace(_begun(state, switch.cluster, situation.now), restored=restored)
     left = {before.cluster} if before.cluster else set(situation.selected)
+    if not before.cluster and switch.backup and (writer := _ORIGIN.fullmatch(switch.backup.origin)):
+        left.add(writer["cluster"])  # it need not be a member of a new federation
     if restored is not None:
         state = replace(state, backup=switch.backup, backup_time=restored.lost_since or restored.backup_time)
         return _with_unmerged(state, () if restored.lossless else left, restored.lost_since if before.cluster else "")
