@@ -372,7 +372,8 @@ class Generator:
 
     async def _follow_advice(self) -> None:
         """An operator who has to name a cluster knows where the application last ran."""
-        commands = [hold["command"] for hold in self._properties.status.get("holds", ())]
+        holds = self._properties.status.get("holds", ())
+        commands = [hold["command"] for hold in holds if hold["reason"] != "RepositoryNotRead"]
         if command := next((command for command in commands if command.startswith("federate data")), ""):
             words = command.replace("CLUSTER", self._properties.owner).split()
             options = {word: value for word, value in zip(words, [*words[1:], ""], strict=True) if word[0] == "-"}

@@ -39,6 +39,7 @@ from tests.federations.simulated.data_sites import (
     Write,
     numbers_in,
     separate_clocks,
+    without_sockets,
 )
 from tests.federations.simulated.moved_database import Commands
 from tests.federations.simulated.properties import BINDINGS
@@ -302,6 +303,7 @@ async def running_application(
         stack.exits.enter_context(separate_clocks())
         for name in NAMES:
             stack.members[name] = await stack.exits.enter_async_context(FakeMember(name))
+        stack.exits.enter_context(without_sockets(stack.members.values()))
         clients = {name: await exits.enter_async_context(ApiClient(stack.members[name].config)) for name in NAMES}
         history = DataHistory(stack, random.Random(seed), clients, bucket)
         stack.exits.enter_context(simulated_network(bucket, history.sites, has_probes=has_probes))

@@ -8,14 +8,14 @@ import asyncio
 import contextlib
 import contextvars
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
+from urllib.parse import unquote
 
 import orjson
-from yarl import URL
 
 from cluster.api.resources import NODES, PODS
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, definitions
@@ -67,30 +67,50 @@ class Write:
     """By a correct clock."""
 
 
+async def _serve(member: FakeMember, method, path, *, params=None, body=None, headers=None, patient=True) -> bytes:
+    """Serve a request without a socket, which saves most of its CPU time."""
+
+    async def read() -> bytes:
+        return body or b""
+
+    headers = {"Content-Type": "application/json", "User-Agent": "hanse", **(headers or {})}
+    url = SimpleNamespace(path=unquote(path), query=params or {})
+    try:
+        response = await member._serve(SimpleNamespace(rel_url=url, method=method, headers=headers, read=read))
+    except NoSuchPath:
+        raise NotFound("404 page not found") from None
+    return response.body
+
+
+def without_sockets(members: Iterable[FakeMember]) -> contextlib.AbstractContextManager:
+    """Let all clients use sockets to these members only for watches."""
+    by_url, send = {member.url: member for member in members}, ApiClient.request
+
+    async def request(client: ApiClient, method, path, **arguments) -> bytes:
+        if (member := by_url.get(client.server)) is None:
+            return await send(client, method, path, **arguments)
+        await asyncio.sleep(0)
+        if member._listener is None:
+            client._disconnected = True
+            raise ServiceUnavailable(f"{method} {path}: connection refused")
+        client._mark_reachable()
+        return await _serve(member, method, path, **arguments)
+
+    return mock.patch.object(ApiClient, "request", request)
+
+
 class _LocalClient(ApiClient):
-    """The client of a program in the site. Only watches use a socket, which saves most of the CPU time."""
+    """The client of a program in the site."""
 
     def __init__(self, server: FakeMember, is_connected: Callable[[], bool]) -> None:
         super().__init__(server.config)
         self._member, self._is_connected = server, is_connected
 
-    async def request(self, method, path, *, params=None, body=None, headers=None, patient=True) -> bytes:
+    async def request(self, method, path, **arguments) -> bytes:
         await asyncio.sleep(0)
         if not self._is_connected():
             raise ServiceUnavailable(f"{method} {path}: connection refused")
-
-        async def read() -> bytes:
-            return body or b""
-
-        headers = {"Content-Type": "application/json", "User-Agent": "hanse", **(headers or {})}
-        url = SimpleNamespace(path=URL(path).path if "%" in path else path, query=params or {})
-        try:
-            response = await self._member._serve(
-                SimpleNamespace(rel_url=url, method=method, headers=headers, read=read)
-            )
-        except NoSuchPath:
-            raise NotFound("404 page not found") from None
-        return response.body
+        return await _serve(self._member, method, path, **arguments)
 
 
 class Site:
