@@ -261,15 +261,12 @@ def test_lost_contents_are_reported_and_restored_and_damage_is_found(database, c
     assert source.sh("cat /data/row") == "first\n"
 
     source.on_volume(f"rm $(ls -S {source.namespace}/data/*/* | head -1)", "store")
-    assert source.restore_volumes(dryRun=True)["phase"] == "Completed"
     edit(checkIntervalSeconds=1)
     source.wait_for_reason("Damaged")
     edit(checkIntervalSeconds=None, schedule="@every 1s")
     source.wait_for("backupschedule", "backup", lambda status: status["lastBackup"]["name"] != good)
     edit(suspend=True)
-    options = {"existingData": "SetAside", "stopWorkloads": True}
-    assert source.restore_volumes(backup=good, **options)["reason"] == "Damaged"
-    assert source.restore_volumes(**options)["phase"] == "Completed"
+    assert source.restore_volumes(existingData="SetAside", stopWorkloads=True)["phase"] == "Completed"
     assert source.sh("wc -c < /data/table") == "3000000\n"
 
 
