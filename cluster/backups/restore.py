@@ -154,6 +154,8 @@ async def restore_volumes(client: ApiClient, request: RestoreRequest, found: Fou
         # The replicas that the backup lacks must not start with files from another time.
         sets_aside = request.existing_data is ExistingData.SET_ASIDE
         lacking = [name for name in present if sets_aside and name in request.choice.claims and name not in wanted]
+        for name in lacking:
+            report(f"{WARNING}the backup lacks claim {name}, so its replica starts without files")
         if request.stop_workloads:
             await _stop_users(session, [*claims, *lacking])
         await _require_unused(session, [*claims, *lacking])

@@ -80,21 +80,23 @@ def breaks_with(
                 breaks[name] = Break.MISSING
         elif current[name].id != contents_of(claims[name]).id:
             breaks[name] = Break.EMPTIED
-        elif not _continues(current[name], parent.contents_of(name), known) and not _was_restored(claims[name], parent):
+        elif not _continues(current[name], parent, known) and not _was_restored(claims[name], parent):
             breaks[name] = _change_of(claims[name])
     return breaks
 
 
-def _continues(contents: Contents, previous: Contents, known: Collection[str]) -> bool:
+def _continues(contents: Contents, parent: Backup, known: Collection[str]) -> bool:
     """Return whether contents are the previous ones, a copy of them, or what someone has restored since."""
-    identity = contents.id
-    for parent, sequence in contents.ancestors:
-        if identity == previous.id or identity in known:
+    identity, previous = contents.id, parent.contents_of(contents.claim)
+    if contents.has(previous.id, parent.sequence):
+        return True
+    for ancestor, sequence in contents.ancestors:
+        if identity in known:
             break
         if sequence != WHOLE:
             return True
-        identity = parent
-    return identity == previous.id
+        identity = ancestor
+    return False
 
 
 def _was_restored(claim: Object, backup: Backup) -> bool:

@@ -17,6 +17,7 @@ from cluster.backups.history.contents import (
     lost_patch,
     was_emptied,
 )
+from cluster.backups.history.continuity import breaks_with
 from cluster.backups.history.lines import Backup, Consistency, current_line, in_order, numbered
 from cluster.backups.history.retention import kept
 from cluster.backups.hooks import claims_without_hooks
@@ -132,6 +133,14 @@ def test_namespace_that_was_restored_prefers_its_own_backups_until_the_original_
 def test_contents_expire_only_if_their_last_backup_was_restored(restored, names):
     catalog = written(backup("a"), backup("b"), backup("c", contents=(copy_of(FIRST, restored),)))
     assert kept(catalog, catalog[-1], {"last": 1}) == names
+
+
+@pytest.mark.parametrize(("restored", "breaks"), [(1, {"data": "ClaimReplaced"}), (2, {})])
+def test_copy_from_another_line_continues_only_a_backup_that_it_has_all_of(restored, breaks):
+    copy = copy_of(FIRST, restored)
+    catalog = written(backup("a"), backup("b"), backup("c", contents=(copy,), origin="west"))
+    claims = {"data": merge_patch.apply(CLAIM, contents_patch(CLAIM, copy))}
+    assert breaks_with(catalog[1], claims, [copy], (), catalog) == breaks
 
 
 def test_each_claim_that_a_pod_without_hooks_can_write_to_is_named():

@@ -76,6 +76,7 @@ async def test_restore_touches_only_its_own_claims_and_needs_no_writable_reposit
             second: (),
         }
         assert is_retained(west.claim(first))
+        assert "lacks claim data-db-1" in status["message"]
         secrets = [obj for obj in west.member.objects(SECRETS, NAMESPACE) if "password" in obj["data"]]
         assert {obj["data"]["password"]: obj["metadata"]["name"] == "login" for obj in secrets} == {
             "1AAA": True,
