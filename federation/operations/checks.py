@@ -11,6 +11,7 @@ import copy
 import datetime as dt
 import logging
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 from cluster.api import resources
 from cluster.backups.history.contents import contents_of, is_lost
@@ -53,6 +54,7 @@ class MemberChecks:
         self._data, self._member = data, member
         self._inspected: dict[tuple[Key, str], tuple[float, Object, Inspection]] = {}
         """When each standby has to open the repository again, the repository, and the last result."""
+        self._unreadable_since: dict[Key, float] = {}
 
     async def run(self) -> None:
         running: dict[_Job, asyncio.Task[None]] = {}
@@ -80,12 +82,16 @@ class MemberChecks:
 
     def _forget(self, key: Key, cluster: str, check: Check) -> None:
         """What was read before an outage says nothing about the cluster that returns."""
+        if check == self._check_source:
+            self._unreadable_since.pop(key, None)
         if key in self._data.schedules():
             checks = self._data.checks_of(key)
             if check == self._check_source:
                 checks.source = None
             elif check == self._check_first:
-                checks.first.pop(cluster, None)
+                checks.first = {
+                    name: replace(found, is_present=False) for name, found in checks.first.items() if found.backup
+                }
             else:
                 (checks.kept if check == self._check_kept else checks.standbys).pop(cluster, None)
 
@@ -127,7 +133,12 @@ class MemberChecks:
             async with asyncio.timeout(READ_TIMEOUT):
                 source = await self._read_source(key, cluster, state, situation)
         except _FAILURES as error:
-            source = _as_reported(state, situation, str(error) or "the request timed out")
+            why, since = str(error) or "the request timed out", self._unreadable_since.setdefault(key, monotonic())
+            source = _as_reported(state, situation, why)
+            if monotonic() - since < READ_TIMEOUT or cluster not in situation.healthy:  # it may be a short outage
+                source = replace(situation.source(state) or replace(source, lost=()), error=why)
+        else:
+            self._unreadable_since.pop(key, None)
         self._data.checks_of(key).source = source
         return CLAIMS_SECONDS
 

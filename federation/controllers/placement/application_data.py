@@ -52,7 +52,7 @@ from federation.placement.workloads import QUOTA, demand_of, group_kind, is_divi
 
 RECHECK_SECONDS = 2.0
 """Seconds between decisions while the cluster with the data is not healthy."""
-_FOLLOWED = ("cluster", "origin", "stopped", "message")
+_FOLLOWED = ("cluster", "origin", "stopped", "message", "unmerged")
 """The fields of the data's state that other objects' Placements depend on, besides the claims of its backup."""
 
 

@@ -32,7 +32,7 @@ from federation.migration.recovery.survey import Survey
 from federation.migration.recovery.versions import Versions
 from federation.placement.dependencies import rank
 from federation.placement.rollout.revisions import SNAPSHOT_KINDS, snapshot_of, with_content
-from federation.placement.workloads import AUTOSCALER
+from federation.placement.workloads import AUTOSCALER, BACKUP_SCHEDULE
 
 T = TypeVar("T")
 
@@ -241,6 +241,11 @@ async def _request(
         clusters=[comparison.running[name] for name in sorted(comparison.running)],
         evicting=comparison.evicting,
         revisions=versions.revisions if versions is not None else None,
+        generations={
+            name: live["spec"]["generation"]
+            for name, live in comparison.copies.items()
+            if comparison.ref[:2] == BACKUP_SCHEDULE and "generation" in live["spec"]
+        },
     )
     patch = {"metadata": {"annotations": {RECOVER: request.text()}}}
     await federation.patch(placement_resource(comparison.ref), key.name, patch, namespace=key.namespace)

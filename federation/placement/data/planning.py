@@ -6,7 +6,7 @@ from dataclasses import replace
 from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.objects import Object
 from federation.placement.affinity import Affinity
-from federation.placement.data.claims import claims_of, is_opaque, may_have_data, missing_claims
+from federation.placement.data.claims import claims_of, is_opaque, matches, may_have_data, missing_claims
 from federation.placement.data.state import DataState, Following
 from federation.placement.dependencies import dependencies_of
 from federation.placement.members import Demand, Member
@@ -68,7 +68,13 @@ def next_following(template: Object, before: Record | None, schedule: str, state
     if not state.cluster:
         return f"BackupSchedule {schedule}: {state.message}"
     old = before.follows if before is not None else None
-    elsewhere = ", ".join(sorted(running_clusters(before) - {state.cluster}))
+    own = set(claims_of(template))
+    given_up = {
+        entry.cluster
+        for entry in state.unmerged
+        if not entry.until or any(matches(claim, own) for claim in entry.claims)
+    }
+    elsewhere = ", ".join(sorted(running_clusters(before) - {state.cluster} - given_up))
     conflict = f"it runs in {elsewhere}, but the data of BackupSchedule {schedule} is in {state.cluster}"
     # An unknown kind is copied to every cluster by default, and could otherwise never join its application.
     is_duplicate = not is_divided(template) and is_opaque(template) and state.cluster in running_clusters(before)
@@ -77,7 +83,8 @@ def next_following(template: Object, before: Record | None, schedule: str, state
     if elsewhere and old is not None and not old.cluster and old.origin == state.origin:
         return f"{conflict}; confirm or correct that with `federate data use`"
     has_moved = state.restored is not None or (old is not None and (old.has_moved or old.cluster != state.cluster))
-    own = set(claims_of(template)).intersection(state.claims) if state.backup is not None else set()
+    has_moved = has_moved or bool(given_up & running_clusters(before))
+    own = own.intersection(state.claims if state.backup is not None else ())
     saved = own.difference(missing_claims(own, state.backup.claims if state.backup else ()))
     return Following(schedule, state.origin, state.cluster, has_moved, tuple(sorted(saved)))
 

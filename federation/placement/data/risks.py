@@ -41,12 +41,13 @@ def _why_nowhere(state: DataState, situation: Situation) -> Hold:
     if not situation.candidates:
         return Hold("NoCluster", "no cluster can take the application")
     cluster = situation.candidates[0]
-    found, use = situation.checks.first.get(cluster), situation.command("use", "--cluster", cluster)
-    if found is not None and found.backup is not None:
-        why = f"the repository has backup {found.backup.name} from {found.backup.time}, and {cluster} lacks its data"
+    if backup := next((found.backup for found in situation.checks.first.values() if found.backup), None):
+        why = f"the repository has backup {backup.name} from {backup.time}, and no cluster is known to have the data"
         return Hold("BackupsExist", f"{why}; restore it, or start on the claims of a cluster with `{use}`", restore)
     why = f"the application starts when {cluster} has found that the repository has no backup of it"
-    return Hold("RepositoryNotRead", f"{why}: {found.error}" if found is not None else why, use)
+    if (found := situation.checks.first.get(cluster)) is not None:
+        why += f": {found.error}; if you know that it has none, run `{situation.command('use', '--cluster', cluster)}`"
+    return Hold("RepositoryNotRead", why)
 
 
 def _of_source(state: DataState, situation: Situation) -> Iterator[Hold]:
@@ -68,6 +69,9 @@ def _of_source(state: DataState, situation: Situation) -> Iterator[Hold]:
         )
     elif situation.evidence.maintenance:
         yield Hold("Maintenance", situation.evidence.maintenance)
+    if others := sorted(set(situation.with_claims) - {cluster}):
+        why = f"a workload with claims also runs in {', '.join(others)}; move it, or give up those claims"
+        yield Hold("RunsElsewhere", why, situation.command("use", "--cluster", cluster))
     if situation.evidence.cannot_fence:
         yield Hold("CannotFence", situation.evidence.cannot_fence)
     source, continuous = situation.source(state), situation.condition("Continuous")
@@ -88,13 +92,18 @@ def _of_backups(state: DataState, situation: Situation) -> Iterator[Hold]:
         patch = '{"spec":{"suspend":false}}'
         resume = f"kubectl -n {key.namespace} patch backupschedule {key.name} --type merge -p '{patch}'"
         yield Hold("ScheduleSuspended", "the BackupSchedule is suspended", resume)
-    for kind, reason in (
-        ("Ready", "BackupFailed"),
-        ("Current", "Superseded"),
-        ("RepositoryIntact", "RepositoryDamaged"),
-    ):
+    for kind, reason in (("Ready", "BackupFailed"), ("RepositoryIntact", "RepositoryDamaged")):
         if (condition := situation.condition(kind)).get("status") == "False":
             yield Hold(reason, condition.get("message") or reason)
+    if (condition := situation.condition("Current")).get("status") == "False":
+        choice = "" if state.takes_over else situation.command("use", "--cluster CLUSTER")
+        yield Hold(
+            "Superseded",
+            f"{condition.get('message')} Choose the cluster that has the data."
+            if choice
+            else str(condition.get("message")),
+            choice,
+        )
     if state.backup is None or state.backup.origin != state.origin:
         yield Hold("NoBackup", f"{state.cluster} has not reported a backup of the current data")
     elif missing := missing_claims(situation.required | situation.replicas, state.backup.claims):

@@ -119,7 +119,8 @@ class Situation:
     def has_lost_claims(self, state: DataState) -> bool:
         """Return whether nothing is left of the data. If only a part is gone, a restore would lose more."""
         source = self.source(state)
-        return state.is_incomplete or (source is not None and bool(source.lost) and not source.intact)
+        is_gone = source is not None and bool(source.lost) and not source.intact
+        return state.is_incomplete or (is_gone and self.condition("Current").get("status") != "False")
 
     def condition(self, kind: str) -> Object:
         return next((entry for entry in self.status.get("conditions") or () if entry.get("type") == kind), {})

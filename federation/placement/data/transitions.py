@@ -7,7 +7,7 @@ federation/decisions/0032-failover-with-data.md.
 
 import datetime as dt
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 import msgspec
 from msgspec.structs import replace
@@ -41,19 +41,40 @@ def needs_failover(state: DataState, situation: Situation) -> bool:
     return bool(state.cluster) and (state.cluster in situation.lost or situation.has_lost_claims(state))
 
 
-def recovered(state: DataState, running: Collection[str], held: Collection[str], now: dt.datetime) -> DataState:
-    """Correct the state of a restored store. `running` has the clusters with the schedule; `held` were surveyed."""
+def recovered(
+    state: DataState, running: Mapping[str, int | None], held: Collection[str], now: dt.datetime
+) -> DataState:
+    """
+    Correct the state of a restored store, or of one that meets a member of its predecessor.
+
+    `running` has the clusters with the schedule, and the generation of each copy that has one. `held` were surveyed.
+    """
     holder = state.operation
     if holder is not None and holder.type != Type.MOVE:  # a move compares its record with the members
         holder = replace(holder, is_void=True)
     state = replace(state, operation=holder, request=None, restore=None, stopped=False, final_backup="")
-    if not set(running) - {state.cluster} and state.cluster not in held:
-        return state
-    cluster = min(running) if len(running) == 1 else ""
+    is_trusted = bool(state.cluster) and state.cluster not in held
+    running = {**running, **({state.cluster: state.generation} if is_trusted else {})}
+    highest = max((generation or 0 for generation in running.values()), default=0)
+    latest = [name for name, generation in running.items() if generation in (None, highest)]
+    cluster = latest[0] if len(latest) == 1 else ""
+    if is_trusted and cluster == state.cluster:
+        return _with_unmerged(state, running.keys() - {cluster}, "")
+    if is_trusted and state.takes_over:  # its generation has not been compared with the repository yet
+        cluster = ""
     left = {state.cluster, *running} - {cluster, ""}
-    state = replace(_begun(state, cluster, now), is_new=False, takes_over=True, restored=None, is_incomplete=False)
-    # The last backup that the store knows may be older than those of an origin that it does not know.
-    return _with_unmerged(replace(state, backup=None, backup_time=""), left if cluster else (), "")
+    state = replace(_begun_anew(state, cluster, highest, now), is_incomplete=False)
+    return _with_unmerged(state, left if cluster else (), "")
+
+
+def _begun_anew(state: DataState, cluster: str, generation: int, now: dt.datetime) -> DataState:
+    """Begin an origin after ones that the store does not know. What it knows of backups may be outdated."""
+    state = _begun(replace(state, generation=max(state.generation, generation)), cluster, now)
+    return replace(state, is_new=False, takes_over=True, restored=None, backup=None, backup_time="")
+
+
+def _cluster_of(origin: str) -> str:
+    return match["cluster"] if (match := _ORIGIN.fullmatch(origin)) else ""
 
 
 def _begun(state: DataState, cluster: str, now: dt.datetime) -> DataState:
@@ -67,17 +88,24 @@ def _first_cluster(state: DataState, situation: Situation) -> DataState:
     """Start where the workloads already are, or else where they would not be empty although backups exist."""
     if len(situation.with_claims) > 1 or not (cluster := next(iter(situation.with_claims or situation.candidates), "")):
         return state
+    generation = 0
     if not situation.with_claims and not situation.schedule["spec"]["repository"]["url"].startswith("claim:"):
-        found = situation.checks.first.get(cluster)
-        if found is None or found.error or (found.backup is not None and not found.is_present):
+        if (found := situation.checks.first.get(cluster)) is None or found.error:
             return state
-    return replace(_begun(state, cluster, situation.now), is_new=False, takes_over=True)
+        # Another cluster that has restored the backup lacks what its writer has accepted since.
+        if found.backup is not None and not (found.is_present and _cluster_of(found.backup.origin) == cluster):
+            return state
+        generation = found.line.generation if found.line else 0
+    return _begun_anew(state, cluster, generation, situation.now)
 
 
 def _with_backup(state: DataState, situation: Situation) -> DataState:
     """Remember the last backup, because the report is gone when its cluster is."""
     line = msgspec.convert(situation.status.get("currentLine") or {}, Line)
     rival = next((origin for origin in (line.origin, *line.rivals) if origin not in ("", state.origin)), "")
+    is_later = line.generation > state.generation and _cluster_of(line.origin) == state.cluster
+    if is_later and not (state.takes_over or state.operation):  # the store has lost an operation in this cluster
+        return _begun_anew(state, state.cluster, line.generation, situation.now)
     if rival:
         if state.takes_over:
             state = replace(state, generation=max(state.generation, line.generation + 1))
@@ -131,11 +159,14 @@ def _with_order(state: DataState, situation: Situation) -> DataState:
 
 def _switched(state: DataState, operation: Operation, switch: Switch, situation: Situation) -> DataState:
     before, restored, move = state, switch.restored, operation.spec.move or {}
-    state = replace(state, generation=max(state.generation, switch.generation), is_new=False, is_incomplete=False)
+    lines = [found.line for found in situation.checks.first.values() if found.line and not before.cluster]
+    generation = max(state.generation, switch.generation, *(line.generation for line in lines))
+    state = replace(state, generation=generation, is_new=False, is_incomplete=False)
     state = replace(_begun(state, switch.cluster, situation.now), restored=restored)
     left = {before.cluster} if before.cluster else set(situation.selected)
-    if not before.cluster and switch.backup and (writer := _ORIGIN.fullmatch(switch.backup.origin)):
-        left.add(writer["cluster"])  # it need not be a member of a new federation
+    left |= set(situation.with_claims) - {switch.cluster}
+    if not before.cluster and switch.backup:
+        left |= {_cluster_of(switch.backup.origin)} - {""}  # it need not be a member of a new federation
     if restored is not None:
         state = replace(state, backup=switch.backup, backup_time=restored.lost_since or restored.backup_time)
         return _with_unmerged(state, () if restored.lossless else left, restored.lost_since if before.cluster else "")
@@ -143,7 +174,7 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
     if is_copy and not move.get("resumes"):
         return replace(state, replaces=before.replaces)
     # The claims need not continue any backup. An earlier release records no history in the claims that it copies.
-    replaces = before.backup.origin if before.backup else before.replaces or ""
+    replaces = before.backup.origin if before.backup else lines[0].origin if lines else before.replaces or ""
     state = replace(state, backup=None, backup_time="", takes_over=True, replaces=replaces)
     return _with_unmerged(state, () if is_copy or before.moving else left - {switch.cluster}, "")
 

@@ -77,7 +77,8 @@ def test_every_stage_is_reached_and_leads_to_a_result(kind):
         (None, (), ""),
         (Inspection(error="the bucket is down"), (), ""),
         (Inspection(backup=BACKUP), (), ""),
-        (Inspection(backup=BACKUP, is_present=True), (), "east"),
+        (Inspection(backup=replace(BACKUP, origin="east-1-20270101000000"), is_present=True), (), "east"),
+        (Inspection(backup=replace(BACKUP, origin="west-1-20270101000000"), is_present=True), (), ""),
         (Inspection(), (), "east"),
         (Inspection(is_outdated=True), (), "east"),
         (None, ["north"], "north"),
@@ -86,11 +87,13 @@ def test_every_stage_is_reached_and_leads_to_a_result(kind):
 )
 def test_first_start_is_never_empty_while_backups_may_exist(found, with_claims, cluster):
     facts = situation(
-        checks=Checks(first={"east": found}), with_claims=with_claims, schedule=schedule({DATA_IN: "west"})
+        checks=Checks(first={"east": found} if found else {}),
+        with_claims=with_claims,
+        schedule=schedule({DATA_IN: "west"}),
     )
     state = with_risks(next_state(None, facts), facts)
     assert (state.cluster, state.request) == (cluster, None)
-    assert cluster or state.holds[0].command.startswith("federate data")
+    assert cluster or found is None or "federate data" in summary(state)["message"]
 
 
 @pytest.mark.parametrize("key", [DATA_IN, RESTORE_IN])
@@ -117,12 +120,31 @@ def test_switch_takes_effect_once_and_not_after_a_restore_of_the_store():
     assert (state.cluster, state.generation, state.replaces, state.unmerged[0].cluster) == ("west", 2, "east-1", "east")
     assert next_state(state, facts) == state
     outdated = replace(IN_EAST, operation=Holder("op", "uid", type="Declare"))
-    assert next_state(recovered(outdated, ["east"], NAMES, NOW), facts).cluster == "east"
+    assert next_state(recovered(outdated, {"east": 1}, NAMES, NOW), facts).cluster == "east"
 
 
-@pytest.mark.parametrize(("running", "cluster"), [(["east"], "east"), (["west"], "west"), (["east", "west"], "")])
-def test_restored_store_does_not_guess(running, cluster):
-    assert next_state(recovered(IN_EAST, running, NAMES, NOW), situation(with_claims=["east"])).cluster == cluster
+@pytest.mark.parametrize(
+    ("running", "held", "cluster"),
+    [
+        ({"east": 1}, NAMES, "east"),
+        ({"west": None}, NAMES, "west"),
+        ({"east": 1, "west": 2}, NAMES, "west"),
+        ({"east": None, "west": 2}, ["west"], "west"),
+        ({"east": None, "west": 0}, ["west"], "east"),
+        ({"east": None, "west": 2}, NAMES, ""),
+        ({"east": 2, "west": 2}, NAMES, ""),
+    ],
+)
+def test_restored_store_follows_the_generations_and_does_not_guess(running, held, cluster):
+    state = next_state(recovered(IN_EAST, running, held, NOW), situation(with_claims=["east"]))
+    assert state.cluster == cluster
+    assert not cluster or {kept.cluster for kept in state.unmerged} == {"east", *running} - {cluster}
+
+
+@pytest.mark.parametrize(("writer", "generation"), [("east", 4), ("west", 1)])
+def test_origin_takes_over_only_from_a_later_one_of_its_own_cluster(writer, generation):
+    status = {"currentLine": {"origin": f"{writer}-5-20270101000000", "generation": 3}}
+    assert next_state(IN_EAST, situation(status=status)).generation == generation
 
 
 def test_restored_store_does_not_restore_an_origin_that_the_repository_has_left_behind():

@@ -41,6 +41,8 @@ class Request(msgspec.Struct, frozen=True):
     """The held members whose copy still waits for its replacement."""
     revisions: Revisions | None = None
     """None for an object without a rollout."""
+    generations: dict[str, int] = {}
+    """For a BackupSchedule: `spec.generation` of each copy that has one."""
 
     def text(self) -> str:
         return msgspec.json.encode(self).decode()

@@ -35,7 +35,10 @@ def starting_point(record: Record, request: Request, now: dt.datetime) -> Record
         follows = replace(follows, cluster="")
     return replace(
         record,
-        data=record.data and recovered(record.data, running, request.held, now),
+        data=record.data
+        and recovered(
+            record.data, {name: request.generations.get(name) for name in sorted(running)}, request.held, now
+        ),
         follows=follows,
         clusters=clusters,
         evicting=tuple(evicting),
