@@ -111,7 +111,7 @@ def move_releases(upstream, folder):
             helm(upstream, version, "install", CHART, "--create-namespace", "--set=replicas=1", "--wait")
 
         for revision, (source, target) in enumerate((("old", "new"), ("new", "old")), start=2):
-            move = ("migrate", "move", "namespace/shop", f"--from={source}", f"--to={target}")
+            move = ("migrate", "move", "namespace/shop", f"--from={source}", f"--to={target}", "--privileged")
             assert "runs Kubernetes" in world.federate(*move, "--dry-run")["warnings"][0]
             world.federate(*move)
 

@@ -384,13 +384,14 @@ class _Move:
         await claims.require_same_source(source, self._record)
         writer = await self._mount(source, writable=True)
         if not self._record.returned:
-            await transfer.within_space(writer.back_up(["before-rollback"], live=False))
+            await transfer.watched(writer.back_up(["before-rollback"], live=False), source)
             await self._state.update(kept_in=await transfer.location())
         if not is_abandoned:  # also when it is repeated, because another leader has another temporary repository
-            snapshots = await transfer.within_space((await self._mount(target, writable=False)).back_up(live=False))
+            reader = await self._mount(target, writable=False)
+            snapshots = await transfer.watched(reader.back_up(live=False), target)
             await wait_until_unused(target.client, target.namespace, snapshots, 0)
             await self._state.update(returned=snapshots)
-        await writer.restore(self._record.returned)
+        await transfer.watched(writer.restore(self._record.returned), source)
         if not is_abandoned:
             await claims.record_copies(target, source, self._record)
 

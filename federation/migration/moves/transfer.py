@@ -7,10 +7,11 @@ import shutil
 import socket
 from collections.abc import AsyncIterator, Awaitable
 from pathlib import Path
+from typing import TypeVar
 
 from cluster.api.resources import SECRETS
 from cluster.backups.repository import Bucket, Directory, Repository, declared_password, declared_repository
-from cluster.backups.volumes import ClaimSnapshot, Volumes, open_volumes, remove_copy_pods
+from cluster.backups.volumes import Volumes, open_volumes, remove_copy_pods
 from cluster.backups.waiting import wait_until
 from cluster.clock import monotonic
 from cluster.machinery.objects import labels_of
@@ -23,7 +24,7 @@ from federation.migration.promote import Refused
 
 STAGING = "federation.hanse.io/move-credentials"
 """Label of a Secret that is deleted when its move ends."""
-Snapshots = dict[str, ClaimSnapshot]
+T = TypeVar("T")
 _LIVE_PASSES = 3
 _SHORT_SECONDS = 10.0
 _RESERVE_BYTES = 2**30
@@ -86,8 +87,9 @@ class Transfer:
     async def copy(self, source: Volumes, target: Volumes, *, live: bool) -> float:
         """Make the target's files equal to the source's, and return the seconds that it took."""
         began = monotonic()
-        snapshots = await self.within_space(source.back_up(live=live, verify=False))
-        await target.restore(snapshots)
+        sites = (self._state.source, self._state.target)
+        snapshots = await self.watched(source.back_up(live=live, verify=False), *sites)
+        await self.watched(target.restore(snapshots), *sites)
         seconds, size = monotonic() - began, sum(snapshot.bytes for snapshot in snapshots.values())
         what = f"{pluralize(len(snapshots), 'claim')} of {size / 2**20:.0f} MiB"
         state = "while the source runs" if live else "for the last time"
@@ -103,11 +105,14 @@ class Transfer:
                 return
             previous = seconds
 
-    async def within_space(self, backup: Awaitable[Snapshots]) -> Snapshots:
-        """Run a backup, and end it before the temporary repository fills its file system."""
-        task = asyncio.ensure_future(backup)
+    async def watched(self, copy: Awaitable[T], *sites: Site) -> T:
+        """A copy has no timeout. End it if a cluster is lost, or before it fills the federation's file system."""
+        task = asyncio.ensure_future(copy)
         try:
             while not task.done():
+                for site in sites:
+                    if not await self._state.is_reachable(site):
+                        raise Refused(f"{site.name} has become unreachable")
                 if self._settings.repository is None and shutil.disk_usage(self._folder()).free < _RESERVE_BYTES:
                     raise Refused(
                         f"less than 1 GiB is free for the repository {await self.location()}: use --repository"

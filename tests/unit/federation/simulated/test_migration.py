@@ -11,6 +11,7 @@ import pytest
 
 from cluster.api import resources
 from cluster.api.resources import Resource
+from cluster.backups.volumes import Volumes
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from federation.api.resources import PROPAGATION_POLICIES
@@ -20,12 +21,13 @@ from federation.migration.moves.policies import Mover
 from federation.migration.moves.record import Request, Settings
 from federation.migration.promote import Promoter, Refused
 from federation.placement.rendering.render import MANAGED
+from tests.federations.simulated.data_history import MOVED, running_application
 from tests.federations.simulated.objects import Objects
 from tests.federations.simulated.rollout_fleet import stage, staged, workload
 from tests.federations.simulated.settling import settle
 from tests.integration.federation.members import config_map, deployment, get
 from tests.long_runs import long_run
-from tests.waiting import until_passes
+from tests.waiting import until, until_passes
 
 WEB: list[tuple[Resource, str]] = [(resources.DEPLOYMENTS, "web")]
 WHOLE = [*WEB, (resources.SERVICES, "web"), (resources.CONFIG_MAPS, "settings")]
@@ -310,3 +312,19 @@ async def test_a_move_that_would_empty_a_stage_is_refused(stack) -> None:
     with pytest.raises(Refused, match="east has the only copy in stage production"):
         await mover.plan(WEB, "default", "east", "west", leave_data=False)
     assert (await mover.plan(WEB, "default", "west", "east", leave_data=False)).policies
+
+
+@long_run
+async def test_a_source_that_is_lost_during_a_copy_ends_the_move_and_fails_over(tmp_path, monkeypatch) -> None:
+    async with running_application(tmp_path) as history:
+
+        async def go_silent(*_) -> None:
+            monkeypatch.undo()
+            await history.lose_power()
+            await asyncio.Event().wait()
+
+        monkeypatch.setattr(Volumes, "restore", go_silent)
+        with pytest.raises(FederateError, match=r"(?s)was rolled back.*east has become unreachable"):
+            await history.commands.command("east", "west", objects=MOVED, seconds=60).move()
+        await until(lambda: history.sites["west"].has_database, "the failover", timeout=300)
+        history.check()
