@@ -4,14 +4,16 @@ Convert a ClusterSpec to an Ansible inventory with one group per role and each h
 The roles read these variables:
 
 - hanse_cluster: each setting that names a `variable`, and name, node_cidr_mask_size, node_cidr_mask_size_ipv6
-  (dual-stack only), dns_address, api_servers (URLs), etcd (list of {name, address}) and service_account_issuer. For a
-  federation also dns_zone (or ""), zone_served (provider, servers, zone_id, private, secondaries) and name_servers (the
+  (dual-stack only), dns_address, api_servers (URLs), etcd (list of {name, address, client_url, peer_url}),
+  waits_for_all_members and service_account_issuer. For a federation also has_forwarded_ports, api_name (or ""),
+  dns_zone (or ""), zone_served (provider, servers, zone_id, private, secondaries) and name_servers (the
   addresses of its own name servers).
 - hanse_cluster.monitoring (empty if disabled): url of Prometheus, retention_days, retention_gigabytes,
   memory_megabytes, alertmanagers (a list), remote_write (list of {url, username, password}, the last two optional).
 - hanse_host: name, address, roles, labels, taints, interface, snapshot_times (systemd OnCalendar= values), monitors
   (whether it runs Prometheus), measured (whether Prometheus scrapes its host metrics), ships_logs, node_ips (dual-stack
   only; both addresses, comma-separated), etcd_release (the release that its etcd member runs).
+- hanse_host.api_url, client_url and peer_url: where the other hosts reach its API server and its etcd member.
 - hanse_host.renews_expired: whether the release renews expired certificates and checks the clock.
 - hanse_host.targets (only the host that runs Prometheus): masters, etcd, ingress and log_shippers (lists of {name,
   address}; only nodes, whose kubelets expose their metrics). Ansible evaluates shared variables again for each host, so
@@ -117,13 +119,21 @@ def cluster_variables(spec: ClusterSpec) -> dict[str, Any]:
         **_mask_sizes(spec.network),
         "dns_address": spec.network.dns_address,
         "api_servers": list(spec.api_servers),
-        "etcd": [{"name": host.name, "address": host.address} for host in spec.with_role(Role.ETCD)],
+        "etcd": [_member(host) for host in spec.with_role(Role.ETCD)],
+        "waits_for_all_members": spec.waits_for_all_members,
+        "has_forwarded_ports": any(host.public_address for host in spec.hosts),
+        "api_name": spec.api_name,
         "service_account_issuer": spec.service_account_issuer,
         "monitoring": _monitoring(spec),
         "dns_zone": spec.federation.zone if spec.federation else "",
         "zone_served": asdict(spec.federation.served) if spec.federation else {},
         "name_servers": list(spec.name_servers),
     }
+
+
+def _member(host: HostSpec) -> dict[str, str]:
+    urls = {"client_url": host.etcd_client_url, "peer_url": host.etcd_peer_url}
+    return {"name": host.name, "address": host.address, **urls}
 
 
 def _mask_sizes(network: NetworkSettings) -> dict[str, int]:
@@ -209,8 +219,8 @@ def _host_variables(spec: ClusterSpec, host: HostSpec, context: ExportContext) -
         **connection_variables(host, context.known_hosts, context.keys),
         "ansible_python_interpreter": context.interpreters.get(host.name, "/usr/bin/python3"),
         "hanse_host": {
-            "name": host.name,
-            "address": host.address,
+            **_member(host),
+            "api_url": host.advertised_api_url,
             **({"node_ips": ",".join(host.addresses)} if host.second_address else {}),
             "roles": sorted(role.value for role in host.roles),
             "labels": kubelet_labels(host.labels),

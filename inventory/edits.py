@@ -33,6 +33,8 @@ def remaining_edits(edits: Edits, previous: Mapping[str, Any], document: Mapping
     remaining = dict(edits)
     if isinstance(network := document.get("network"), dict):
         remaining["network"] = {k: v for k, v in edits.get("network", {}).items() if network.get(k) is None}
+    if isinstance(etcd := document.get("etcd"), dict) and etcd.keys() & edits.get("etcd", {}).keys():
+        del remaining["etcd"]  # measured timeouts
     if isinstance(addons := document.get("addons"), list):
         remaining["addons"] = [addon for addon in edits.get("addons", ()) if addon not in addons]
     if document.get("logs") not in (None, previous.get("logs")):

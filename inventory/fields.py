@@ -10,7 +10,7 @@ from typing import Final
 
 from inventory.field import Change, Field as Field, fields_of
 from inventory.machine_fields import MACHINES
-from inventory.model import ClusterSpec, SshSettings
+from inventory.model import ClusterSpec, PublicPorts, SshSettings
 from inventory.patterns import LABEL_PATTERN
 from inventory.pool_fields import POOLS
 from inventory.settings import fields as settings
@@ -42,11 +42,20 @@ HOST: Final[Mapping[str, Field]] = {
         required=True,
         description="IP address or host name at which the other hosts reach this host. Optional if `name` resolves.",
     ),
+    "public_address": Field(
+        kind="address",
+        description="Federations only: the IP address from which ports are forwarded to a host behind NAT.",
+    ),
+    "public_ports": Field(
+        kind="section",
+        section=fields_of(PublicPorts),
+        description="The forwarded ports of `public_address`, if they differ from the host's.",
+    ),
     "roles": Field(
         kind="words",
         choices=ROLES,
         description="Roles of the host; `master` is an alias of control_plane. The default depends on the "
-        "number of hosts.",
+        "number of hosts. In a federation, `[etcd]` makes a host that runs only etcd.",
     ),
     "ssh": Field(kind="section", section=SSH, description="Overrides of the cluster's `ssh` settings."),
     **settings.LABELS_AND_TAINTS,

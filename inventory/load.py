@@ -21,6 +21,7 @@ from inventory.model import (
     ComponentDownload,
     FederationSettings,
     HostSpec,
+    PublicPorts,
     Role,
     SshSettings,
 )
@@ -28,7 +29,7 @@ from inventory.settings import build as settings
 from inventory.validate import validate
 from inventory.yaml_tree import Document, parse
 
-_NO_ROLES = "all hosts of a federation have the same roles; remove this key"
+_NO_ROLES = "a federation's host runs either everything or, with `roles: [etcd]`, only etcd"
 _NO_POOLS = "pools are only for a cluster's local or cloud machines; use `groups` for existing hosts"
 _KIND_NAMES = {
     "string": "a string",
@@ -67,7 +68,7 @@ def load_cluster(
         name: The cluster name, if it overrides the one in the file.
         masters: Number of masters, if the hosts specify no roles.
         etcd_members: Number of etcd members, if the hosts specify no roles.
-        federation: Set if the hosts form a federation's control plane. They must not specify roles then.
+        federation: Set if the hosts form a federation's control plane.
         edits: The changes that options have made to the document.
 
     Raises:
@@ -83,7 +84,11 @@ def load_cluster(
     if not errors:
         spec = build_spec(values, name)
         if federation:
-            errors += [FieldError(("hosts", n, "roles"), _NO_ROLES) for n, host in enumerate(spec.hosts) if host.roles]
+            errors += [
+                FieldError(("hosts", number, "roles"), _NO_ROLES)
+                for number, host in enumerate(spec.hosts)
+                if host.roles - topology.ONLY_ETCD
+            ]
             spec = topology.with_federation_roles(dataclasses.replace(spec, federation=federation))
             errors += validate(spec)
         else:
@@ -314,6 +319,8 @@ def _build_host(values: Mapping[str, Any], cluster: Mapping[str, Any]) -> HostSp
         name=values["name"],
         address=address,
         second_address=str(ipaddress.ip_address(second_address)) if second_address else "",
+        public_address=values.get("public_address", ""),
+        public_ports=PublicPorts(**values.get("public_ports", {})),
         roles=roles,
         ssh=SshSettings(**{**cluster.get("ssh", {}), **values.get("ssh", {})}),
         labels=settings.merged(layers, "labels"),

@@ -134,6 +134,15 @@ class SshSettings:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class PublicPorts:
+    """The TCP ports of a host's `public_address` that are forwarded to the host."""
+
+    api: Annotated[int, setting("The port that is forwarded to port 6443.", minimum=1, maximum=65535)] = 6443
+    etcd_client: Annotated[int, setting("The port that is forwarded to port 2379.", minimum=1, maximum=65535)] = 2379
+    etcd_peer: Annotated[int, setting("The port that is forwarded to port 2380.", minimum=1, maximum=65535)] = 2380
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class HostSpec:
     """One machine of the cluster. Its name is also its Node's name."""
 
@@ -142,6 +151,9 @@ class HostSpec:
     """IP address used by the other hosts, and by the operator unless `ssh` has another address."""
     second_address: str = ""
     """The address of the other IP family in a dual-stack cluster."""
+    public_address: str = ""
+    """The address that everyone else uses for a federation's host behind NAT."""
+    public_ports: PublicPorts = PublicPorts()
     roles: frozenset[Role] = frozenset()
     """If empty, `inventory.topology` assigns the roles."""
     ssh: SshSettings = SshSettings()
@@ -177,12 +189,29 @@ class HostSpec:
     @property
     def reached_at(self) -> str:
         """The address that the operator connects to."""
-        return self.ssh.address or self.address
+        return self.ssh.address or self.advertised_address
+
+    @property
+    def advertised_address(self) -> str:
+        """The address that the other hosts connect to."""
+        return self.public_address or self.address
+
+    @property
+    def advertised_api_url(self) -> str:
+        return f"https://{url_host(self.advertised_address)}:{self.public_ports.api}"
+
+    @property
+    def etcd_client_url(self) -> str:
+        return f"https://{url_host(self.advertised_address)}:{self.public_ports.etcd_client}"
+
+    @property
+    def etcd_peer_url(self) -> str:
+        return f"https://{url_host(self.advertised_address)}:{self.public_ports.etcd_peer}"
 
     @property
     def api_url(self) -> str:
         """The URL at which the operator reaches this host's apiserver."""
-        return f"https://{url_host(self.reached_at)}:6443"
+        return self.advertised_api_url if self.public_address else f"https://{url_host(self.reached_at)}:6443"
 
     @property
     def serves_api(self) -> bool:
@@ -252,6 +281,14 @@ class EtcdSettings:
     auto_defragment: Annotated[
         bool, setting("Whether the members defragment themselves, one at a time, before they reach the quota.")
     ] = True
+    wait_for_all_members: Annotated[
+        bool | None,
+        setting(
+            "Whether the hosts serve nothing after all of them have restarted, until every member has responded. A "
+            "member that does not respond may have taken over. Defaults to `true` for a federation, and to `false` "
+            "for a cluster."
+        ),
+    ] = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -365,7 +402,8 @@ class ControlPlaneSettings:
     load_balancer: Annotated[
         str,
         setting(
-            "DNS name or address of your own load balancer in front of all masters, on TCP port 6443.",
+            "DNS name or address of your own load balancer in front of all masters, on TCP port 6443. A "
+            "federation's name servers resolve a name in its zone to all of its hosts.",
             default="",
             pattern=rf"{DNS_NAME_PATTERN}|[0-9a-f:]+",
             pattern_help="a DNS name or an address",
@@ -627,7 +665,7 @@ class ClusterSpec:
     @property
     def api_servers(self) -> tuple[str, ...]:
         """The URL of every apiserver, as used by other hosts."""
-        return tuple(f"https://{url_host(host.address)}:6443" for host in self.masters)
+        return tuple(host.advertised_api_url for host in self.masters)
 
     @property
     def api_urls(self) -> tuple[str, ...]:
@@ -644,7 +682,19 @@ class ClusterSpec:
     def name_servers(self) -> tuple[str, ...]:
         """The public addresses of a federation's name servers. In a cloud they differ from the host addresses."""
         hosts = self.with_role(Role.NAME_SERVER)
-        return tuple(host.reached_at if self.provider.is_cloud else host.address for host in hosts)
+        addresses = (host.reached_at if self.provider.is_cloud else host.advertised_address for host in hosts)
+        return tuple(dict.fromkeys(addresses))
+
+    @property
+    def api_name(self) -> str:
+        """The name in a federation's zone that its name servers resolve to its hosts; empty if there is none."""
+        name = self.control_plane.load_balancer
+        return name if self.name_servers and self.federation and name.endswith(f".{self.federation.zone}") else ""
+
+    @property
+    def waits_for_all_members(self) -> bool:
+        wanted = self.etcd.wait_for_all_members
+        return self.federation is not None if wanted is None else wanted
 
     @property
     def service_account_issuer(self) -> str:

@@ -48,6 +48,9 @@ def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines:
         "kubelet": kubelet
         | {VERIFICATION_POLICY: kubelet.get(VERIFICATION_POLICY) or spec.defaults.image_verification},
     }
+    if spec.federation:  # its hosts have no such settings
+        del values["kubelet"]
+        values["control_plane"] = plane = dict(document.get("control_plane") or {})
     if spec.settings.directory:
         values["base_directory"] = spec.settings.directory
     if issuers := spec.settings.service_accounts.accepted_issuers:
@@ -57,7 +60,11 @@ def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines:
         values |= _used_groups(values.pop("groups", {}), [*machines.get("pools", {}), *(h.name for h in spec.hosts)])
     else:
         roles = {host.name: sorted(role.value for role in host.roles - {Role.INGRESS}) for host in spec.hosts}
-        values["hosts"] = [host | {"roles": roles[host["name"]]} for host in values["hosts"] if host["name"] in roles]
+        values["hosts"] = [
+            host if spec.federation else host | {"roles": roles[host["name"]]}
+            for host in values["hosts"]
+            if host["name"] in roles
+        ]
         values.setdefault("ssh", {})
     return {
         key: _with_defaults(values[key], field) if key in _COMPLETED else values[key]

@@ -28,6 +28,7 @@ More members slow down writes without a practical gain in failure tolerance. Sou
 
 FEDERATION_SIZES = (1, 3, 5)
 """Allowed numbers of federation hosts. With more than one host, each is an etcd member."""
+ONLY_ETCD = frozenset({Role.ETCD})
 
 
 def default_masters(machines: int) -> int:
@@ -96,7 +97,11 @@ def with_default_roles(
 
 
 def with_federation_roles(spec: ClusterSpec) -> ClusterSpec:
-    """Give every host the federation roles. A single host uses a local store; several hosts form an etcd cluster."""
+    """
+    Give every host the federation roles, unless it runs only etcd.
+
+    A single host uses a local store; several hosts form an etcd cluster.
+    """
     roles = {Role.FEDERATION}
     if spec.federation is None or spec.federation.serves_zone:
         roles.add(Role.NAME_SERVER)
@@ -104,7 +109,9 @@ def with_federation_roles(spec: ClusterSpec) -> ClusterSpec:
         roles.add(Role.ETCD)
     if spec.control_plane.virtual_address:
         roles.add(Role.API_ADDRESS)
-    hosts = tuple(dataclasses.replace(host, roles=frozenset(roles)) for host in spec.hosts)
+    hosts = tuple(
+        host if host.roles == ONLY_ETCD else dataclasses.replace(host, roles=frozenset(roles)) for host in spec.hosts
+    )
     return dataclasses.replace(spec, hosts=hosts)
 
 
@@ -119,7 +126,7 @@ def with_monitoring(spec: ClusterSpec) -> ClusterSpec:
 
 
 def validate_federation_size(hosts: int) -> list[FieldError]:
-    """Validate the number of a federation's hosts."""
+    """Validate the number of a federation's hosts. Its inventory may list more, which were removed."""
     if hosts in FEDERATION_SIZES:
         return []
     why = even_member_count_message(hosts) if hosts in (2, 4) else "use 1, 3 or 5"

@@ -8,15 +8,16 @@ import ipaddress
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from dataclasses import astuple
 from itertools import combinations
 
 from inventory.errors import FieldError, Path, not_allowed
 from inventory.fields import CLUSTER_NAME_HINT, CLUSTER_NAME_PATTERN
-from inventory.model import ZONE_PROVIDERS, ClusterSpec, HostSpec, Network, Role, ZoneSettings
+from inventory.model import ZONE_PROVIDERS, ClusterSpec, HostSpec, Network, PublicPorts, Role, ZoneSettings
 from inventory.patterns import LABEL_PATTERN
 from inventory.settings.validate import validate_settings
 from inventory.snapshot_times import SHORTEST
-from inventory.topology import MAX_ETCD_MEMBERS, even_member_count_message, validate_federation_size
+from inventory.topology import MAX_ETCD_MEMBERS, even_member_count_message
 
 MIN_SERVICE_ADDRESSES = 16
 """The API uses the first address of the service network, and cluster DNS the tenth."""
@@ -43,6 +44,7 @@ def validate(spec: ClusterSpec) -> list[FieldError]:
     errors += _unique(spec)
     errors += _federation(spec) if spec.federation else _roles(spec)
     errors += _hosts(spec)
+    errors += _public_addresses(spec)
     errors += validate_settings(spec)
     errors += _virtual_address(spec) if spec.federation else _networks(spec)
     if spec.etcd.election_timeout < 5 * spec.etcd.heartbeat_interval:
@@ -52,11 +54,30 @@ def validate(spec: ClusterSpec) -> list[FieldError]:
     if 0 < spec.etcd.snapshot_interval < SHORTEST:
         message = f"{spec.etcd.snapshot_interval} minutes is less than {SHORTEST}; 0 disables snapshots"
         errors.append(FieldError(("etcd", "snapshot_interval"), message))
-    if spec.etcd.offsite and spec.federation:
-        message = "a federation cannot be restored on new hosts; use `provision federation backup` instead"
+    if spec.etcd.offsite and spec.federation and len(spec.hosts) == 1:
+        message = "a federation on a single host has no etcd; use three hosts, or `federate backup`"
         errors.append(FieldError(("etcd", "offsite"), message))
     elif spec.etcd.offsite and not spec.etcd.snapshot_interval:
         errors.append(FieldError(("etcd", "offsite"), "there is nothing to upload, because snapshot_interval is 0"))
+    return errors
+
+
+def _public_addresses(spec: ClusterSpec) -> list[FieldError]:
+    errors = []
+    owners: dict[tuple[str, int], int] = {}
+    for number, host in enumerate(spec.hosts):
+        path: Path = ("hosts", number, "public_address")
+        if not host.public_address and host.public_ports != PublicPorts():
+            errors.append(FieldError(("hosts", number, "public_ports"), "this key requires public_address"))
+        elif host.public_address and not spec.federation:
+            errors.append(FieldError(path, "a cluster's hosts must reach each other directly; remove this key"))
+        elif host.public_address and spec.control_plane.virtual_address:
+            errors.append(FieldError(path, "hosts in different networks cannot share control_plane.virtual_address"))
+        for port in astuple(host.public_ports) if host.public_address else ():
+            if (owner := owners.get((host.public_address, port))) is not None:
+                why = f"port {port} of {host.public_address} is already forwarded to hosts[{owner}]; set public_ports"
+                errors.append(FieldError(path, why))
+            owners.setdefault((host.public_address, port), number)
     return errors
 
 
@@ -64,7 +85,8 @@ def _unique(spec: ClusterSpec) -> list[FieldError]:
     errors = []
     first: dict[tuple[str, str], int] = {}
     for number, host in enumerate(spec.hosts):
-        for field, value in (("name", host.name), *(("address", address) for address in host.addresses)):
+        addresses = () if host.public_address else host.addresses  # private networks may overlap
+        for field, value in (("name", host.name), *(("address", address) for address in addresses)):
             owner = first.setdefault((field, value), number)
             if owner != number:
                 path: Path = ("hosts", number, field)
@@ -99,7 +121,9 @@ def _roles(spec: ClusterSpec) -> list[FieldError]:
 
 def _federation(spec: ClusterSpec) -> list[FieldError]:
     assert spec.federation is not None  # noqa: S101 - checked by the caller
-    errors = [*validate_federation_size(len(spec.hosts)), *validate_zone(spec.federation.zone)]
+    errors = validate_zone(spec.federation.zone)
+    if not spec.masters:
+        errors.append(FieldError(("hosts",), "no host would serve the API; remove `roles` from at least one"))
     errors += _zone_settings(spec.federation.served)
     if spec.monitoring:
         errors.append(FieldError(("monitoring",), "monitoring is not supported on a federation's hosts"))

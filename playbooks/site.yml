@@ -24,11 +24,11 @@
         roles:
           - "{{ host_baseline_declaration }}"
           # Comes before the certificates, because its user owns some of them.
-          - "{{ monitoring_declaration if 'federation' not in hanse_host.roles else omit }}"
+          - "{{ monitoring_declaration if not hanse_cluster.dns_zone else omit }}"
           # Mounts the data directories before other roles write to them.
           - "{{ host_settings_declaration }}"
           - "{{ certificates_declaration }}"
-          - "{{ container_runtime_declaration if 'federation' not in hanse_host.roles else omit }}"
+          - "{{ container_runtime_declaration if not hanse_cluster.dns_zone else omit }}"
           - "{{ etcd_member_declaration if 'etcd' in hanse_host.roles else omit }}"
           - "{{ control_plane_declaration if 'control_plane' in hanse_host.roles else omit }}"
           - "{{ node_declaration if 'node' in hanse_host.roles else omit }}"

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, TypeVar
 
 from cluster.stored_formats import OPERATION_FILES, OPERATIONS, Content
 from provisioner.errors import ProvisionError
-from provisioner.state import RECONCILE, ClusterHome, ClusterRecord, record_of
+from provisioner.state import CLUSTER, RECONCILE, ClusterHome, ClusterRecord, record_of
 from provisioner.state_files import read_stored, write_stored
 
 _REPAIRS = ("etcd", "state", "machines", "start", "stop", "backup", "restore", "certs rotate", "nodes accept-key")
@@ -182,7 +182,7 @@ class MasterChange(Operation):
     """The cluster record to store when the change is complete."""
 
     def summary(self, home: ClusterHome) -> str:
-        return f"masters of cluster {home.name} are being changed"
+        return f"{'masters' if home.kind == CLUSTER else 'hosts'} of {home.kind} {home.name} are being changed"
 
     def needed_hosts(self, masters: Collection[str]) -> set[str]:
         return {*masters, *self.going} - {*self.dead}

@@ -25,6 +25,7 @@ from federation.host.dns_provider import PROVIDER_DEFAULTS, ProviderFiles
 from federation.host.home import FederationConfig, Home
 from federation.host.hosts import HostOptions
 from federation.host.lifecycle import boot
+from federation.host.lifecycle.choose import deployment_of
 from federation.host.services import context_name, url
 
 LOCAL_ONLY_OPTIONS = (
@@ -109,6 +110,8 @@ def init(
         settings = {**settings, **_dns_options(settings)}
         files = ProviderFiles(dns_key_file, dns_credentials_file)
         with home.lock():
+            if home.read() is None and not settings["dns_zone"] and hosts_of_its_own.has_hosts(home):
+                hosts_of_its_own.attach(home, progress_printer(as_json), options)
             present = home.read()
             if options.given or (present is not None and present.on_hosts):
                 _init_hosts(home, {**settings, "data_dir": data_dir}, options, files, as_json)
@@ -219,15 +222,10 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
 
     with report_errors(as_json):
         home = homes.select_home(name)
-        description = home.require()
+        home.require()
         with home.lock():
-            if description.on_hosts:
-                stopped = hosts_of_its_own.stop(
-                    home, progress_printer(as_json), ["--ask-become-pass"] if ask_become_pass else []
-                )
-            else:
-                boot.disable(home)
-                stopped = control_plane.stop(home)
+            password = ["--ask-become-pass"] if ask_become_pass else []
+            stopped = deployment_of(home, progress_printer(as_json), password).stop()
         if as_json:
             print_json({"federation": name, "stopped": stopped})
         else:
@@ -246,19 +244,14 @@ def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable:
     flags = {"--ask-become-pass": ask_become_pass, "--forget-unreachable": forget_unreachable}
     with report_errors(as_json):
         home = homes.select_home(name)
-        description = home.require()
+        home.require()
         if not (sure or as_json) and sys.stdin.isatty() and sys.stdout.isatty():
             _confirm_by_name(home)
         with home.lock():
-            if description.on_hosts or control_plane.is_running(home):
+            deployment = deployment_of(home, progress_printer(as_json), [flag for flag in flags if flags[flag]])
+            if deployment.may_be_running():
                 asyncio.run(members.give_up_all(home))
-            if description.on_hosts:
-                hosts_of_its_own.destroy(
-                    home, progress_printer(as_json), [flag for flag, is_set in flags.items() if is_set]
-                )
-            else:
-                boot.disable(home)
-                control_plane.destroy(home)
+            deployment.destroy()
         if as_json:
             print_json({"federation": name, "destroyed": True})
         else:
@@ -290,7 +283,8 @@ def status(name: str | None, as_json: bool) -> None:
     """Show the status of member clusters, placements and DNS. Changes nothing."""
 
     with report_errors(as_json):
-        report = asyncio.run(control_plane.status(homes.select_home(name)))
+        home = homes.select_home(name)
+        report = asyncio.run(control_plane.status(home, deployment_of(home).state()))
         if as_json:
             print_json(report)
             return

@@ -55,6 +55,14 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
         help="a name server of the zone, this one first; may be repeated; default ns1.ZONE=BIND-ADDRESS",
     )
     parser.add_argument(
+        "--address-record",
+        type=name_server,
+        action="append",
+        default=[],
+        metavar="NAME=ADDRESS",
+        help="an address record in the zone, such as one for the API's name; may be repeated",
+    )
+    parser.add_argument(
         "--rate-limit", type=int, default=1000, help="UDP responses per second per network (/24, /56); 0: no limit"
     )
     parser.add_argument(
@@ -110,6 +118,7 @@ async def run(flags: argparse.Namespace) -> None:
         secondaries=flags.secondary,
         allow_transfer=flags.allow_transfer,
         state_dir=flags.state_dir,
+        addresses=flags.address_record,
     )
     async with (
         ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="federation-dns", connections=2) as client,

@@ -52,6 +52,8 @@ class DnsServerSettings:
     """
     state_dir: Path | None = None
     """Where to save the zone. If None, queries get SERVFAIL after a restart until the API server responds."""
+    addresses: Sequence[tuple[str, str]] = ()
+    """Further address records, each as a name and an address."""
 
 
 def feed(zone: FederationZone, record_sets: Informer) -> None:
@@ -77,7 +79,7 @@ def _number(version: object) -> int:
 
 async def serve(settings: DnsServerSettings, client: ApiClient) -> None:
     """Run until cancelled. Raises OSError when it cannot listen."""
-    zone = FederationZone(settings.zone, settings.servers)
+    zone = FederationZone(settings.zone, settings.servers, addresses=settings.addresses)
     keys = KeyRing(settings.keys)
     notifier = Notifier(zone, settings.secondaries, settings.bind_address, keys.first)
     limit = RateLimit(settings.rate_limit)

@@ -93,9 +93,12 @@ class FederationZone:
         domain: `example.com`.
         servers: addresses of the zone's name servers by name; the first is the primary.
         epoch: added to versions to form serial numbers, so that they keep increasing in a recreated federation.
+        addresses: a name in the zone and an address for each further record that belongs to no object.
     """
 
-    def __init__(self, domain: str, servers: dict[str, list[str]], epoch: int = 0) -> None:
+    def __init__(
+        self, domain: str, servers: dict[str, list[str]], epoch: int = 0, addresses: Iterable[tuple[str, str]] = ()
+    ) -> None:
         self.domain = domain.rstrip(".").lower()
         self.apex = encode_name(domain)
         self.synced = False
@@ -108,10 +111,9 @@ class FederationZone:
         self._names: OwnedNames[Values] = OwnedNames()
         self._compiled: Memo[bytes, Answer | DynamicAnswer] = Memo("federation_dns_answers", 64 * MIB)
         own: dict[bytes, Values] = {self.apex: {Type.NS: []}}
-        for server, addresses in servers.items():
-            name = encode_name(server)
-            own[self.apex][Type.NS].append(Value(name, APEX_TTL, None, ()))
-            for address in addresses if is_below(name, self.apex) else ():
+        own[self.apex][Type.NS] += [Value(encode_name(server), APEX_TTL, None, ()) for server in servers]
+        for host, address in (*((server, known) for server in servers for known in servers[server]), *addresses):
+            if is_below(name := encode_name(host), self.apex):
                 parsed = ip_address(address)
                 rtype = Type.A if parsed.version == 4 else Type.AAAA
                 own.setdefault(name, {}).setdefault(rtype, []).append(Value(parsed.packed, APEX_TTL, None, ()))

@@ -1,4 +1,4 @@
-"""Keeps `federate`'s copy of the kubeconfig of a federation on dedicated hosts from expiring."""
+"""Keeps `federate`'s copy of the kubeconfig of a federation on dedicated hosts current."""
 
 import base64
 import logging
@@ -18,13 +18,14 @@ log = logging.getLogger(__name__)
 
 
 def renewed_kubeconfig(home: Home) -> Path:
-    """Return the administrator's kubeconfig, after renewing it if it is due. A failure is only a warning."""
+    """Return the administrator's kubeconfig, with the current hosts and credentials. A failure is only a warning."""
     original = state_folder() / FEDERATION_HOSTS / home.name / "kubeconfig"
     try:
-        if original.exists() and home.kubeconfig.exists() and _is_due(home.kubeconfig):
+        if original.exists() and home.kubeconfig.exists():
             if _is_due(original):
                 provision(["status", home.name], log.warning)  # like every command, it renews the original
-            write_atomically(home.kubeconfig, original.read_bytes())
+            if (current := original.read_bytes()) != home.kubeconfig.read_bytes():
+                write_atomically(home.kubeconfig, current)
     except (FederateError, OSError, ValueError) as error:
         log.warning("warning: cannot renew the kubeconfig: %s", error)
     return home.kubeconfig

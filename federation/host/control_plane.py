@@ -20,14 +20,16 @@ from cluster.machinery.status_errors import ApiError
 from cluster.pki.authority import PkiError
 from federation.api.kinds import definitions
 from federation.dns.key_files import KeyFileError
+from federation.dns.public_addresses import warnings_in
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
-from federation.host import hosts
 from federation.host.admin_kubeconfig import renewed_kubeconfig
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider
 from federation.host.home import FederationConfig, Home
+from federation.host.host_problems import ControlPlaneState, HostProblem
 from federation.host.processes import Processes, Service
 from federation.host.services import APISERVER, DNS_SERVICE, SERVICES, expected, prepare, processes, url
 from federation.host.supervisor import SUPERVISOR, supervisor_of
+from federation.membership.isolation.holds import failover_holds
 from federation.membership.ownership.mark import HOLD_CONDITION
 from federation.membership.remedies import is_drained
 from federation.membership.taints import as_text
@@ -206,7 +208,7 @@ def destroy(home: Home) -> None:
 # Status.
 
 
-async def status(home: Home) -> dict[str, Any]:
+async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
     """
     Return the status of members, placements, DNS, and local services or hosts as JSON-compatible data.
 
@@ -217,23 +219,19 @@ async def status(home: Home) -> dict[str, Any]:
         "name": home.name,
         "server": url(description),
         "dnsZone": description.dns_zone,
-        "services": {},
-        "hosts": [],
+        "services": dict(state.services),
+        "hosts": list(state.hosts),
     }
-    if description.on_hosts:
-        report["hosts"] = await asyncio.to_thread(hosts.states, home)
-    else:
-        running = processes(home)
-        report["services"] = {name: _pid(running, name) for name in (*expected(description), SUPERVISOR)}
     try:
         async with asyncio.timeout(10), client(home) as api:
             clusters, placements, wide, records = await asyncio.gather(
                 *(_list(api, kind) for kind in ("Cluster", "Placement", "ClusterPlacement", "DNSRecordSet"))
             )
     except (ApiError, TimeoutError) as error:
-        raise unreachable_error(home, description, error) from error
+        raise unreachable_error(home, description, error, state.problems) from error
     report["clusters"] = [_cluster(cluster) for cluster in clusters]
-    states = (state.get("state", "Pending") for placement in (*placements, *wide) for state in _states(placement))
+    report["holds"] = [hold._asdict() for hold in failover_holds(clusters)]
+    states = (entry.get("state", "Pending") for placement in (*placements, *wide) for entry in _states(placement))
     counted = Counter(states)
     report["placements"] = {"total": len(placements) + len(wide)} | {
         name.lower(): counted[name] for name in ("Applied", "Pending", "Conflict", "Failed", "Deleting")
@@ -241,12 +239,8 @@ async def status(home: Home) -> dict[str, Any]:
     report["rollouts"] = [hold for placement in (*placements, *wide) for hold in holds_of(placement)]
     report["data"] = [data_summary(placement, utc_now()) for placement in placements if "data" in placement["spec"]]
     report["dns"] = _dns(records)
+    report["dnsWarnings"] = warnings_in(records)
     return report
-
-
-def _pid(running: Processes, name: str) -> int | None:
-    process = running.running(name)
-    return process.pid if process is not None else None
 
 
 async def _list(api: ApiClient, kind: str) -> list[Object]:
@@ -344,9 +338,14 @@ async def dns_records(home: Home) -> list[dict[str, Any]]:
     ]
 
 
-def unreachable_error(home: Home, description: FederationConfig, error: Exception) -> UnreachableError:
+def unreachable_error(
+    home: Home, description: FederationConfig, error: Exception, problems: Sequence[HostProblem] = ()
+) -> UnreachableError:
+    next_step = f"Run `federate init {home.name}` to restart failed services."
+    if cause := next((problem for problem in problems if problem.subject not in (*SERVICES, SUPERVISOR)), None):
+        next_step = f"{cause.message} Run `{cause.command}`."
     return UnreachableError(
         f"federation {home.name} is unreachable at {url(description)}",
         why=str(error) or "the request timed out",
-        next_step=f"Run `federate init {home.name}` to restart failed services.",
+        next_step=next_step,
     )

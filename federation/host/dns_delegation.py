@@ -45,7 +45,7 @@ def _parent_provider(config: FederationConfig, parent: ProviderOptions) -> Provi
     if config.dns_provider != EMBEDDED:
         why = f"the federation has no name servers: it publishes its records with {config.dns_provider}"
         raise _cannot(config, why, f"Run `federate init {config.name} --dns-provider=embedded` first.")
-    if not config.on_hosts and config.dns_port != DNS_PORT:
+    if any(port != DNS_PORT for _, port in config.embedded_name_servers):
         why = f"the name server listens on port {config.dns_port}, but resolvers use only port {DNS_PORT}"
         raise _cannot(config, why, "Run the federation on dedicated hosts, or with --dns-port=53.")
     if not config.dns_zone.endswith(f".{parent.zone}") or "." not in parent.zone:

@@ -15,7 +15,6 @@ import dns.rdatatype
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from cluster.dns.server_addresses import DNS_PORT
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
 from cluster.process.cancellation import propagate_cancellation
@@ -122,10 +121,8 @@ def _may_answer(record: RecordSet, values: Sequence[str]) -> bool:
 
 def _name_servers(description: FederationConfig) -> list[tuple[str, int]]:
     """Return the addresses of the embedded name servers."""
-    if description.on_hosts:
-        return [(address, DNS_PORT) for address in description.name_servers]
-    own_address = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(description.bind_address, description.bind_address)  # noqa: S104
-    return [(own_address, description.dns_port)]
+    loopback = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104
+    return [(loopback.get(address, address), port) for address, port in description.embedded_name_servers]
 
 
 async def query_embedded(description: FederationConfig, name: str, rtype: str) -> tuple[int, list[str]]:

@@ -77,6 +77,13 @@ class FederationConfig:
     def on_hosts(self) -> bool:
         return bool(self.provider)
 
+    @property
+    def embedded_name_servers(self) -> list[tuple[str, int]]:
+        """The address and the port on which each of the federation's own name servers listens."""
+        if self.on_hosts:
+            return [(address, 53) for address in self.name_servers]
+        return [(self.bind_address, self.dns_port)]
+
 
 def check_name(name: str) -> None:
     """Raise WrongInputError unless the name is a DNS label."""

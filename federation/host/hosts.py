@@ -5,7 +5,7 @@ import dataclasses
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from cluster.cli_support.home_layout import FEDERATION_HOSTS
 from cluster.cli_support.operator_files import state_folder
@@ -91,7 +91,7 @@ def init(
         zone = [f"--dns-zone={wanted.dns_zone}", *zone_flags(home, wanted)]
         done = provision(["init", home.name, *zone, *options.arguments()], report)
     except WrongInputError:
-        if present is None and not _has_hosts(home):
+        if present is None and not has_hosts(home):
             home.forget()
         raise
     except OSError as error:
@@ -105,39 +105,33 @@ def init(
     return InstallResult(described, int(done["changes"]), warnings)
 
 
-def stop(home: Home, report: ProgressCallback, more: Sequence[str] = ()) -> list[str]:
-    """Stop the services and return `host: service` for each one that was running."""
-    stopped: list[str] = provision(["stop", home.name, *more], report)["stopped"]
-    return stopped
+def attach(home: Home, report: ProgressCallback, options: HostOptions) -> None:
+    """Take the configuration from the provisioner's state, after that was recovered or shared. Raises FederateError."""
+    done = provision(["init", home.name, *options.arguments()], report)
+    dns = done["dns"]
+    config = FederationConfig(
+        home.name,
+        dns["zone"],
+        dns_provider=dns["provider"],
+        dns_servers=tuple(dns["servers"]),
+        dns_zone_id=dns["zone_id"],
+        dns_private_zone=dns["private"],
+        dns_secondaries=",".join(dns["secondaries"]),
+        data_dir=str(home.path / "data"),
+        provider=done["provider"],
+    )
+    copies = {
+        "zone-update.key": home.dns_key,
+        "zone-credentials": home.dns_credentials,
+        "zone-transfer.key": home.transfer_key(config),
+    }
+    home.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    for name, source in dns["files"].items():
+        if copy := copies[name]:
+            write_atomically(copy, Path(source).read_bytes())
+    home.write(config)
 
 
-def destroy(home: Home, report: ProgressCallback, more: Sequence[str] = ()) -> None:
-    """Uninstall the federation from its hosts, then remove its local state."""
-    try:
-        provision(["destroy", home.name, *more], report)
-    except WrongInputError:
-        if _has_hosts(home):  # a password or cloud credentials are missing
-            raise
-        report("the federation was never installed on a host")
-    home.forget()
-
-
-def _has_hosts(home: Home) -> bool:
+def has_hosts(home: Home) -> bool:
     """Return whether the provisioner has any hosts on record. It drops them once they are cleaned or deleted."""
     return (state_folder() / FEDERATION_HOSTS / home.name / "cluster.json").exists()
-
-
-def states(home: Home) -> list[dict[str, Any]]:
-    """Return the name, address and problems of each host. Read-only."""
-    return [
-        {"name": host["name"], "address": host["address"], "faults": _problems(host)}
-        for host in provision(["status", home.name], lambda _: None)["hosts"]
-    ]
-
-
-def _problems(host: dict[str, Any]) -> list[str]:
-    if host["reachable"]:
-        return [host["reachable"]]
-    problems = [f"{unit} is not running" for unit in host["idle_units"]]
-    problems += ["etcd is not healthy"] if host["etcd"] == "unhealthy" else []
-    return problems + ([f"API server: {host['apiserver']}"] if host["apiserver"] not in ("", "ready") else [])

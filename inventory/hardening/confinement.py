@@ -61,6 +61,13 @@ def _capabilities(names: str) -> Directives:
 UNITS: Final[Mapping[str, Directives]] = {
     # etcd sends no watchdog keep-alives, and its quota bounds its memory.
     "etcd.service": {**_UNPRIVILEGED, "ReadWritePaths": "/var/lib/etcd"},
+    # It stops services through systemd, and moves etcd's data aside.
+    "etcd-guard.service": {
+        **_SANDBOX,
+        "MemoryMax": "25%",
+        "CapabilityBoundingSet": "CAP_DAC_OVERRIDE",
+        "ReadWritePaths": "/run /var/lib/etcd -/var/lib/hanse-federation-dns",
+    },
     "kube-apiserver.service": {**_service(75), "ReadWritePaths": "-/var/log/hanse"},
     "kube-controller-manager.service": {**_service(50), "User": CONTROLLER_MANAGER_USER},
     "kube-scheduler.service": {**_service(50), "User": SCHEDULER_USER},

@@ -216,9 +216,7 @@ def cloud_cluster(
     Raises:
         InvalidInventoryError: The options do not form a valid cluster.
     """
-    sizes = topology.validate_federation_size(machines) if federation else ()
     errors = [
-        *sizes,
         *topology.validate_counts(machines, masters, etcd_members),
         *_validate_network(machines, settings),
     ]

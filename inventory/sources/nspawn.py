@@ -88,7 +88,7 @@ def local_cluster(
 
 def local_federation(name: str, machines: int, subnet: str, key: str, settings: FederationSettings) -> ClusterSpec:
     """Build the spec of a federation's control plane on local machines. Arguments and errors match `local_cluster`."""
-    if errors := topology.validate_federation_size(machines):
+    if errors := topology.validate_counts(machines, None, None):
         raise InvalidInventoryError("command line", errors)
     address = _last_address(subnet) if machines > 1 else ""
     spec = ClusterSpec(

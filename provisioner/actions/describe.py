@@ -55,7 +55,7 @@ from provisioner.machines.registry import cloud_of, descriptor_of
 from provisioner.machines.subnets import choose_subnet
 from provisioner.operation_record import Adoption, require_may_start
 from provisioner.pools.declare import with_declared_pools
-from provisioner.state import FEDERATION, RECONCILE, ClusterHome, ClusterRecord
+from provisioner.state import FEDERATION, RECONCILE, ClusterHome, ClusterRecord, command_line
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -91,6 +91,8 @@ class ClusterOptions:
     """Absolute paths of manifests in addition to those in the inventory."""
     served: ZoneSettings | None = None
     """The DNS provider settings of the zone; None keeps the previous ones."""
+    etcd_timeouts: Mapping[str, int] = field(default_factory=dict)
+    """Keys of `etcd` that follow from the measured delay between the members."""
     monitoring: bool | None = None
     """Whether Prometheus monitors the cluster."""
     zone_keys: Mapping[str, Path] = field(default_factory=dict)
@@ -135,6 +137,8 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
         if pools is not None:
             record = _with_pools(home, record, pools)
         spec = _spec_of(home, record)
+        if spec.federation and (errors := topology.validate_federation_size(len(spec.hosts))):
+            raise InvalidInventoryError(_source(source), errors)
         if file and spec.provider.makes_machines:
             names = [*(pool.name for pool in record.pools.pools), *(host.name for host in spec.hosts)]
             require_known_groups(text, _source(source), names)
@@ -186,6 +190,7 @@ def _edits(known: ClusterRecord | None, options: ClusterOptions, file: Inventory
         edits["addons"] = list(options.addons)
     if options.monitoring is not None:
         edits["monitoring"] = options.monitoring
+    edits["etcd"] = {**edits.get("etcd", {}), **options.etcd_timeouts}
     edits = without_empty(edits)
     if errors := checked_section(edits, {key: fields.CLUSTER[key] for key in edits})[1]:
         raise InvalidInventoryError("command line", errors)
@@ -457,6 +462,7 @@ def _spec_of(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
     )
     if record.absent or record.roles:
         spec = topology.with_changes(spec, record.absent, record.roles)
+        spec = topology.with_federation_roles(spec) if federation else spec  # they follow from the settings
     spec = topology.with_ingress(spec, bool(spec.network.ingress))
     return topology.with_node_services(topology.with_monitoring(spec))
 
@@ -513,8 +519,8 @@ def hosts_named(spec: ClusterSpec, names: Sequence[str]) -> list[HostSpec]:
     known = {host.name: host for host in spec.hosts}
     if unknown := [name for name in names if name not in known]:
         raise InventoryError(
-            f"cluster {spec.name} has no host {', '.join(unknown)}",
+            f"{spec.kind} {spec.name} has no host {', '.join(unknown)}",
             why=f"it has {', '.join(known)}",
-            next_step="`provision status` lists them.",
+            next_step=f"`{command_line(spec.kind, spec.name, 'status')}` lists them.",
         )
     return [known[name] for name in dict.fromkeys(names)]

@@ -16,6 +16,7 @@ def reject_immutable_changes(home: ClusterHome, current: ClusterSpec, wanted: Cl
     """Raise InventoryError if `wanted` changes an immutable field."""
     _reject_changed_ip_families(home, current, wanted)
     _reject_changed_members(home, current, wanted)
+    _reject_changed_public_addresses(home, current, wanted)
     if current.quorum_formed and not current.federation:
         _reject_changed_settings(home, current, wanted)
         _reject_changed_data_directories(home, current, wanted)
@@ -48,6 +49,18 @@ def _reject_changed_data_directories(home: ClusterHome, current: ClusterSpec, wa
             )
 
 
+def _reject_changed_public_addresses(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
+    before = {host.name: host for host in current.with_role(Role.ETCD) if current.quorum_formed}
+    for host in wanted.hosts:
+        old = before.get(host.name, host)
+        if (old.public_address or host.public_address) and old.etcd_peer_url != host.etcd_peer_url:
+            raise InventoryError(
+                f"cannot change the public address of {host.name}",
+                why=f"the other etcd members know it as {old.etcd_peer_url}",
+                next_step=f"Restore the previous value, or run `{home.command('nodes replace')} {host.name}`.",
+            )
+
+
 def _reject_changed_ip_families(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
     if current.network.families != wanted.network.families:
         raise InventoryError(
@@ -67,7 +80,7 @@ def _reject_changed_members(home: ClusterHome, current: ClusterSpec, wanted: Clu
             raise InventoryError(
                 f"{home.kind} {current.name} exists with other hosts for {role}",
                 why=f"it has {', '.join(old)}, but you requested {', '.join(new)}",
-                next_step=_other_members(home, role),
+                next_step=_other_members(home),
             )
     gone = sorted({h.name for h in current.hosts} - {h.name for h in wanted.hosts})
     if gone:
@@ -90,8 +103,8 @@ def require_numbers(home: ClusterHome, spec: ClusterSpec, masters: int | None, e
             )
 
 
-def _other_members(home: ClusterHome, role: Role) -> str:
-    if role is Role.FEDERATION or home.kind == FEDERATION:
-        return f"Keep these hosts, or run `{home.command('destroy')}` and create it again."
+def _other_members(home: ClusterHome) -> str:
+    if home.kind == FEDERATION:
+        return f"Keep these hosts, or use `{home.command('nodes add')}`, `nodes remove` or `nodes replace`."
     verbs = f"`provision nodes add {home.name} --control-plane`, `nodes remove` or `nodes replace`"
     return f"Keep these hosts, or change masters one at a time with {verbs}."

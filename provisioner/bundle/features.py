@@ -43,6 +43,8 @@ class ReleaseFeature(StrEnum):
     """The federation has the DNS providers cloudflare, hetzner and webhook."""
     BACKUPS = "backups"
     """It has restic's image, and the controllers of BackupSchedules and VolumeRestores."""
+    ETCD_GUARD = "etcd-guard"
+    """Hosts that a restore has excluded stop serving and rejoin. The name server accepts `--address-record`."""
 
 
 def features_missing_from(declared: Collection[str] | None, versions: ReleaseVersions) -> frozenset[ReleaseFeature]:

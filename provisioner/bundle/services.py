@@ -31,6 +31,7 @@ LAUNCHERS = {
     "etcd-snapshot": "cluster.snapshots",
     "etcd-offsite": "cluster.snapshots.offsite",
     "etcd-defragment": "cluster.snapshots.defragment",
+    "etcd-guard": "cluster.snapshots.guard",
     "api-address": "cluster.kube_proxy.hold_address",
     "renew-certificates": "cluster.pki.renew_on_host",
     "federation-apiserver": "federation.apiserver",

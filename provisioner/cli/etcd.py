@@ -21,6 +21,7 @@ from provisioner.actions.etcd.restored_nodes import reconcile_in_place
 from provisioner.actions.etcd.salvage import salvage
 from provisioner.actions.etcd.status import as_json as status_as_json, lines, read_members, snapshots_of
 from provisioner.actions.lost_data.restore import restore_lost_claims
+from provisioner.actions.nodes.publish_servers import publish_servers
 from provisioner.cli.frame import (
     ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS,
@@ -90,13 +91,13 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     "survivor",
     metavar="HOST",
     default="",
-    help="Restore from this host's data directory instead of a snapshot, after permanent loss of quorum.",
+    help="Restore from this host's data directory instead of a snapshot, after a loss of quorum.",
 )
 @click.option(
     "--without",
     multiple=True,
     metavar="HOST",
-    help="Exclude this permanently lost host. It must never be started again with its old data.",
+    help="Exclude this host, which is down. If it returns, it stops serving its old data and rejoins.",
 )
 @S3
 @click.option(
@@ -155,7 +156,9 @@ def restore(
         run = dataclasses.replace(run, spec=left)
         bundle = work.finish(run, find_release(run, release)) if release else None
         dropped = retired_names(work.home.pki)
-        plan = plan_restore(left, file.name, dropped_keys=dropped, release=bundle.digest if bundle else "")
+        plan = plan_restore(
+            left, file.name, dropped_keys=dropped, release=bundle.digest if bundle else "", without=without
+        )
         if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
             return
         work.confirm(f"This replaces all objects of {work.home.kind} {name} with {loss}.", sure=sure)
@@ -167,7 +170,8 @@ def restore(
         gone_nodes = work.finish(run, reconcile_in_place(run, work.cluster.spec))
         message = f"{work.home.kind.capitalize()} {name} was restored from {file.name}."
         if without:
-            message += f" Replace the lost hosts with `provision nodes replace {name} {' '.join(without)} --dead`."
+            replacing = f"{work.home.command('nodes replace')} {' '.join(without)} --dead"
+            message += f" The excluded hosts rejoin when they return. If they are lost, run `{replacing}`."
         work.print_result(message, snapshot=str(file), without=list(without), deleted_nodes=gone_nodes)
 
 
@@ -247,7 +251,10 @@ def restore_elsewhere(
         run = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
         gone = work.finish(run, moving.restore_on_new_hosts(run, move, file))
         added = pluralize(len(run.spec.hosts) - len(kept), "new host")
-        message = f"Cluster {name} was restored from {file.name} on {added}."
+        message = f"{work.home.kind.capitalize()} {name} was restored from {file.name} on {added}."
+        if run.spec.federation:
+            work.finish(run, publish_servers(run))
+            message += f" Run `federate init {name}` to manage it from this machine."
         if kept:
             message += f" It kept {pluralize(len(kept), 'worker')}."
         claims = work.finish(run, restore_lost_claims(run))
@@ -273,7 +280,11 @@ def defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @JSON
 @ASK_BECOME_PASS
 def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Make etcd writable again after a NOSPACE alarm. Compacts, defragments and clears the alarm."""
+    """
+    Make etcd writable again after a NOSPACE alarm. Compacts, defragments and clears the alarm.
+
+    Also lets hosts serve that have restarted and are waiting for a member that is down.
+    """
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
 
@@ -296,7 +307,7 @@ def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass
 @JSON
 @ASK_BECOME_PASS
 def replace(name: str, host: str, dry_run: bool, digest: str, sure: bool, as_json: bool, ask_become_pass: bool) -> None:
-    """Replace a member whose data is corrupt. The new member copies its data from the others."""
+    """Replace a member whose data is corrupt or outdated. The new member copies its data from the others."""
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
 

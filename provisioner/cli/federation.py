@@ -1,6 +1,7 @@
 """The `provision federation` commands, which manage the hosts of a federation's control plane. Called by `federate`."""
 
 from collections.abc import Mapping
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -10,11 +11,13 @@ from cluster.cli_support.options import federation_init_options
 from inventory.model import Role, ZoneSettings
 from provisioner.actions.cluster.stop import stop_services
 from provisioner.actions.describe import ClusterOptions
+from provisioner.actions.etcd.delay import timeouts_for_delay
 from provisioner.actions.etcd.federation_store import back_up_store, restore_store
 from provisioner.actions.etcd.snapshot import prune_local_snapshots, take_snapshot
 from provisioner.cli import lifecycle
 from provisioner.cli.certs import certs
 from provisioner.cli.cloud_options import read_cloud_options
+from provisioner.cli.cluster import print_inventory
 from provisioner.cli.etcd import etcd
 from provisioner.cli.frame import (
     ASK_BECOME_PASS,
@@ -24,19 +27,26 @@ from provisioner.cli.frame import (
     PURGE,
     YES,
     ConnectionOptions,
+    connected,
     home_of,
+    new_run,
     print_json,
     read_cluster,
     reported,
     resolve_home,
+    run_to_end,
     sudo_password,
     working_on,
 )
+from provisioner.cli.nodes import nodes as nodes_group
+from provisioner.cli.os_update import os_update
 from provisioner.cli.plans import DRY_RUN_PLAN
 from provisioner.cli.snapshots import KEEP
 from provisioner.cli.state import state
 from provisioner.cli.upgrade import upgrade
 from provisioner.phases import zone_keys
+from provisioner.progress import Progress
+from provisioner.state import ClusterHome
 
 NAME = click.argument("name")
 _FILE = click.Path(path_type=Path, dir_okay=False)
@@ -49,22 +59,14 @@ def federation(context: click.Context) -> None:
     context.obj = FEDERATION  # makes the subcommands use federation state directories
 
 
-# These commands treat hosts as they do in a cluster. Commands that involve Nodes do not apply.
-federation.add_command(upgrade)
-federation.add_command(certs)
-_ONLY_FOR_CLUSTERS = ("restore-on-new-hosts", "upload", "recovery-key", "recover")
-federation.add_command(
-    click.Group(
-        "state",
-        help=state.help,
-        commands=[command for name, command in state.commands.items() if name not in _ONLY_FOR_CLUSTERS],
-    )
-)
+# These commands treat hosts as they do in a cluster.
+for shared in (upgrade, certs, state, nodes_group, os_update, print_inventory):
+    federation.add_command(shared)
 federation.add_command(
     click.Group(
         "etcd",
         help="Manage etcd: health, backup and restore. Only multi-host federations use etcd.",
-        commands=[command for name, command in etcd.commands.items() if name not in _ONLY_FOR_CLUSTERS],
+        commands=etcd.commands,
     )
 )
 
@@ -118,6 +120,7 @@ def init(
         )
         if dry_run:
             return
+        changes += 0 if digest else _suit_etcd_timeouts(home, progress, connection)
         spec = read_cluster(home).spec
         if as_json:
             print_json(
@@ -129,6 +132,8 @@ def init(
                     "server": spec.api_endpoint,
                     "servers": list(spec.api_servers),
                     "name_servers": list(spec.name_servers),
+                    "provider": spec.provider.value,
+                    "dns": _dns_settings(home),
                 }
             )
         elif changes:
@@ -136,6 +141,21 @@ def init(
             click.echo(f"Kubeconfig: {home.kubeconfig}")
         else:
             click.echo(f"Nothing to do: federation {name} is up to date.")
+
+
+def _suit_etcd_timeouts(home: ClusterHome, progress: Progress, connection: ConnectionOptions) -> int:
+    """Raise etcd's timeouts if the members are too far apart for them, and return the number of changes."""
+    cluster = read_cluster(home)
+    run = new_run(home, cluster, progress, connection)
+    timeouts = run_to_end(connected(run, timeouts_for_delay(run, cluster.record)))
+    return lifecycle.reconcile(home, ClusterOptions(etcd_timeouts=timeouts), progress, connection) if timeouts else 0
+
+
+def _dns_settings(home: ClusterHome) -> dict[str, Any]:
+    """Return what `federate` needs to manage a federation whose state was recovered or attached."""
+    record = read_cluster(home).record
+    files = {name: str(path) for name, path in zone_keys.kept_zone_keys(home.pki).items()}
+    return {"zone": record.dns_zone, **asdict(record.served), "files": files}
 
 
 def _zone(flags: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path]]:

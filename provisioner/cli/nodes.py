@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from cluster.wording import pluralize
 from inventory.model import HostSpec
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_placement
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
@@ -32,6 +33,8 @@ from provisioner.cli.frame import (
     YES,
     CommandContext,
     ConnectionOptions,
+    home_of,
+    read_cluster,
     sudo_password,
     working_on,
 )
@@ -69,7 +72,7 @@ DELETE_VOLUMES = click.option(
 
 @click.group()
 def nodes() -> None:
-    """Add, remove and replace the hosts of a cluster."""
+    """Add, remove and replace hosts."""
 
 
 nodes.add_command(accept_key)
@@ -77,7 +80,9 @@ nodes.add_command(accept_key)
 
 @nodes.command()
 @NAME
-@click.option("--count", type=click.IntRange(1, 100), help="Number of machines to create (default: 1).")
+@click.option(
+    "--count", type=click.IntRange(1, 100), help="Number of machines to create (default: 1, or 2 for a federation)."
+)
 @click.option("--control-plane", is_flag=True, help="Add the hosts as masters, each with an etcd member.")
 @INVENTORY
 @DRY_RUN_PLAN
@@ -115,8 +120,9 @@ def add(
             )
             names = _add_new(work, *grows, command_line, wanted)
         if names:
-            many = f"{len(names)} more {'master' if control_plane else 'node'}{'s' if len(names) > 1 else ''}"
-            work.print_result(f"Cluster {name} has {many}: {', '.join(names)}.", cluster=name, added=names)
+            noun = "host" if work.cluster.spec.federation else "master" if control_plane else "node"
+            many = pluralize(len(names), f"more {noun}")
+            _print_result(work, f"{work.home.kind.capitalize()} {name} has {many}: {', '.join(names)}.", added=names)
 
 
 @nodes.command()
@@ -182,7 +188,7 @@ def remove(
             if not wanted(plan):
                 return
             work.finish(run, remove_nodes(run, leaving, left, plan, drain_timeout=drain_timeout))
-        work.print_result(f"Removed {', '.join(names)} from cluster {name}.", cluster=name, removed=names)
+        _print_result(work, f"Removed {', '.join(names)} from {home.kind} {name}.", removed=names)
 
 
 @nodes.command()
@@ -235,14 +241,24 @@ def replace(
             return
         pairs = ", ".join(f"{old} with {new}" for new, old in zip(pending.coming, pending.going, strict=True))
         added, removed = list(pending.coming), list(pending.going)
-        work.print_result(f"Replaced {pairs} in cluster {name}.", cluster=name, added=added, removed=removed)
+        _print_result(work, f"Replaced {pairs} in {home.kind} {name}.", added=added, removed=removed)
+
+
+def _print_result(work: CommandContext, text: str, **facts: list[str]) -> None:
+    spec = read_cluster(work.home).spec
+    if spec.federation:
+        text += f" Run `federate init {spec.name}` to update its settings on this machine."
+    if spec.federation and spec.name_servers:
+        servers = ", ".join(f"ns{number} at {address}" for number, address in enumerate(spec.name_servers, 1))
+        text += f" The name servers of {spec.federation.zone} are now {servers}: update the zone's delegation."
+    work.print_result(text, **facts)
 
 
 def _command_line(verb: str, name: str, *words: str, count: int | None = None, inventory: Path | None = None) -> str:
     """Return the command line that repeats this command."""
     options = [f"--count={count}"] if count else []
     options += [f"--inventory={shlex.quote(str(inventory))}"] if inventory else []
-    return " ".join(["provision", "nodes", verb, name, *words, *options])
+    return " ".join([home_of(name).command(f"nodes {verb}"), *words, *options])
 
 
 def _approval(digest: str, *, dry_run: bool, as_json: bool) -> Approval:
@@ -255,8 +271,8 @@ def _confirmed(work: CommandContext, wanted: Approval, leaving: Sequence[str], *
     def approve(plan: ActionPlan) -> bool:
         if not wanted(plan):
             return False
-        hosts = ", ".join(leaving)
-        work.confirm(f"This removes {hosts} from cluster {work.home.name}, with the cluster's data there.", sure=sure)
+        hosts, kind = ", ".join(leaving), work.home.kind
+        work.confirm(f"This removes {hosts} from {kind} {work.home.name}, with the {kind}'s data there.", sure=sure)
         return True
 
     return approve

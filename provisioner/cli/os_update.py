@@ -47,10 +47,8 @@ def os_update(
         if done is None:
             return
         changed = sorted({action.host for action in done if action.host})
-        text = f"Cluster {name}: the packages of {', '.join(changed)} are up to date."
-        work.print_result(
-            text if changed else "Nothing to do: every host has the newest packages.", cluster=name, changed=changed
-        )
+        text = f"{work.home.kind.capitalize()} {name}: the packages of {', '.join(changed)} are up to date."
+        work.print_result(text if changed else "Nothing to do: every host has the newest packages.", changed=changed)
 
 
 async def _update(

@@ -9,6 +9,7 @@ import click
 from cluster.snapshots.keep import snapshots_in
 from cluster.wording import are, pluralize
 from inventory.model import Role
+from inventory.settings.offsite import url_for
 from provisioner.actions.etcd.collect import collect_snapshots, newest_or_named
 from provisioner.actions.etcd.list_snapshots import list_snapshots
 from provisioner.actions.etcd.offsite import fetch_newer, save_recovery_key
@@ -17,7 +18,6 @@ from provisioner.actions.etcd.verify_snapshots import verify_snapshots
 from provisioner.cli.frame import (
     ASK_BECOME_PASS,
     CLUSTER,
-    FEDERATION,
     JSON,
     CommandContext,
     ConnectionOptions,
@@ -149,7 +149,7 @@ def upload(name: str, as_json: bool, ask_become_pass: bool) -> None:
         run = work.run()
         if run.spec.etcd.offsite is None:
             raise InventoryError(
-                f"cluster {name} has no off-site copy",
+                f"{work.home.kind} {name} has no off-site copy",
                 why="its inventory does not set `etcd.offsite`",
                 next_step=f"Set it, then run `{work.home.reconcile_command} --inventory FILE`.",
             )
@@ -182,14 +182,8 @@ def with_etcd(run: Run) -> Run:
 
 
 def bucket_at(url: str, endpoint: str, kind: str = CLUSTER) -> S3Folder | None:
-    """
-    Return the S3 location, or None if no bucket is given. Raises InventoryError.
-
-    Federations use a separate prefix, because a federation can have the same name as a cluster.
-    """
-    if url and kind == FEDERATION:
-        url = f"{url.rstrip('/')}/federations"
-    return S3Folder(url, endpoint=endpoint) if url else None
+    """Return the S3 location, or None if no bucket is given. Raises InventoryError."""
+    return S3Folder(url_for(kind, url), endpoint=endpoint) if url else None
 
 
 def chosen_snapshot(work: CommandContext, wanted: str, s3_url: str, s3_endpoint: str, run: Run | None = None) -> Path:
@@ -231,5 +225,5 @@ def chosen_snapshot(work: CommandContext, wanted: str, s3_url: str, s3_endpoint:
     raise InventoryError(
         f"there is no snapshot {wanted}" if wanted else f"{work.home.kind} {cluster} has no snapshot",
         why="it was not found on this machine, on a reachable host, or in the given S3 bucket, if any",
-        next_step=f"`provision etcd snapshots {cluster}` lists the available snapshots.",
+        next_step=f"`{work.home.command('etcd snapshots')}` lists the available snapshots.",
     )

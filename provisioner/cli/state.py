@@ -127,7 +127,7 @@ def recover(name: str, url: str, key_file: Path, snapshot: str, endpoint: str, a
         home = home_of(name)
         file = recover_state(home, url, endpoint, read_recovery_key(key_file), snapshot, progress.line)
         restore = f"{home.command('etcd restore-on-new-hosts')} {file.name}"
-        text = f"Recovered the state of cluster {name}. If its masters are lost, run `{restore}`."
+        text = f"Recovered the state of {home.kind} {name}. If its masters are lost, run `{restore}`."
         _print_result(home, progress, as_json, text, snapshot=str(file))
 
 

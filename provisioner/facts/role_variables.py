@@ -23,6 +23,7 @@ def role_variables(facts: HostFacts, release: str) -> dict[str, str | bool]:
         **({} if ReleaseFeature.LOCAL_IMPORT in facts.missing_features(release) else {"local_import": True}),
         **({} if ReleaseFeature.ETCD_UPKEEP in facts.missing_features(release) else {"etcd_upkeep": True}),
         **({} if ReleaseFeature.AUTOMATIC_HTTPS in facts.missing_features(release) else {"automatic_https": True}),
+        **({} if ReleaseFeature.ETCD_GUARD in facts.missing_features(release) else {"etcd_guard": True}),
         **({"apparmor": True} if facts.apparmor else {}),
         "cgroup_driver": cgroup_driver(facts, release),
         "resolv_conf": facts.resolv_conf,

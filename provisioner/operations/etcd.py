@@ -3,9 +3,10 @@
 import json
 import re
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from cluster import settings
+from cluster.snapshots.guard.decide import Store
 from cluster.snapshots.programs import OWN_MEMBER, EtcdPrograms, checked, counted
 from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
@@ -89,6 +90,8 @@ class EtcdState(NamedTuple):
     """Whether the member is a non-voting learner."""
     id: str = ""
     """The member ID in hexadecimal."""
+    store: str = ""
+    """The cluster ID in hexadecimal."""
 
 
 async def state(transport: Transport) -> EtcdState | None:
@@ -110,7 +113,18 @@ async def state(transport: Transport) -> EtcdState | None:
         alarms=await alarms(transport, own),
         is_learner=status.get("isLearner", False),
         id=f"{own:x}",
+        store=_store_in(status).id,
     )
+
+
+async def store(transport: Transport) -> Store | None:
+    """Return the store that the member has, or None if it does not respond."""
+    result = await etcdctl(transport, "--command-timeout=2s", "endpoint", "status", "-w", "json")
+    return _store_in(json.loads(result.stdout)[0]["Status"]) if result.exit_code == 0 else None
+
+
+def _store_in(status: Any) -> Store:
+    return Store(f"{status['header'].get('cluster_id', 0):x}", status["header"].get("revision", 0))
 
 
 async def alarms(transport: Transport, member_id: int | None = None) -> tuple[str, ...]:
@@ -192,6 +206,16 @@ async def disarm(transport: Transport) -> None:
     result = await etcdctl(transport, "alarm", "disarm")
     if result.exit_code != 0:
         raise _etcd_error(transport, "disarm alarms", result)
+
+
+async def put_key(transport: Transport, key: str, value: str) -> None:
+    """Raises ProvisionError."""
+    await run_checked(transport, EtcdPrograms().etcdctl("put", key, value), f"write {key}")
+
+
+async def delete_key(transport: Transport, key: str, *options: str) -> None:
+    """Raises ProvisionError."""
+    await run_checked(transport, EtcdPrograms().etcdctl("del", key, *options), f"delete {key}")
 
 
 async def has_data(transport: Transport) -> bool:

@@ -10,8 +10,9 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from cluster import settings
+from cluster.snapshots.guard.decide import outdated_hosts
 from cluster.snapshots.programs import OWN_MEMBER
-from inventory.model import ClusterSpec, HostSpec, Role, url_host
+from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
 from provisioner.operations.membership import Member
@@ -56,17 +57,18 @@ class Quorum(NamedTuple):
     """The leader's name; empty if there is no leader."""
 
 
-def peer_url(host: HostSpec) -> str:
-    return f"https://{url_host(host.address)}:{settings.ETCD_PEER_PORT}"
-
-
-def client_url(host: HostSpec) -> str:
-    return f"https://{url_host(host.address)}:{settings.ETCD_CLIENT_PORT}"
-
-
 def connected_members(spec: ClusterSpec, transports: Mapping[str, Transport]) -> list[HostSpec]:
     """Return the members' hosts that have a connection, in inventory order."""
     return [host for host in spec.with_role(Role.ETCD) if host.name in transports]
+
+
+async def with_newest_store(transports: Sequence[Transport]) -> list[Transport]:
+    """Leave out the hosts whose members still run with a store that a restore has replaced."""
+    if len(transports) < 2:
+        return list(transports)
+    stores = await asyncio.gather(*map(etcd.store, transports))
+    outdated = outdated_hosts({transport.host: store for transport, store in zip(transports, stores, strict=True)})
+    return [transport for transport in transports if transport.host not in outdated]
 
 
 async def find_quorum(
@@ -83,7 +85,7 @@ async def find_quorum(
     Raises:
         ProvisionError: There is no quorum.
     """
-    for transport in requested:
+    for transport in await with_newest_store(requested):
         if listed := await etcd.members(transport):
             return await _quorum(transport, listed, hosts, health=health), transport
     raise ProvisionError(
@@ -97,7 +99,7 @@ async def find_quorum(
 async def _quorum(
     transport: Transport, listed: Sequence[etcd.EtcdMember], hosts: Sequence[HostSpec], *, health: bool
 ) -> Quorum:
-    by_peer = {peer_url(host): host for host in hosts}
+    by_peer = {host.etcd_peer_url: host for host in hosts}
     names: dict[str, etcd.EtcdMember] = {}
     urls: dict[str, str] = {}
     for member in listed:
@@ -106,7 +108,7 @@ async def _quorum(
         names[name] = member
         address = member.peer_urls[0] if member.peer_urls else ""
         urls[name] = (
-            client_url(host)
+            _client_url(host, transport)
             if host
             else address.replace(f":{settings.ETCD_PEER_PORT}", f":{settings.ETCD_CLIENT_PORT}")
         )
@@ -116,6 +118,11 @@ async def _quorum(
     members = tuple(Member(name, urls[name] in healthy, not entry.is_learner) for name, entry in names.items())
     leader = await _leader(transport)
     return Quorum(members, ids, urls, next((name for name, known in ids.items() if known == leader), ""))
+
+
+def _client_url(host: HostSpec, transport: Transport) -> str:
+    """A host behind NAT may be unable to reach its own public address."""
+    return OWN_MEMBER if host.public_address and host.name == transport.host else host.etcd_client_url
 
 
 async def _healthy(transport: Transport, urls: Collection[str]) -> set[str]:
@@ -145,7 +152,7 @@ async def cluster_version(transport: Transport) -> str:
 
 async def add_learner(transport: Transport, host: HostSpec) -> None:
     """Add a non-voting member, which does not affect quorum even if it never starts. Raises ProvisionError."""
-    argv = ["member", "add", host.name, "--learner", f"--peer-urls={peer_url(host)}"]
+    argv = ["member", "add", host.name, "--learner", f"--peer-urls={host.etcd_peer_url}"]
     await _etcdctl_with_retry(transport, argv, f"add {host.name}", SETTLE_TIMEOUT, done="Peer URLs already exists")
 
 

@@ -12,8 +12,8 @@ from cluster.wording import pluralize
 from provisioner.transports.base import Transport
 
 UNIT, UPLOAD_UNIT = "etcd-snapshot", "etcd-offsite"
-TASK_UNITS = (UNIT, UPLOAD_UNIT, "etcd-defragment")
-"""The units that an etcd host runs on a schedule."""
+TASK_UNITS = (UNIT, UPLOAD_UNIT, "etcd-defragment", "etcd-guard")
+"""The units that an etcd host runs besides its member."""
 
 _LIST_SCRIPT = r"""
 systemctl is-failed "$2.service" || true

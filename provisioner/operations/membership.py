@@ -49,7 +49,7 @@ class QuorumRefusalError(ProvisionError):
 
 
 def plan_membership(
-    now: Sequence[Member], joining: Sequence[str], leaving: Collection[str]
+    now: Sequence[Member], joining: Sequence[str], leaving: Collection[str], excluded: Collection[str] = ()
 ) -> tuple[MembershipStep, ...]:
     """
     Return the steps in order. Steps that an earlier run applied are included and have no effect.
@@ -58,12 +58,13 @@ def plan_membership(
         now: The current members.
         joining: Names of the members to add, in order.
         leaving: Names of the members to remove. Names that are not members are ignored.
+        excluded: Names of the hosts that a restore has excluded, and that become members again when they return.
 
     Raises:
         InventoryError: The resulting member count is even, zero or too high.
         QuorumRefusalError: A step is unsafe.
     """
-    _check_final_count([member.name for member in now if member.voter], joining, leaving)
+    _check_final_count([*(member.name for member in now if member.voter), *excluded], joining, leaving)
     learners = [member.name for member in now if not member.voter and member.name not in joining]
     voters = [member for member in now if member.voter and member.name in leaving]
     dead = [voter.name for voter in voters if not voter.healthy]

@@ -109,7 +109,10 @@ async def _wait_federation(run: Run, host: HostSpec) -> None:
 
     async def pending_reason() -> str:
         message = await federation_probe.controller_manager_error(run.transport(host))
-        return message or await federation_probe.name_server_error(host.address, zone)
+        if message or not host.has(Role.NAME_SERVER):
+            return message
+        address = host.reached_at if run.spec.provider.is_cloud else host.advertised_address
+        return await federation_probe.name_server_error(address, zone)
 
     if why := await still_pending(pending_reason, READY_TIMEOUT, hosts=run.waited_on(host)):
         raise ProvisionError(

@@ -291,7 +291,7 @@ def _facts(host: HostSpec | None) -> catalogue.HostFacts:
         return catalogue.HostFacts("operator")
     return catalogue.HostFacts(
         host.name,
-        tuple(dict.fromkeys((*host.addresses, host.reached_at))),
+        tuple(dict.fromkeys((*host.addresses, host.reached_at, host.advertised_address))),
         is_control_plane=host.has(Role.CONTROL_PLANE),
         is_etcd=host.has(Role.ETCD),
         is_federation=host.has(Role.FEDERATION),

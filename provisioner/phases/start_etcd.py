@@ -9,14 +9,18 @@ from collections.abc import Sequence
 from cluster import settings
 from cluster.wording import are
 from inventory.model import HostSpec, Role
+from provisioner.bundle.features import ReleaseFeature
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
-from provisioner.operations import etcd
+from provisioner.operations import etcd, etcd_guard, etcd_members
 from provisioner.operations.units import restart_units, start_units
+from provisioner.phases.gather_facts import gather_facts
 from provisioner.plan import units_to_restart, units_to_start
+from provisioner.polling import still_pending
 from provisioner.run import Run
 
 UNITS = ("etcd",)
+REJOIN_TIMEOUT = 120.0  # seconds
 
 
 async def start_etcd(run: Run) -> None:
@@ -26,6 +30,7 @@ async def start_etcd(run: Run) -> None:
     Raises ProvisionError, including when a member has lost its data.
     """
     members = run.spec.with_role(Role.ETCD)
+    await _wait_for_excluded(run, members)
     idle = [host for host in members if units_to_start(host, run.facts_of(host), UNITS)]
     has_data = await for_each(idle, lambda host: etcd.has_data(run.transport(host)))
     empty = [host for host in idle if not has_data[host.name]]
@@ -48,19 +53,51 @@ async def start_etcd(run: Run) -> None:
             await restart_member(run, host)
 
 
+def has_guard(run: Run, host: HostSpec) -> bool:
+    facts = run.facts_of(host)
+    return ReleaseFeature.ETCD_GUARD not in facts.missing_features(facts.release)
+
+
+async def _wait_for_excluded(run: Run, members: Sequence[HostSpec]) -> None:
+    """Wait until the hosts that a restore has excluded have rejoined, so that no run starts their earlier store."""
+    running = [run.transport(host) for host in members if run.facts_of(host).unit("etcd").active]
+    if len(members) < 2 or not running or not run.spec.quorum_formed:
+        return
+    [current, *_] = await etcd_members.with_newest_store(running)
+
+    async def excluded() -> list[HostSpec]:
+        names = await etcd_guard.invited_hosts(current)
+        return [host for host in members if host.name in names]
+
+    async def pending() -> str:
+        return ", ".join(host.name for host in await excluded())
+
+    if not (hosts := await excluded()):
+        return
+    names = ", ".join(host.name for host in hosts)
+    if all(has_guard(run, host) for host in hosts):
+        run.progress.line(f"waiting for {names} to rejoin etcd")
+        names = await still_pending(pending, REJOIN_TIMEOUT, hosts=running)
+    if names:
+        raise ProvisionError(
+            f"a restore has excluded {names} from etcd",
+            why="a host must rejoin without its earlier data",
+            next_step=f"Run `{run.home.command('etcd replace')} HOST` for each of them.",
+        )
+    await gather_facts(run, members)
+
+
 def _without_data(run: Run, empty: Sequence[HostSpec]) -> ProvisionError:
     """
     Return the error for members without data. They must not vote again, or two of three would form their own quorum.
     """
     names, spec = [host.name for host in empty], run.spec
     members = len(spec.with_role(Role.ETCD))
-    if spec.federation:
-        advice = f"Restore the host from a backup, or re-create the federation after `federate destroy {spec.name}`."
-    elif members - len(names) > members // 2:
-        commands = ", ".join(f"`provision etcd replace {spec.name} {name}`" for name in names)
+    if members - len(names) > members // 2:
+        commands = ", ".join(f"`{run.home.command('etcd replace')} {name}`" for name in names)
         advice = f"Resync it from the other members: {commands}."
     else:
-        advice = f"Restore the cluster from a snapshot: `provision etcd restore {spec.name}`."
+        advice = f"Restore the {spec.kind} from a snapshot: `{run.home.command('etcd restore')}`."
     return ProvisionError(
         f"etcd has lost its data on {', '.join(names)}",
         why=f"{settings.ETCD_DATA_DIR} contains no member data",
@@ -86,7 +123,7 @@ async def restart_member(run: Run, host: HostSpec) -> None:
             "cannot restart etcd on this host",
             host=host.name,
             why=f"{alive} of the other members {are(alive)} healthy, but it takes {len(members) // 2 + 1} for a quorum",
-            next_step="Restore the other members first (see `provision status`), then run again.",
+            next_step=f"Restore the other members first (see `{run.home.command('status')}`), then run again.",
         )
     run.progress.line("restart etcd", host.name)
     await restart_units(run.transport(host), UNITS)

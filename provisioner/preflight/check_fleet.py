@@ -39,8 +39,12 @@ def _macs(subject: Subject) -> Iterable[str]:
 
 
 def _unique_addresses(fleet: Fleet) -> Iterator[str]:
-    own = {host.address for host in fleet.spec.hosts}
-    return _unique("address", lambda subject: own.intersection(subject.facts.addresses))(fleet)
+    own = {host.address for host in fleet.spec.hosts if not host.public_address}
+
+    def addresses(subject: Subject) -> Iterable[str]:
+        return () if subject.host.public_address else own.intersection(subject.facts.addresses)
+
+    return _unique("address", addresses)(fleet)
 
 
 def _clocks(fleet: Fleet) -> Iterator[str]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Iterator
 
-from inventory.model import ClusterSpec, Role
+from inventory.model import ClusterSpec
 from provisioner.preflight import (
     check_firewall,
     check_fleet,
@@ -68,7 +68,7 @@ def _run(check: Check, fleet: Fleet) -> Iterator[Result]:
             yield _result(check, finding)
     elif check.host is not None:
         for subject in fleet.subjects:
-            if check.id in FOR_PODS and subject.host.has(Role.FEDERATION):
+            if check.id in FOR_PODS and subject.spec.federation:
                 continue
             for finding in check.host(subject):
                 yield _result(check, finding, subject.host.name)

@@ -113,6 +113,12 @@ def _ports(subject: Subject) -> list[int]:
     return sorted(port for role in subject.host.roles for port in PORTS[role] if port not in _LOCAL_PORTS)
 
 
+def _advertised_ports(subject: Subject) -> list[int]:
+    public = subject.host.public_ports
+    forwarded = {6443: public.api, 2379: public.etcd_client, 2380: public.etcd_peer}
+    return [forwarded.get(port, port) for port in _ports(subject)]
+
+
 async def _listen(run: Run, subject: Subject, seconds: float) -> None:
     free = [port for port in _ports(subject) if port not in subject.facts.listening]
     request = {"ports": free, "address": subject.host.address, "seconds": seconds}
@@ -122,16 +128,21 @@ async def _listen(run: Run, subject: Subject, seconds: float) -> None:
 
 async def _probe(run: Run, host: HostSpec, targets: Sequence[Subject], seconds: float) -> list[Reach]:
     size = _mtu(run, host)
-    peers = [{"address": target.host.address, "ports": _ports(target), "size": size} for target in targets]
+    peers = [
+        {"address": target.host.advertised_address, "ports": _advertised_ports(target), "size": size}
+        for target in targets
+    ]
     request = json.dumps({"targets": peers, "seconds": seconds})
     results = await _run_script(run.transport(host), _PROBE, "call", request)
+    # Routers often drop pings, so only the ports count there.
+    has_nat = {target.host.name: bool(host.public_address or target.host.public_address) for target in targets}
     return [
         Reach(
             host.name,
             target.host.name,
             tuple(result["closed"]),
-            result["seconds"] is None,
-            result["full_mtu"],
+            result["seconds"] is None and not has_nat[target.host.name],
+            result["full_mtu"] or has_nat[target.host.name],
             result["seconds"] or 0.0,
         )
         for target, result in zip(targets, results, strict=True)

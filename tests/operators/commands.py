@@ -5,6 +5,7 @@ Each is a function that prepares the command for a healthy cluster and returns i
 with or without a fault.
 """
 
+import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -36,10 +37,17 @@ class Command:
     """Whether `prepare` damages the cluster or the state, so that no other fault than a kill is added."""
 
     def is_possible(self, team: Team) -> bool:
+        if team.site.is_federation and self.prepare.__name__ not in FOR_FEDERATIONS:
+            return False
         return self.needs <= team.site.abilities and bool(self.when(team))
 
 
 COMMANDS: dict[str, Command] = {}
+FOR_FEDERATIONS = (
+    *("reconcile", "upgrade", "rotate_certificates", "rotate_authorities", "restore", "share_state"),
+    *("add_masters", "remove_masters", "replace_host", "lose_host", "lose_etcd_data", "take_over"),
+    *("enable_offsite", "lose_everything"),
+)
 
 
 def command(*needs: Ability, failpoints: int, **options: Any) -> Callable[[Prepare], Prepare]:
@@ -51,12 +59,22 @@ def command(*needs: Ability, failpoints: int, **options: Any) -> Callable[[Prepa
 
 
 def create(team: Team, masters: int, workers: int) -> Sequence[str]:
-    if Ability.MACHINES in team.site.abilities:
+    if team.site.is_federation:
+        has_machines = Ability.MACHINES in team.site.abilities
+        hosts = (
+            "--nodes=3" if has_machines else team.inventory_option({"hosts": [_new_host(team, MASTER) for _ in "123"]})
+        )
+        team.remedy = ["cluster", team.cluster, hosts, "--dns-zone=fed.example.com"]
+    elif Ability.MACHINES in team.site.abilities:
         team.remedy = ["cluster", team.cluster, f"--nodes={masters + workers}", f"--masters={masters}"]
     else:
         hosts = [{**team.site.new_host(), "roles": roles} for roles in [MASTER] * masters + [WORKER] * workers]
         team.remedy = ["cluster", team.cluster, team.inventory_option({"hosts": hosts})]
     return team.remedy
+
+
+def _new_host(team: Team, roles: Sequence[str]) -> dict[str, Any]:
+    return team.site.new_host() | ({} if team.site.is_federation else {"roles": roles})
 
 
 def _new_hosts(team: Team, roles: Sequence[Sequence[str]], without: Sequence[str] = ()) -> list[str]:
@@ -65,7 +83,7 @@ def _new_hosts(team: Team, roles: Sequence[Sequence[str]], without: Sequence[str
         return []
     inventory = team.inventory()
     kept = [host for host in inventory["hosts"] if host["name"] not in without]
-    new = [{**team.site.new_host(), "roles": own} for own in roles]
+    new = [_new_host(team, own) for own in roles]
     return [team.inventory_option({**inventory, "hosts": [*kept, *new]})]
 
 
@@ -75,6 +93,10 @@ def _roles(team: Team, host: str) -> Sequence[str]:
 
 def _has_three_masters(team: Team) -> bool:
     return len(team.hosts("etcd")) == 3
+
+
+def _may_shrink(team: Team) -> bool:
+    return len(team.hosts("etcd")) == (5 if team.site.is_federation else 3)
 
 
 def _has_snapshot(team: Team) -> bool:
@@ -152,7 +174,7 @@ def add_worker_with_other_settings(team: Team) -> Sequence[str]:
     return ["nodes", "add", team.cluster, team.inventory_option(inventory)]
 
 
-@command(failpoints=220, weight=0.5, when=lambda team: not _has_three_masters(team))
+@command(failpoints=220, weight=0.5, when=lambda team: not _may_shrink(team))
 def add_masters(team: Team) -> Sequence[str]:
     return ["nodes", "add", team.cluster, "--control-plane", *(_new_hosts(team, [MASTER] * 2) or ["--count=2"])]
 
@@ -167,7 +189,7 @@ def undo_adding_masters(team: Team) -> Sequence[str]:
     return ["nodes", "remove", team.cluster, *sorted(hosts - {"", *team.hosts()})]
 
 
-@command(failpoints=130, weight=0.5, when=_has_three_masters)
+@command(failpoints=130, weight=0.5, when=_may_shrink)
 def remove_masters(team: Team) -> Sequence[str]:
     return ["nodes", "remove", team.cluster, *team.chance.sample(team.hosts("etcd"), 2)]
 
@@ -300,6 +322,15 @@ def lose_host(team: Team) -> Sequence[str]:
     team.note(f"{host} is lost")
     team.site.destroy_host(host)
     return team.remedy
+
+
+@command(Ability.DESTROYING_HOSTS, failpoints=70, weight=1.5, when=_has_three_masters, causes_fault=True)
+def take_over(team: Team) -> Sequence[str]:
+    """Two of three masters lose power. The advice that follows starts them again with their old data."""
+    for host in team.chance.sample(team.hosts("etcd"), 2):
+        team.note(f"{host} loses power")
+        team.site.power_off(host)
+    return shlex.split(team.run(["status", team.cluster]).events[-1]["take_over"]["command"])[1:]
 
 
 @command(Ability.OFFSITE, failpoints=60, weight=3, when=lambda team: not team.status["offsite"])

@@ -66,8 +66,8 @@ class Step:
 
 
 def run_simulated(seed: int, folder: Path) -> Team:
-    """Run the history with this seed. One third of the seeds use machines, and the others existing hosts."""
-    with simulated_site(folder, makes_machines=seed % 3 == 0) as site:
+    """One third of the seeds use machines, and the others existing hosts. One in five has a federation's hosts."""
+    with simulated_site(folder, makes_machines=seed % 3 == 0, is_federation=seed % 5 == 4) as site:
         return run_history(site, seed)
 
 

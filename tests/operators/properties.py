@@ -10,7 +10,7 @@ from tests.operators.team import Team
 
 REJECTED = (2, 3)
 """The exit codes for invalid input and for unfit hosts."""
-MAX_ADVICE = 6
+MAX_ADVICE = 8
 _KEY_FILES = ("ca.key", "etcd/ca.key", "front-proxy-ca.key", "sa.key", "snapshot.key")
 _NOT_STATE = ("ledger", "lock", "known_hosts", "shared-state.json", "shown.json")
 """Logs, locks and records of what was observed."""
@@ -94,7 +94,10 @@ def _without_status(team: Team, error: Mapping[str, Any]) -> Sequence[str]:
     """Return the command to run while the operator has no record of the cluster."""
     if resume := re.search(r"Run `provision ([^`]+)` again", error.get("next_step", "")):
         return shlex.split(resume[1])
-    if not team.remedy or error.get("what") != f"there is no cluster {team.cluster}":
+    if (
+        not team.remedy
+        or error.get("what") != f"there is no {'federation' if team.site.is_federation else 'cluster'} {team.cluster}"
+    ):
         raise BadAdviceError("status fails")
     return team.remedy
 
@@ -107,7 +110,7 @@ def _prepare(team: Team, advice: Mapping[str, str]) -> Sequence[str]:
         return arguments
     if "correct the clock" in manual_step:
         team.site.correct_clocks()
-    elif unlock := re.search(r"If it was killed, run `provision (state unlock [^`]+)`", manual_step):
+    elif unlock := re.search(r"If it was killed, run `provision (?:federation )?(state unlock [^`]+)`", manual_step):
         return shlex.split(unlock[1])
     elif "After a permanent loss" in manual_step and team.remedy:
         return team.remedy
@@ -115,7 +118,7 @@ def _prepare(team: Team, advice: Mapping[str, str]) -> Sequence[str]:
         team.site.power_on()
     else:
         raise BadAdviceError("the manual step does not match any fault")
-    return arguments if arguments[0] != "status" else ()
+    return arguments if "status" not in arguments[:2] else ()
 
 
 def _faults(team: Team, status: Mapping[str, Any]) -> list[str]:

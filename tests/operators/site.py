@@ -50,6 +50,8 @@ class Site(ABC):
     cluster: str
     folder: Path
     abilities: frozenset[Ability]
+    is_federation: bool = False
+    """Whether the hosts serve a federation instead of a cluster."""
     bucket: str = ""
     """The URL of the bucket for shared state."""
 
@@ -58,7 +60,7 @@ class Site(ABC):
         return self.folder / f"operator-{operator}"
 
     def state(self, operator: int) -> Path:
-        return self.home(operator) / "clusters" / self.cluster
+        return self.home(operator) / ("federation-hosts" if self.is_federation else "clusters") / self.cluster
 
     @abstractmethod
     def provision(self, operator: int, arguments: Sequence[str], kill_at: Failpoint = 0) -> Result:

@@ -52,7 +52,11 @@ class Team:
         return [host for host in self.hosts() if host not in self.hosts("etcd")]
 
     def run(self, arguments: Sequence[str], kill_at: Failpoint = 0) -> Result:
-        options = [] if arguments[0] == "machines" else ["--json"]
+        """The arguments are those for a cluster, or those that were advised."""
+        arguments = arguments[1:] if arguments[0] == "federation" else arguments
+        options = [] if arguments[0] in ("machines", "start") else ["--json"]
+        if self.site.is_federation:
+            arguments = ["federation", "init" if arguments[0] == "cluster" else arguments[0], *arguments[1:]]
         result = self.site.provision(self.operator, [*arguments, *options], kill_at)
         command = " ".join(arguments).replace(f"{self.site.folder}/", "")
         self.log.append(f"operator {self.operator}$ provision {command}: {result}")

@@ -14,6 +14,7 @@ from federation.dns.providers.choose import EMBEDDED
 from federation.errors import FederateError, WrongInputError
 from federation.host.home import Home
 from federation.host.lifecycle import upgrades
+from federation.host.lifecycle.choose import deployment_of
 from federation.host.lifecycle.member_upgrade import MemberRecord, MemberUpgrade, Pace, call, unfinished_members
 from federation.host.lifecycle.upgrades import Upgraded, UpgradeOptions
 from federation.host.provisioning import ProgressCallback, run_provision
@@ -51,7 +52,7 @@ def plan_fleet(
             next_step="List the members with `federate status`.",
         )
     config = home.require()
-    own = options if config.on_hosts else dataclasses.replace(options, release="")
+    own = options if deployment_of(home).has_releases else dataclasses.replace(options, release="")
     lowers = options.lowers(call(home, served_version))
     # Members that are not named may keep the higher version.
     is_needed = not (lowers and names) and upgrades.needs_upgrade(home, own, report)

@@ -15,7 +15,7 @@ from cluster.snapshots.s3 import S3Access
 from cluster.snapshots.seal import SealError, label_of, opened
 from inventory.model import ClusterSpec
 from inventory.settings.host_file import stored_name
-from inventory.settings.offsite import STORED_CREDENTIALS
+from inventory.settings.offsite import STORED_CREDENTIALS, url_for
 from provisioner.actions.etcd.restore import check_snapshot
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.archive import repack
@@ -41,7 +41,8 @@ def offsite_folder(home: ClusterHome, spec: ClusterSpec) -> S3Folder | None:
         return None
     credentials = json.loads((home.files / STORED_CREDENTIALS).read_bytes())
     access = S3Access(region=offsite.region, ca=offsite.ca and str(home.files / stored_name(offsite.ca)), **credentials)
-    return S3Folder(location_of(offsite.url, home.name, directory_of(home)), endpoint=offsite.endpoint, access=access)
+    location = location_of(url_for(home.kind, offsite.url), home.name, directory_of(home))
+    return S3Folder(location, endpoint=offsite.endpoint, access=access)
 
 
 def fetch_newer(home: ClusterHome, spec: ClusterSpec, local: Snapshot | None, wanted: str) -> Snapshot | None:
@@ -106,7 +107,7 @@ def recover_state(home: ClusterHome, url: str, endpoint: str, private: bytes, wa
     """
     split_url(url)
     _require_no_state(home, private)
-    copies = S3Folder(location_of(url, home.name), endpoint=endpoint)
+    copies = S3Folder(location_of(url_for(home.kind, url), home.name), endpoint=endpoint)
     chosen = choose_snapshot(copies.objects(recursive=True), home.name, id_of(private), wanted, url)
     bucket = S3Folder(f"{copies}{chosen.path.parent}", endpoint=endpoint)
     files = dict(_newest_state(bucket, private))
@@ -136,7 +137,7 @@ def _require_no_state(home: ClusterHome, private: bytes) -> None:
     is_resumed = (home.path / _RECOVERING).exists() and (not key.exists() or key.read_bytes() == private)
     if home.read_record() is not None or (home.pki.exists() and not is_resumed):
         raise InventoryError(
-            f"this machine already has a state for cluster {home.name}",
+            f"this machine already has a state for {home.kind} {home.name}",
             why=f"it is in {home.path}",
             next_step="Use another HANSE_HOME, or move that directory elsewhere.",
         )

@@ -32,6 +32,8 @@ class MemberSpace:
     """Size of the files that earlier restores left in the data directory."""
     quota: int = 4 << 30
     """The database size at which the alarm is raised."""
+    waits: bool = False
+    """Whether its host serves nothing, because a member that does not respond may have taken over."""
 
     @property
     def full(self) -> bool:
@@ -57,9 +59,11 @@ def plan_repair(cluster: str, members: Sequence[MemberSpace]) -> ActionPlan:
         for member in members
         if member.left_over and short_of_disk(member)
     ]
+    waiting = [member.host for member in members if member.waits]
+    serving = [Action(f"{host}/serve", "serve without waiting for the other members", host) for host in waiting]
     alarmed = [member for member in members if NOSPACE in member.alarms]
     if not alarmed and not any(member.full for member in members):
-        return ActionPlan("etcd repair", cluster, tuple(actions))
+        return ActionPlan("etcd repair", cluster, (*actions, *serving))
     cleared = {action.host: action.id for action in actions}
     last = "etcd/compact"
     actions.append(Action(last, "compact old revisions to free space inside the databases"))
@@ -74,7 +78,7 @@ def plan_repair(cluster: str, members: Sequence[MemberSpace]) -> ActionPlan:
         names = ", ".join(sorted(member.host for member in alarmed))
         change = Difference("alarm", f"{NOSPACE} ({names})", "")
         actions.append(Action("etcd/disarm", "disarm the alarm so that etcd accepts writes", "", (last,), (change,)))
-    return ActionPlan("etcd repair", cluster, tuple(actions))
+    return ActionPlan("etcd repair", cluster, (*actions, *serving))
 
 
 def short_of_disk(member: MemberSpace) -> bool:

@@ -8,10 +8,16 @@ from inventory.model import ClusterSpec, Role
 from provisioner.actions.etcd.restore_release import release_actions
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference
+from provisioner.state import command_line
 
 
 def plan_restore(
-    spec: ClusterSpec, snapshot: str, *, dropped_keys: Sequence[str] = (), release: str = ""
+    spec: ClusterSpec,
+    snapshot: str,
+    *,
+    dropped_keys: Sequence[str] = (),
+    release: str = "",
+    without: Sequence[str] = (),
 ) -> ActionPlan:
     """
     Return the restore plan.
@@ -21,6 +27,7 @@ def plan_restore(
         snapshot: The snapshot's file name.
         dropped_keys: Names of retired encryption keys, which Secrets in the snapshot may still use.
         release: The digest of a release to install at the same time; empty to keep the current one.
+        without: The names of the excluded hosts.
     """
     masters, members = spec.masters, spec.with_role(Role.ETCD)
     change = (Difference("etcd", "current data", snapshot),)
@@ -46,9 +53,11 @@ def plan_restore(
         )
         for _ in dropped_keys[:1]
     ]
-    serve = Action("control-plane/start", "start the control plane", after=(*_ids(keys), start.id))
+    exclusion = f"lock out {', '.join(without)}, which may rejoin without data"
+    exclude = [Action("etcd/exclude", exclusion, after=(start.id, *_ids(keys))) for _ in without[:1]]
+    serve = Action("control-plane/start", "start the control plane", after=(*_ids(keys), start.id, *_ids(exclude)))
     tidy = [Action(f"{host.name}/tidy", "remove the uploaded snapshot", host.name, (serve.id,)) for host in members]
-    actions = (*push, *sends, stop, etcd_stop, *swaps, *files, start, *keys, serve, *services, *tidy)
+    actions = (*push, *sends, stop, etcd_stop, *swaps, *files, start, *keys, *exclude, serve, *services, *tidy)
     return ActionPlan("etcd restore", spec.name, actions)
 
 
@@ -61,7 +70,7 @@ def without_hosts(spec: ClusterSpec, names: Sequence[str]) -> ClusterSpec:
     if unknown := sorted(set(names) - {host.name for host in spec.hosts}):
         known = ", ".join(host.name for host in spec.hosts)
         raise InventoryError(
-            f"{unknown[0]} is not a host of cluster {spec.name}",
+            f"{unknown[0]} is not a host of {spec.kind} {spec.name}",
             why=f"its hosts are {known}",
             next_step="Pass one of them to --without.",
         )
@@ -70,6 +79,6 @@ def without_hosts(spec: ClusterSpec, names: Sequence[str]) -> ClusterSpec:
         raise InventoryError(
             "no control plane would remain",
             why=f"without {', '.join(names)} there is no master with an etcd member",
-            next_step=f"Restore on new hosts: `provision etcd restore-on-new-hosts {spec.name}`.",
+            next_step=f"Restore on new hosts: `{command_line(spec.kind, spec.name, 'etcd restore-on-new-hosts')}`.",
         )
     return left

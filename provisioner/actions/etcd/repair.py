@@ -4,17 +4,20 @@ import asyncio
 from collections.abc import Sequence
 from functools import partial
 
+from cluster.snapshots.guard.layout import WAITING
 from cluster.wording import are
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import run_plan
 from provisioner.actions.etcd.plan_repair import NOSPACE, MemberSpace, plan_repair, require_free_space
-from provisioner.errors import ProvisionError
+from provisioner.actions.etcd.restore import restored_revision
+from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step, self_checking, step_for
 from provisioner.facts.ownership import ForeignHostError
-from provisioner.operations import etcd
+from provisioner.operations import etcd, etcd_guard
 from provisioner.operations.etcd_members import connected_members
 from provisioner.phases.connect import connect_hosts, locked_hosts
+from provisioner.phases.health_gate import wait_api
 from provisioner.run import Run
 
 CONNECT_TIMEOUT = 8.0  # seconds; the host may be down
@@ -62,9 +65,16 @@ async def _member_space(run: Run, host: HostSpec) -> MemberSpace:
     quota = quota or run.spec.etcd.quota_bytes
     if state is None:
         return MemberSpace(host.name, answers=False, disk_free=free, left_over=left_over)
-    return MemberSpace(
-        host.name, responses, state.is_leader, state.alarms, state.db_bytes, state.db_in_use, free, left_over, quota
-    )
+    waits = (await etcd_guard.hold_reason(transport)).startswith(WAITING)
+    if waits and state.revision < restored_revision(run.home):
+        raise InventoryError(
+            f"{host.name} has a store that a restore has replaced",
+            why=f"it is at revision {state.revision}, and the restore continued at {restored_revision(run.home)}",
+            next_step="Start the hosts that took over. If they are permanently lost, restore their newest snapshot "
+            f"with `{run.home.command('etcd restore')} --without HOST`.",
+        )
+    sizes = state.db_bytes, state.db_in_use, free, left_over, quota
+    return MemberSpace(host.name, responses, state.is_leader, state.alarms, *sizes, waits)
 
 
 def _sizes(reported: str) -> tuple[int, int, int]:
@@ -89,8 +99,13 @@ class _RepairSteps:
         }
         for host in self._members:
             steps[f"{host.name}/clear"] = step_for(self._clear, self._is_clear, host)
+            steps[f"{host.name}/serve"] = self_checking(partial(self._serve, host))
             steps[f"{host.name}/defragment"] = self_checking(partial(self._defragment, host))
         return steps
+
+    async def _serve(self, host: HostSpec) -> None:
+        await etcd_guard.confirm(self._run.transport(host))
+        await wait_api(self._run, host)
 
     async def _clear(self, host: HostSpec) -> None:
         await etcd.run_checked(self._run.transport(host), ["rm", "-rf", *_LEFT_OVER.split()], "remove leftover files")

@@ -1,8 +1,8 @@
 """
 `provision etcd replace`: wipe one etcd member and let it resync from the others, on the same host.
 
-Use it for a member whose data is corrupt. The member is removed first, because a member that lost its voting history
-must not rejoin under the same ID.
+Use it for a member whose data is corrupt, or that a restore has excluded. The member is removed first, because a
+member that lost its voting history must not rejoin under the same ID.
 """
 
 import dataclasses
@@ -14,8 +14,8 @@ from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference, chain
 from provisioner.execution.execute import Step, self_checking
-from provisioner.facts.host_facts import ETCD_UNIT
-from provisioner.operations import etcd, etcd_members
+from provisioner.facts.host_facts import ETCD_UNIT, NAME_SERVER_UNIT, SERVING_UNITS, units_of
+from provisioner.operations import etcd, etcd_guard, etcd_members
 from provisioner.operations.etcd_members import Quorum
 from provisioner.operations.membership import Member, MembershipStep, StepKind, after, require_safe
 from provisioner.operations.units import start_units, stop_units
@@ -23,7 +23,7 @@ from provisioner.phases.configure_hosts import configure_hosts
 from provisioner.phases.connect import connect_hosts, connect_reachable_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
-from provisioner.state import ClusterRecord
+from provisioner.state import ClusterRecord, command_line
 from provisioner.transports.base import Transport
 
 KEPT_SNAPSHOTS = 48
@@ -43,7 +43,7 @@ def plan_replacement(spec: ClusterSpec, members: tuple[Member, ...], name: str) 
         raise InventoryError(
             f"{name} cannot be replaced",
             why="it is the only member, so there is no other member to sync from",
-            next_step=f"Restore a snapshot: `provision etcd restore {spec.name}`.",
+            next_step=f"Restore a snapshot: `{command_line(spec.kind, spec.name, 'etcd restore')}`.",
         )
     actions: list[Action] = [Action("snapshot", "take a snapshot of etcd")]
     if existing is not None and existing.voter:
@@ -65,6 +65,7 @@ def plan_replacement(spec: ClusterSpec, members: tuple[Member, ...], name: str) 
         Action(f"{name}/files", "write the configuration for joining the other members", name),
         Action(f"{name}/etcd", "start the etcd member", name),
         Action(f"etcd/promote {name}", f"promote {name} to a voting member once it has caught up", "", (), (change,)),
+        Action(f"{name}/services", "start the services that are stopped", name),
     ]
     return ActionPlan("etcd replace", spec.name, chain(actions))
 
@@ -75,7 +76,15 @@ async def plan_member_replacement(run: Run, name: str) -> tuple[ActionPlan, Quor
     others = [other for other in run.spec.with_role(Role.ETCD) if other is not host]
     await connect_hosts(run, [host], booting=False)
     await connect_reachable_hosts(run, others)
-    quorum, _ = await etcd_members.find_quorum(*_query_targets(run, name))
+    requested, members = _query_targets(run, name)
+    current = await etcd_members.with_newest_store([*requested, run.transport(host)])
+    if requested and current == [run.transport(host)]:
+        raise InventoryError(
+            f"{name} cannot be replaced",
+            why="it has the current store, and the other members have an earlier one",
+            next_step="Replace those members instead.",
+        )
+    quorum, _ = await etcd_members.find_quorum(requested, members)
     return plan_replacement(run.spec, quorum.members, name), quorum
 
 
@@ -116,6 +125,8 @@ class _ReplaceSteps:
         self._host = host
         self._transport = run.transport(host)
         self._old_id = old_id
+        self._services = [unit for unit in units_of(host) if unit in (*SERVING_UNITS, NAME_SERVER_UNIT)]
+        self._earlier_store_users = [] if old_id else self._services
 
     def steps(self) -> dict[str, Step]:
         name = self._host.name
@@ -123,11 +134,12 @@ class _ReplaceSteps:
             "snapshot": self_checking(self._take_snapshot),
             f"{name}/stop": Step(self._stop, self._is_stopped),
             f"etcd/remove {name}": Step(self._remove, self._is_removed),
-            f"{name}/wipe": Step(self._wipe, self._is_wiped),
+            f"{name}/wipe": self_checking(self._wipe),
             f"etcd/add {name}": Step(self._add, self._is_added),
             f"{name}/files": self_checking(self._install_files),
             f"{name}/etcd": Step(self._start, self._is_running),
             f"etcd/promote {name}": Step(self._promote, self._is_voting_member),
+            f"{name}/services": self_checking(self._start_services),
         }
 
     async def _quorum(self, *, health: bool = False) -> tuple[Quorum, Transport]:
@@ -156,11 +168,9 @@ class _ReplaceSteps:
         return self._old_id not in quorum.ids.values()
 
     async def _wipe(self) -> None:
-        await stop_units(self._transport, (ETCD_UNIT,))
+        await etcd_guard.reset(self._transport)
+        await stop_units(self._transport, (*self._earlier_store_users, ETCD_UNIT))
         await etcd.run_checked(self._transport, ["rm", "-rf", _DATA], "delete the member's data")
-
-    async def _is_wiped(self) -> bool:
-        return (await self._transport.run(["test", "-e", _DATA])).exit_code != 0
 
     async def _add(self) -> None:
         quorum, transport = await self._quorum(health=True)
@@ -175,6 +185,15 @@ class _ReplaceSteps:
         await gather_facts(self._run, [self._host])
         release = self._run.facts_of(self._host).release
         await configure_hosts(self._run, release, [self._host])
+        quorum, _ = await self._quorum()  # it lacks the other excluded hosts
+        members = [host for host in self._run.spec.with_role(Role.ETCD) if host.name in quorum.ids]
+        listed = ",".join(f"{member.name}={member.etcd_peer_url}" for member in members)
+        await etcd.set_for_next_start(self._transport, f"ETCD_INITIAL_CLUSTER={listed}")
+
+    async def _start_services(self) -> None:
+        await etcd_guard.give_up(self._transport, self._host.name, is_deleted=True)
+        if self._services:
+            await start_units(self._transport, self._services)
 
     async def _start(self) -> None:
         await start_units(self._transport, (ETCD_UNIT,))

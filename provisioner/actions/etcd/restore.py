@@ -16,25 +16,27 @@ from cluster.clock import utc_now
 from cluster.process.atomic_file import write_atomically
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.seal import SealError, label_of, opened
-from inventory.model import HostSpec, Role, url_host
+from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import run_plan
+from provisioner.actions.describe import describe_record
 from provisioner.actions.etcd.plan_restore import plan_restore
 from provisioner.actions.etcd.restore_release import Releasing
-from provisioner.actions.write_files import are_written, write_files
+from provisioner.actions.write_files import are_written, record_missed_change, write_files
 from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, step_for
+from provisioner.execution.execute import Step, self_checking, step_for
 from provisioner.execution.fan_out import for_each
-from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, FEDERATION_UNITS
+from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, FEDERATION_LATE_UNITS, FEDERATION_UNITS
 from provisioner.operation_record import Restore, end_operation, read_operation, record_operation
-from provisioner.operations import etcd
+from provisioner.operations import etcd, etcd_guard
 from provisioner.operations.units import kill_unit, start_units, stop_units
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.encryption_keys import read_keys, retired_names, with_retired, write_keys
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.send_etcdutl import ON_HOST as SENT_ETCDUTL, etcdutl_on
 from provisioner.phases.start_control_plane import start_control_plane
+from provisioner.phases.start_etcd import has_guard
 from provisioner.plan import units_to_start
 from provisioner.releases import keep_release
 from provisioner.run import Run
@@ -74,7 +76,7 @@ def resume_or_start_restore(run: Run, snapshot: Path, *, without: Sequence[str] 
         raise InventoryError(
             f"there is no snapshot {snapshot}",
             why="no such file",
-            next_step=f"`provision etcd snapshots {run.spec.name}` lists the available snapshots.",
+            next_step=f"`{run.home.command('etcd snapshots')}` lists the available snapshots.",
         )
     begun = read_operation(run.home, Restore)
     if begun is not None and (begun.snapshot, begun.without) == (snapshot.name, tuple(without)):
@@ -87,9 +89,13 @@ def resume_or_start_restore(run: Run, snapshot: Path, *, without: Sequence[str] 
 
 def highest_revision(home: ClusterHome) -> int:
     """Return the highest locally recorded revision, from snapshots and from earlier restores."""
+    return max([restored_revision(home), *(snapshot.revision for snapshot in snapshots_in(home.snapshots))])
+
+
+def restored_revision(home: ClusterHome) -> int:
+    """Return the revision at which the last restore continued, or 0 if there was none."""
     file = _highest(home)
-    remembered = int(file.read_text()) if file.exists() else 0
-    return max([remembered, *(snapshot.revision for snapshot in snapshots_in(home.snapshots))])
+    return int(file.read_text()) if file.exists() else 0
 
 
 def _highest(home: ClusterHome) -> Path:
@@ -111,6 +117,7 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
         snapshot.name,
         dropped_keys=retired_names(run.home.pki),
         release=release.digest if release else "",
+        without=restore.without,
     )
     await asyncio.to_thread(check_snapshot, run.home, snapshot)
     key = private_key(run.home.pki)
@@ -152,7 +159,7 @@ def check_snapshot(home: ClusterHome, snapshot: Path) -> None:
         raise InventoryError(
             f"{snapshot.name} belongs to another cluster",
             why=f"it was taken from {label.cluster}, not {home.name}",
-            next_step=f"`provision etcd snapshots {home.name}` lists this cluster's snapshots; nothing was changed.",
+            next_step=f"`{home.command('etcd snapshots')}` lists this {home.kind}'s snapshots; nothing was changed.",
         )
 
 
@@ -175,6 +182,7 @@ class _RestoreSteps:
             "control-plane/stop": Step(self._stop_masters, self._masters_stopped),
             "etcd/stop": Step(self._stop_members, self._members_stopped),
             "etcd/start": Step(self._start_members, self._members_healthy),
+            "etcd/exclude": self_checking(self._exclude),
             "control-plane/keys": Step(self._add_retired_keys, self._have_keys),
             "control-plane/start": Step(self._start_masters, self._masters_serve),
         }
@@ -225,11 +233,12 @@ class _RestoreSteps:
 
     async def _restore(self, host: HostSpec) -> None:
         transport = self._run.transport(host)
+        await etcd_guard.reset(transport)
         await etcd.run_checked(transport, ["rm", "-rf", f"{DATA}/restoring"], "remove files left by an earlier run")
         revision = (await etcd.snapshot_facts(transport, ON_HOST)).revision
         raised = bump(revision, self._operation.floor)
         write_atomically(_highest(self._run.home), str(revision + raised).encode(), mode=0o600)
-        peers = ",".join(f"{member.name}=https://{url_host(member.address)}:2380" for member in self._members)
+        peers = ",".join(f"{member.name}={member.etcd_peer_url}" for member in self._members)
         argv = [
             await etcdutl_on(self._run, transport),
             "snapshot",
@@ -239,7 +248,7 @@ class _RestoreSteps:
             f"--name={host.name}",
             f"--initial-cluster={peers}",
             f"--initial-cluster-token=hanse-{self._run.spec.name}-{self._id}",
-            f"--initial-advertise-peer-urls=https://{url_host(host.address)}:2380",
+            f"--initial-advertise-peer-urls={host.etcd_peer_url}",
             f"--bump-revision={raised}",
             "--mark-compacted",
         ]
@@ -280,6 +289,23 @@ class _RestoreSteps:
         first = self._run.transport(self._members[0])
         if etcd.NOSPACE in await etcd.alarms(first):  # it is part of the snapshot; etcd raises it again if it applies
             await etcd.disarm(first)
+        await etcd_guard.exclude(first, ())
+
+    async def _exclude(self) -> None:
+        """Record the excluded members for the guards, and keep the API servers from using them."""
+        run, record = self._run, self._run.home.read_record()
+        assert record is not None  # noqa: S101 - the command has read it
+        members = describe_record(run.home, record).with_role(Role.ETCD)
+        excluded = [host for host in members if host.name in self._operation.without]
+        await etcd_guard.exclude(run.transport(self._members[0]), excluded)
+        await gather_facts(run, self._masters)
+        if not (is_guarded := has_guard(run, self._masters[0])):
+            run.progress.line(
+                "warning: this release cannot stop the excluded hosts. Keep them off until they are replaced"
+            )
+        if not (is_guarded and run.spec.federation):  # otherwise each API server uses only its own member
+            await write_files(run, self._masters)
+            record_missed_change(run.home, self._masters)  # they must learn of the members that rejoin
 
     async def _members_healthy(self) -> bool:
         if await self._any_stopped(self._members, ("etcd",)):
@@ -289,10 +315,13 @@ class _RestoreSteps:
     async def _start_masters(self) -> None:
         await gather_facts(self._run, self._masters)
         await start_control_plane(self._run)
+        for host in self._masters:  # a guard may have held the name server
+            if idle := units_to_start(host, self._run.facts_of(host), FEDERATION_LATE_UNITS):
+                await start_units(self._run.transport(host), idle)
         await gather_facts(self._run, self._masters)
 
     async def _masters_serve(self) -> bool:
-        return not await self._any_stopped(self._masters, self._serving)
+        return not await self._any_stopped(self._masters, (*self._serving, *FEDERATION_LATE_UNITS))
 
     async def _any_stopped(self, hosts: tuple[HostSpec, ...], units: tuple[str, ...]) -> bool:
         await gather_facts(self._run, hosts)

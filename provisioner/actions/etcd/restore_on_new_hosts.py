@@ -155,11 +155,11 @@ async def require_old_hosts_down(old: Run, kept: Sequence[HostSpec] = ()) -> Non
     for url, problem in zip(old.spec.api_urls, ready, strict=True):
         if not problem:
             raise InventoryError(
-                f"cluster {old.spec.name} is still running",
+                f"{old.spec.kind} {old.spec.name} is still running",
                 why=f"{url} reports that it is ready",
-                next_step="Restore it in place (`provision etcd restore`), or shut down the old hosts "
-"permanently first.",
-            )  # fmt: skip
+                next_step=f"Restore it in place (`{old.home.command('etcd restore')}`), or shut down the old hosts "
+                "permanently first.",
+            )
     responses: dict[str, str] = {}
     with contextlib.suppress(HostUnreachableError):  # the route to the hosts may be lost too
         responses = await login_responses(old, _without(old.spec, kept))
@@ -171,9 +171,9 @@ async def require_old_hosts_down(old: Run, kept: Sequence[HostSpec] = ()) -> Non
             )
         else:
             next_step = (
-                f"`provision etcd collect {old.spec.name}` copies the masters' snapshots to this machine, and "
-                "`provision etcd restore` recovers the cluster on them. To replace them, shut them down permanently "
-                "first."
+                f"`{old.home.command('etcd collect')}` copies the masters' snapshots to this machine, and "
+                f"`{old.home.command('etcd restore')}` recovers the {old.spec.kind} on them. To replace them, shut "
+                "them down permanently first."
             )
         raise InventoryError(f"not every host of {old.spec.name} is lost", why="; ".join(alive), next_step=next_step)
 

@@ -10,7 +10,8 @@ from cluster.wording import pluralize
 from inventory.model import Role
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
-from provisioner.phases.connect import connect_hosts, require_matching_clocks
+from provisioner.operations.etcd_members import connected_members, with_newest_store
+from provisioner.phases.connect import require_matching_clocks, try_connect_hosts
 from provisioner.phases.health_gate import require_no_alarm
 from provisioner.run import Run
 from provisioner.snapshots.fetch import fetch_file
@@ -65,20 +66,18 @@ async def fetch_snapshot(
 
 
 async def healthy_member(run: Run) -> Transport:
-    """Return a connection to the first member that is in the quorum. Raises ProvisionError."""
+    """Return a connection to the first member that is in the quorum of the current store. Raises ProvisionError."""
     members = run.spec.with_role(Role.ETCD)
-    why: list[str] = []
-    for host in members:
-        try:
-            await connect_hosts(run, [host], booting=False)
-        except ProvisionError as error:
-            why.append(str(error))
-            continue
-        if await etcd.is_in_quorum(run.transport(host)):
-            return run.transport(host)
-        why.append(f"{host.name}: its member is not healthy")
+    why = [str(error) for error in await try_connect_hosts(run, members)]
+    for transport in await with_newest_store(
+        [run.transport(host) for host in connected_members(run.spec, run.transports)]
+    ):
+        if await etcd.is_in_quorum(transport):
+            return transport
+        why.append(f"{transport.host}: its member is not healthy")
     raise ProvisionError(
         "no etcd member is available for a snapshot",
         why="; ".join(why),
-        next_step="See `provision etcd status` for details. You can still restore from the data of a stopped member.",
+        next_step=f"See `{run.home.command('etcd status')}` for details. You can still restore from the data of a "
+        "stopped member.",
     )

@@ -2,8 +2,9 @@
 
 import asyncio
 import datetime as dt
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from cluster.snapshots.guard.decide import Store, outdated_hosts
 from inventory.model import HostSpec, Role
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
@@ -15,7 +16,7 @@ from provisioner.run import Run
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """The status of one host's member. `why` has the error if there is no state."""
+    """The status of one host's member. `why` has the error if there is no state, or an outdated one."""
 
     host: str
     state: EtcdState | None
@@ -28,7 +29,10 @@ class MemberStatus:
 async def read_members(run: Run) -> list[MemberStatus]:
     """Read the status of all members, in inventory order."""
     members = run.spec.with_role(Role.ETCD)
-    return list(await asyncio.gather(*(_member(run, host) for host in members)))
+    statuses = await asyncio.gather(*(_member(run, host) for host in members))
+    outdated = outdated_hosts({m.host: m.state and Store(m.state.store, m.state.revision) for m in statuses})
+    why = "it has a store that a restore has replaced"
+    return [replace(member, healthy=False, why=why) if member.host in outdated else member for member in statuses]
 
 
 async def _member(run: Run, host: HostSpec) -> MemberStatus:
@@ -78,7 +82,7 @@ def lines(members: list[MemberStatus], quota: int) -> list[str]:
     behind = lag(members)
     rows = []
     for member in members:
-        if member.state is None:
+        if member.state is None or member.why:
             rows.append(f"{member.host:<16}{member.why}")
             continue
         message = member.state

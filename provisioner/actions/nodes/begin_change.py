@@ -15,6 +15,7 @@ from provisioner.actions.nodes.change_control_plane import Plan, change_control_
 from provisioner.actions.nodes.new_inventory import require_same_settings
 from provisioner.actions.nodes.plan import roles_of
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, check_change
+from provisioner.actions.nodes.publish_servers import publish_servers
 from provisioner.actions.write_files import record_missed_change
 from provisioner.operation_record import MasterChange, end_operation, read_operation, record_operation
 from provisioner.operations.node_volumes import claims_to_delete
@@ -129,7 +130,7 @@ async def execute_change(
     known = pending.dead if resumed else ()
     run = dataclasses.replace(run, spec=with_reachable_bastion(run.spec, pending.going))
     await require_dead(run, [host for host in change.going if host.name in change.dead and host.name not in known])
-    if not resumed or delete_volumes:  # an earlier run already had consent
+    if not run.spec.federation and (not resumed or delete_volumes):  # an earlier run already had consent
         leaving = [host.name for host in change.going]
         data = await claims_to_delete(run.home.path / "admin.conf", leaving, wanted=delete_volumes)
         change = dataclasses.replace(change, data=data)
@@ -156,6 +157,8 @@ async def execute_change(
     run.home.write_record(pending.after)
     await forget_hosts(run, pending.going)
     await update_kubeconfigs(next_run)
+    if change.after.federation:
+        await publish_servers(next_run)
     end_operation(run.home, MasterChange)
     return plan
 

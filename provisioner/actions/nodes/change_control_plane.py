@@ -22,9 +22,9 @@ from provisioner.bundle.model import Bundle
 from provisioner.errors import HostUnreachableError
 from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step, self_checking, step_for
-from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, ETCD_UNIT
+from provisioner.facts.host_facts import ETCD_UNIT, FEDERATION_LATE_UNITS, SERVING_UNITS, units_of
 from provisioner.machines.base import MachineState
-from provisioner.operations import etcd_members
+from provisioner.operations import etcd_guard, etcd_members
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.etcd_members import Quorum
 from provisioner.operations.membership import (
@@ -44,6 +44,7 @@ from provisioner.phases.join_nodes import start_node_services, start_runtime
 from provisioner.phases.revoke_certificates import is_revoked, revoke_host
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
+from provisioner.phases.start_name_servers import start_name_servers
 from provisioner.releases import bundle_of
 from provisioner.run import Run
 from provisioner.transports.base import Transport
@@ -90,7 +91,8 @@ async def plan_control_plane(run: Run, change: ControlPlaneChange, *, resumed: b
     if not (change.new_members or change.old_members):
         return Plan(change, (), plan_change(change, ()), None)
     quorum, _ = await etcd_members.find_quorum(*_query_targets(run, change))
-    membership = plan_membership(quorum.members, change.new_members, change.old_members)
+    excluded = [host.name for host in change.staying if host.has(Role.ETCD) and host.name not in quorum.ids]
+    membership = plan_membership(quorum.members, change.new_members, change.old_members, excluded)
     return Plan(change, membership, plan_change(change, membership), quorum)
 
 
@@ -137,7 +139,7 @@ def _client_config(run: Run, change: ControlPlaneChange) -> ClientConfig:
     dead = change.dead | {host.name for host in change.before.hosts if host.name not in run.transports}
     order = [host for host in change.staying if host.name not in dead]
     order += [host for host in (*change.going, *change.coming, *change.staying) if host not in order]
-    servers = [host.api_url for host in order if host.has(Role.CONTROL_PLANE) and host.name not in change.dead]
+    servers = [host.api_url for host in order if host.serves_api and host.name not in change.dead]
     return dataclasses.replace(config, servers=tuple(servers))
 
 
@@ -271,11 +273,12 @@ class _ControlPlaneSteps:
     async def _start_masters(self, host: HostSpec) -> None:
         await gather_facts(self._run, [host])
         await start_control_plane(self._then.narrowed([host]))
+        await start_name_servers(self._then.narrowed([host]))
 
     async def _is_serving(self, host: HostSpec) -> bool:
         await gather_facts(self._run, [host])
         facts = self._run.facts_of(host)
-        if not all(facts.unit(unit).active and not facts.unit(unit).stale for unit in CONTROL_PLANE_UNITS):
+        if not all(facts.unit(unit).active and not facts.unit(unit).stale for unit in _serving_units(host)):
             return False
         return not await readiness(host.api_url, operator_tls(self._pki))
 
@@ -284,13 +287,13 @@ class _ControlPlaneSteps:
         transport = self._run.transport(host)
         if host.has(Role.NODE) and self._run.spec.control_plane.virtual_address:
             await stop_units(transport, ("kube-proxy",))
-        await stop_units(transport, tuple(reversed(CONTROL_PLANE_UNITS)))
+        await stop_units(transport, _serving_units(host)[::-1])
 
     async def _is_stopped(self, host: HostSpec) -> bool:
         if host.name not in self._run.transports:
             return True  # cleaned by an earlier run
         await gather_facts(self._run, [host])
-        return not any(self._run.facts_of(host).unit(unit).active for unit in CONTROL_PLANE_UNITS)
+        return not any(self._run.facts_of(host).unit(unit).active for unit in _serving_units(host))
 
     def _cleanup_step(self, host: HostSpec, cleaning: Step) -> Step:
         async def clean() -> None:
@@ -301,6 +304,9 @@ class _ControlPlaneSteps:
         return Step(clean, cleaning.done)
 
     async def _revoke(self, host: HostSpec) -> None:
+        if host.name in self._change.dead and host.has(Role.ETCD):
+            _, transport = await self._quorum(health=False)
+            await etcd_guard.give_up(transport, host.name, is_deleted=self._run.spec.provider.makes_machines)
         async with self._revoking:  # all hosts share one revocation list
             await asyncio.to_thread(revoke_host, self._pki, host.name, utc_now())
 
@@ -319,6 +325,7 @@ class _ControlPlaneSteps:
         # Services reload the server lists themselves. Other changes, such as taints, are applied in order.
         await start_etcd(only)
         await start_control_plane(only)
+        await start_name_servers(only)
         await start_runtime(only)
         await start_node_services(only)
 
@@ -329,6 +336,10 @@ class _ControlPlaneSteps:
         return all(
             recorded.get(host.name) == (wanted[host.name], self._run.facts_of(host).files_hash) for host in hosts
         )
+
+
+def _serving_units(host: HostSpec) -> list[str]:
+    return [unit for unit in units_of(host) if unit in (*SERVING_UNITS, *FEDERATION_LATE_UNITS)]
 
 
 def _with_etcd(host: HostSpec, *, member: bool) -> HostSpec:

@@ -8,7 +8,9 @@ the new masters serve and the old ones have stopped, all other hosts are reconfi
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from cluster.wording import pluralize
 from inventory.model import ClusterSpec, HostSpec, Role
+from inventory.topology import FEDERATION_SIZES
 from provisioner.actions.nodes.plan import DELETE_VOLUMES, PREPARING, lost_claims
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference
@@ -50,7 +52,7 @@ class ControlPlaneChange:
 
 
 def _is_master_or_member(host: HostSpec) -> bool:
-    return host.has(Role.CONTROL_PLANE) or host.has(Role.ETCD)
+    return host.serves_api or host.has(Role.ETCD)
 
 
 def plan_change(change: ControlPlaneChange, membership: Sequence[MembershipStep]) -> ActionPlan:
@@ -83,7 +85,7 @@ class _PlanBuilder:
         for step in membership:
             self._member(step)
         for host in change.coming:
-            if host.has(Role.CONTROL_PLANE) and f"{host.name}/control-plane" not in self._serving:
+            if host.serves_api and f"{host.name}/control-plane" not in self._serving:
                 self._serve(host, (f"{host.name}/files", *self._etcd))
         for host in change.going:
             self._stop(host)
@@ -163,7 +165,7 @@ class _PlanBuilder:
             description = f"promote {name} to a voting member once it has caught up"
             self._etcd = (self._add(f"etcd/promote {name}", description, "", self._etcd, change),)
             host = next((host for host in self._change.coming if host.name == name), None)
-            if host is not None and host.has(Role.CONTROL_PLANE):
+            if host is not None and host.serves_api:
                 self._serve(host, self._etcd)
         else:
             self._leave(name)
@@ -178,12 +180,13 @@ class _PlanBuilder:
         self._etcd = (self._add(f"etcd/remove {name}", f"remove {name}", "", (lead,), change),)
 
     def _serve(self, host: HostSpec, after: Sequence[str]) -> None:
-        description = "start the API server, controller manager and scheduler"
+        last = "name server" if self._change.after.federation else "scheduler"
+        description = f"start the API server, controller manager and {last}"
         self._serving.append(self._add(f"{host.name}/control-plane", description, host.name, after))
 
     def _stop(self, host: HostSpec) -> None:
         """Stop a master after its replacements are serving."""
-        if not host.has(Role.CONTROL_PLANE) or host.name in self._stopped or host.name in self._change.dead:
+        if not host.serves_api or host.name in self._stopped or host.name in self._change.dead:
             return
         self._stopped.add(host.name)
         self._add(f"{host.name}/stop", "stop its control plane", host.name, (f"{host.name}/drain", *self._serving))
@@ -201,11 +204,12 @@ class _PlanBuilder:
         dependencies += [
             action.id for action in self._actions if action.id.endswith(("/control-plane", "/revoke", "/stop"))
         ]
+        serving = Role.FEDERATION if change.after.federation else Role.CONTROL_PLANE
         changes = [
             Difference(field, ", ".join(before), ", ".join(after))
             for field, before, after in (
                 ("etcd", _names(change.before, Role.ETCD), _names(change.after, Role.ETCD)),
-                ("masters", _names(change.before, Role.CONTROL_PLANE), _names(change.after, Role.CONTROL_PLANE)),
+                ("masters", _names(change.before, serving), _names(change.after, serving)),
             )
             if before != after
         ]
@@ -249,6 +253,9 @@ def _names(spec: ClusterSpec, role: Role) -> list[str]:
 def check_change(change: ControlPlaneChange) -> None:
     """Raise InventoryError if the result would not be a valid cluster. etcd membership is checked separately."""
     after = change.after
+    if after.federation:
+        _check_federation(change)
+        return
     if not after.with_role(Role.CONTROL_PLANE):
         raise InventoryError(
             "no master would be left",
@@ -268,3 +275,23 @@ def check_change(change: ControlPlaneChange) -> None:
                 why="a cluster's hosts must be nodes, masters or etcd members",
                 next_step="Give it at least one of these roles.",
             )
+
+
+def _check_federation(change: ControlPlaneChange) -> None:
+    name, count = change.after.name, len(change.after.hosts)
+    if not change.before.with_role(Role.ETCD):
+        raise InventoryError(
+            f"federation {name} cannot change its only host",
+            why="that host stores its data in a file, which other hosts cannot replicate",
+            next_step="Create a federation on three hosts, and adopt the members' objects with `federate recover`.",
+        )
+    if count not in FEDERATION_SIZES[1:]:
+        raise InventoryError(
+            f"federation {name} would have {pluralize(count, 'host')}",
+            why="a federation with etcd has 3 or 5 hosts",
+            next_step=f"Add or remove two hosts, or replace one with `provision federation nodes replace {name} HOST`.",
+        )
+    if not change.after.masters:
+        raise InventoryError(
+            "no host would serve the API", why="the others run only etcd", next_step="Replace the host instead."
+        )

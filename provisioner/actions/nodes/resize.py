@@ -36,19 +36,20 @@ def with_new_hosts(
 
     Args:
         cluster: The current cluster.
-        count: The number of machines to create; None for one.
+        count: The number of machines to create; None for one, or for two of a federation's.
         inventory: For existing hosts, an inventory that includes the new ones. Its explicit roles apply.
         control_plane: Whether the new hosts become masters with an etcd member.
 
     Raises:
         InventoryError, InvalidInventoryError: The options do not match the cluster, or the inventory is invalid.
     """
-    wider = _enlarged_record(home, cluster.record, count or 1 if inventory is None else count, inventory)
+    default = 2 if cluster.spec.federation else 1
+    wider = _enlarged_record(home, cluster.record, count or default if inventory is None else count, inventory)
     new, kept = _new_hosts(home, cluster.spec, wider, {})
     roles: dict[str, Roles]
-    if control_plane:
+    if control_plane and not cluster.spec.federation:
         roles = {host.name: MASTER for host in new}
-    elif _gives_roles(wider):
+    elif cluster.spec.federation or _gives_roles(wider):
         roles = {host.name: tuple(sorted(host.roles)) for host in new}
     else:
         roles = {host.name: WORKER for host in new}
@@ -84,6 +85,8 @@ def with_replaced_hosts(
         )
     others = (host.name for host in new if host.name not in successors.values())
     roles = {successors.get(name) or next(others): host_roles for name, host_roles in leaving.items()}
+    if cluster.spec.federation and inventory is not None:  # it says which hosts run only etcd
+        roles = {host.name: tuple(sorted(host.roles)) for host in new}
     without = without_hosts(wider, leaving.keys(), shrink=False)
     return _final(home, without, {name: host_roles for name, host_roles in kept.items() if name not in leaving}, roles)
 
@@ -125,7 +128,7 @@ def _new_hosts(
         raise InventoryError(
             f"{', '.join(gone)} would be removed",
             why=f"{wider.inventory_name} does not list them any more",
-            next_step=f"Keep them there, or use `provision nodes remove {home.name} {' '.join(gone)}` first.",
+            next_step=f"Keep them there, or use `{home.command('nodes remove')} {' '.join(gone)}` first.",
         )
     return [host for host in described.hosts if host.name not in kept], kept
 

@@ -11,8 +11,9 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import NotFound
 from cluster.wording import pluralize
-from inventory.model import HostSpec
+from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import admin_client, run_plan
+from provisioner.actions.etcd.federation_store import back_up_store
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
 from provisioner.actions.os_update.plan import OsState, plan_os_update
@@ -42,11 +43,10 @@ async def find_updates(run: Run, *, dry: bool = False) -> Mapping[str, OsState]:
     """
     await connect_hosts(run, run.spec.hosts, booting=False)
     async with admin_client(run) as client:
-        cordoned = {
-            node["metadata"]["name"]
-            for node in (await client.list(resources.NODES))["items"]
-            if CORDONED_FOR in (node["metadata"].get("annotations") or {})
-        }
+        nodes = [] if run.spec.federation else (await client.list(resources.NODES))["items"]
+    cordoned = {
+        node["metadata"]["name"] for node in nodes if CORDONED_FOR in (node["metadata"].get("annotations") or {})
+    }
 
     async def inspect(host: HostSpec) -> OsState:
         transport = run.transport(host)
@@ -131,7 +131,8 @@ class _UpdateSteps:
         return self._run.transport(host)  # a reboot replaces the transport
 
     async def _take_snapshot(self) -> None:
-        await take_snapshot(self._run, keep=KEPT_SNAPSHOTS)
+        run = self._run
+        await (take_snapshot(run, keep=KEPT_SNAPSHOTS) if run.spec.with_role(Role.ETCD) else back_up_store(run))
         self._passed.add("")
 
     async def _has_snapshot(self) -> bool:

@@ -8,6 +8,7 @@ respond is unknown, not lost, so no command is advised that would replace it or 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from cluster.snapshots.guard.layout import WAITING
 from cluster.wording import are
 from inventory.model import Provider, Role
 from provisioner.actions.status.model import ClusterStatus, HostStatus
@@ -34,7 +35,7 @@ def advise(status: ClusterStatus) -> list[Advice]:
         return blocking
     if exclusive := [work for work in status.unfinished if work.is_exclusive]:
         return [*_alarms(status), *(entry for work in exclusive for entry in _resumption(status, work))]
-    lost_members = list(_lost_members(status))
+    lost_members = [*_excluded(status), *_lost_members(status)]
     advice = [
         *_invalid_certificates(status),
         *_alarms(status),
@@ -42,6 +43,7 @@ def advise(status: ClusterStatus) -> list[Advice]:
         *_unknown_hosts(status),
         *_resumptions(status),
         *(() if lost_members else _stopped(status)),
+        *_waiting(status),
     ]
     advice = [*advice, *_lost_claims(status)] or list(_other_faults(status))
     advice += _upkeep(status)
@@ -123,9 +125,50 @@ def _alarms(status: ClusterStatus) -> Iterator[Advice]:
         )
 
 
+def take_over(status: ClusterStatus) -> Advice | None:
+    """
+    Return how the responding members take over if most are down, or None if that is not the case or not possible.
+
+    It is not a part of `advise`, because only a person can know whether to wait instead.
+    """
+    members = [host for host in status.hosts if Role.ETCD in host.roles]
+    down = [host for host in status.hosts if host.reachable and (host in members or host.apiserver)]
+    left = [host for host in members if host not in down]
+    sources = [host for host in left if not (host.etcd_lacks_data or host.is_excluded or host.has_outdated_store)]
+    is_serving = any(host.etcd == "healthy" or host.alarms or host.apiserver == "ready" for host in status.hosts)
+    has_master = any(host.apiserver for host in status.hosts if host not in down)
+    if is_serving or 2 * len(left) > len(members) or not (sources and has_master and status.was_created):
+        return None
+    source = max(sources, key=lambda host: host.etcd_store.revision if host.etcd_store else 0)
+    without = "".join(f" --without {host.name}" for host in down)
+    return Advice(
+        f"{status.command('etcd restore')} --from-data-dir {source.name}{without}",
+        f"etcd has lost its quorum: {_names(down)} {are(len(down))} down.",
+        f"If you cannot wait for {_names(down)}, take over without them. They rejoin when they return.",
+    )
+
+
+def _excluded(status: ClusterStatus) -> Iterator[Advice]:
+    """Advise on the hosts that are not part of the current store, but whose machines exist."""
+    excluded = [host for host in status.hosts if host.is_excluded or host.has_outdated_store]
+    for host in (host for host in excluded if not host.reachable):
+        reason = f"{host.name} has not rejoined etcd after a restore. It should do so by itself within a minute."
+        yield Advice(f"{status.command('etcd replace')} {host.name}", reason)
+    yield from _starts(status, excluded, "A restore has excluded a host, which rejoins when it starts.")
+    if deleted := [host for host in excluded if host.machine == MachineState.ABSENT]:
+        reason = f"{_names(deleted)} no longer exist{'s' * (len(deleted) == 1)}."
+        yield Advice(f"{status.command('nodes replace')} {_names(deleted, ' ')} --dead", reason)
+
+
+def _waiting(status: ClusterStatus) -> Iterator[Advice]:
+    if waiting := [host for host in status.hosts if host.hold.startswith(WAITING) and host.etcd == "healthy"]:
+        reason = f"{_names(waiting)} will not serve while {waiting[0].hold}. If it has not, they can serve without it."
+        yield Advice(status.command("etcd repair"), reason)
+
+
 def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
     """Advise on members whose data is known to be gone: the machine was deleted, or the data directory is empty."""
-    members = [host for host in status.hosts if Role.ETCD in host.roles]
+    members = [host for host in status.hosts if Role.ETCD in host.roles and not host.is_excluded]
     deleted = [host for host in members if host.machine == MachineState.ABSENT]
     empty = [host for host in members if host.etcd_lacks_data]
     if not status.was_created or not (deleted or empty):
@@ -136,9 +179,6 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
         yield from starts
     elif any(host.reachable for host in others) and 2 * sum(not host.reachable for host in others) <= len(members):
         return  # the right recovery depends on the members that are unknown
-    elif status.kind != CLUSTER and deleted:
-        manual_step = "Restore the host from a backup, or create the federation again."
-        yield Advice(status.command("status"), reason, manual_step)
     elif 2 * len(others) > len(members):
         if deleted:
             yield Advice(f"{status.command('nodes replace')} {_names(deleted, ' ')} --dead", reason)
@@ -167,14 +207,15 @@ def _unknown_hosts(status: ClusterStatus) -> Iterator[Advice]:
     if silent:
         reasons.append(f"The state of {_names(silent)} is unknown.")
         steps.append(f"Check the power, the network and the SSH access of {_names(silent)}.")
-        if status.kind == CLUSTER:
-            steps.append(f"After a permanent loss, see `provision runbook show {_runbook(status, silent)}`.")
+        steps.append(f"After a permanent loss, see `provision runbook show {_runbook(status, silent)}`.")
     if unknown:
         yield Advice(status.command("status"), " ".join(reasons), " ".join(steps))
 
 
 def _runbook(status: ClusterStatus, lost: list[HostStatus]) -> str:
-    members = [host for host in status.hosts if Role.ETCD in host.roles]
+    if status.kind != CLUSTER:
+        return "federation_host_lost"
+    members = [host for host in status.hosts if Role.ETCD in host.roles and not host.is_excluded]
     left = sum(host not in lost and host.machine != MachineState.ABSENT for host in members)
     if members and not left:
         return "restore_on_new_hosts"
@@ -188,7 +229,7 @@ def _runbook(status: ClusterStatus, lost: list[HostStatus]) -> str:
 def _stopped(status: ClusterStatus) -> Iterator[Advice]:
     if off := [host for host in status.hosts if host.machine != MachineState.RUNNING]:
         yield Advice(status.command(RECONCILE), f"{_names(off)} {are(len(off))} not running.")
-    elif idle := [host for host in status.hosts if host.idle_units]:
+    elif idle := [host for host in status.hosts if host.idle_units and not host.hold]:
         yield Advice(status.command(RECONCILE), f"Services are not running on {_names(idle)}.")
 
 
@@ -226,8 +267,7 @@ def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
         yield Advice(
             status.command("etcd collect"),
             "This machine has no snapshot from the last 24 hours, and those on the hosts are lost with them. Unless "
-            "another machine collects them, run this from a timer"
-            + (", or set `etcd.offsite`." if status.kind == CLUSTER else "."),
+            "another machine collects them, run this from a timer, or set `etcd.offsite`.",
         )
 
 

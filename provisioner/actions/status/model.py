@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from cluster.snapshots.guard.decide import Store
 from provisioner.actions.status.offsite import OffsiteStatus
 from provisioner.actions.status.unfinished import Unfinished
 from provisioner.actions.upgrade.state import UpgradeState
@@ -51,6 +52,14 @@ class HostStatus:
     """The alarms of the host's etcd member."""
     etcd_lacks_data: bool = False
     """Whether the stopped member's data directory was seen to be empty."""
+    etcd_store: Store | None = None
+    """The ID and the revision of the member's store; None if the member does not respond."""
+    has_outdated_store: bool = False
+    """Whether the member still runs with a store that a restore has replaced."""
+    is_excluded: bool = False
+    """Whether a restore has excluded the host, and it has neither rejoined nor been removed."""
+    hold: str = ""
+    """Why the host keeps its API server stopped; empty if it does not."""
     clock_skew: float = 0.0
     """Seconds that the host's clock is ahead of this machine's; 0 if unknown."""
     has_outdated_labels: bool = False

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from cluster.wording import pluralize
-from provisioner.actions.status.advice import Advice, advise
+from provisioner.actions.status.advice import Advice, advise, take_over
 from provisioner.actions.status.model import ClusterStatus
 from provisioner.actions.status.text import advice_lines, describe_unsupported
 from provisioner.state import FEDERATION
@@ -40,6 +40,7 @@ def summarize(status: ClusterStatus, installed_release: str) -> Summary:
 
 def _reminders(status: ClusterStatus, installed_release: str) -> Iterator[Advice]:
     """Yield what `provision status NAME` does not advise, because the operator decides whether and when to do it."""
+    yield from filter(None, [take_over(status)])
     for warning in status.snapshots.warnings if status.snapshots else ():
         yield Advice(status.command("etcd snapshot"), f"Snapshots are missing: {warning}.")
     if status.lacks_backup:

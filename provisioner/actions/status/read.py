@@ -14,9 +14,11 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.pki import vouching
 from cluster.pki.validity import read_validity
+from cluster.snapshots.guard.decide import outdated_hosts
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.offsite.layout import location_of
 from inventory.model import HostSpec, Role
+from inventory.settings.offsite import url_for
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.autoscaler import status as autoscaler_status
 from provisioner.actions.certs.status import invalid_authorities, read_certificates
@@ -36,7 +38,7 @@ from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.errors import ProvisionError
 from provisioner.facts.host_facts import ETCD_UNIT, HostFacts, read_facts, units_of
 from provisioner.machines.base import MachineState
-from provisioner.operations import etcd
+from provisioner.operations import etcd, etcd_guard
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.host_offsite import HostCopy, read_host_copy
 from provisioner.operations.host_snapshots import HostSnapshots, freshness, read_host_snapshots
@@ -71,7 +73,7 @@ async def read_status(run: Run) -> ClusterStatus:
     hosts = await asyncio.gather(
         *(_host_status(run, host, machines[host.name], taken, copies) for host in run.spec.hosts)
     )
-    members = await _etcd_members(run, taken)
+    members = await _etcd_members(run, await _compare_stores(run, hosts, taken))
     monitored = await _monitoring(run, hosts)
     nodes, sandbox_failures, backup_problems = await _nodes(run, hosts)
     why = {host.name: NO_API for host in run.spec.hosts} if nodes is None else not_ready(run.spec, nodes, strict=True)
@@ -87,6 +89,7 @@ async def read_status(run: Run) -> ClusterStatus:
     healthy = all(
         not s.reachable
         and not s.idle_units
+        and not (s.has_outdated_store or s.is_excluded or s.hold)
         and not s.sandboxes
         and not s.stuck_controllers
         and s.etcd in ("", "healthy")
@@ -164,7 +167,7 @@ def _offsite(run: Run, copies: Mapping[str, HostCopy | None], now: dt.datetime) 
     home, settings = run.home, run.spec.etcd
     if settings.offsite is None or not run.spec.quorum_formed:
         return None
-    location = location_of(settings.offsite.url, home.name, directory_of(home))
+    location = location_of(url_for(home.kind, settings.offsite.url), home.name, directory_of(home))
     missing = {feature for name in copies for feature in run.facts[name].missing_features(run.facts[name].release)}
     return replace(
         summarize_copy(copies, location, state_digest(read_files(home)), settings.snapshot_interval, now),
@@ -250,7 +253,10 @@ def _knows_certificates(run: Run, host: str) -> bool:
 
 
 async def _add_etcd_status(status: HostStatus, transport: Transport) -> None:
-    if await etcd.is_healthy(transport):
+    status.etcd_store, status.hold, is_healthy = await asyncio.gather(
+        etcd.store(transport), etcd_guard.hold_reason(transport), etcd.is_healthy(transport)
+    )
+    if is_healthy:
         status.etcd = "healthy"
         return
     status.etcd = "unhealthy"
@@ -284,6 +290,18 @@ async def _monitoring(run: Run, hosts: Sequence[HostStatus]) -> Monitoring | Non
     ready = {status.name for status in hosts if status.apiserver == "ready"}
     url = next((host.api_url for host in run.spec.masters if host.name in ready), "")
     return await monitoring(url, operator_tls(run.home.pki)) if url else Monitoring(NO_API)
+
+
+async def _compare_stores(run: Run, hosts: Sequence[HostStatus], responding: Collection[str]) -> list[str]:
+    """Mark the hosts that are not part of the current store, and return the responding members that are."""
+    stores = {host.name: host.etcd_store for host in hosts if host.name in responding}
+    outdated = outdated_hosts(stores)
+    current = [name for name, store in stores.items() if store and name not in outdated]
+    excluded = await etcd_guard.invited_hosts(run.transports[current[0]]) if current else []
+    for host in hosts:
+        host.has_outdated_store, host.is_excluded = host.name in outdated, host.name in excluded
+        host.etcd = "unhealthy" if host.has_outdated_store else host.etcd
+    return current
 
 
 async def _etcd_members(run: Run, responding: Collection[str]) -> list[str]:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import asdict
 
 from cluster.wording import pluralize
-from provisioner.actions.status.advice import Advice, advise
+from provisioner.actions.status.advice import Advice, advise, take_over
 from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus, UnsupportedComponent
 from provisioner.operations.prometheus_probe import Monitoring
 
@@ -27,7 +27,8 @@ _SHORT_ROLES = {"control_plane": "master"}
 
 
 def status_json(status: ClusterStatus) -> dict[str, object]:
-    return {**asdict(status), "advice": [asdict(advice) for advice in advise(status)]}
+    advice, way_out = [asdict(advice) for advice in advise(status)], take_over(status)
+    return {**asdict(status), "advice": advice, "take_over": way_out and asdict(way_out)}
 
 
 def status_lines(status: ClusterStatus) -> list[str]:
@@ -43,7 +44,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
     snapshots = [status.snapshots.said, *status.snapshots.warnings] if status.snapshots else []
     title = f"{status.kind.capitalize()} {status.name} ({status.provider}) is {verdict}. {keeps}"
     monitored = [_monitored(status.monitoring), *_alerts(status.monitoring)] if status.monitoring else []
-    advice = advice_lines(advise(status))
+    advice = advice_lines([*advise(status), *filter(None, [take_over(status)])])
     return [
         title,
         *table,
@@ -121,16 +122,20 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
     """Describe the host's problems and when they started."""
     since = f" (since {host.since})" if host.since else ""
     certificates = [f"{'; '.join(host.not_renewed)}."] if host.not_renewed else []
+    remarks = ["a restore has excluded it from etcd, and it has not rejoined yet."] if host.is_excluded else []
     if host.reachable:
-        return [f"{host.reachable}{since}.", *certificates]
-    remarks = []
+        return [f"{host.reachable}{since}.", *remarks, *certificates]
+    if host.has_outdated_store:
+        remarks.append("its etcd member has another store than the others, which a restore has replaced.")
+    if host.hold:
+        remarks.append(f"not serving: {host.hold}.")
     if host.idle_units:
         remarks.append(f"not running{since}: {', '.join(host.idle_units)}.")
     elif host.apiserver not in ("", "ready"):
         remarks.append(f"API server: {host.apiserver}.")
     if host.alarms:
         remarks.append(f"the etcd member has raised the {' and '.join(host.alarms)} alarm.")
-    elif host.etcd == "unhealthy" and "etcd" not in host.idle_units:
+    elif host.etcd == "unhealthy" and "etcd" not in host.idle_units and not host.has_outdated_store:
         remarks.append("the etcd member is not healthy.")
     remarks += certificates
     if host.node not in ("", "Ready", NO_API) and not host.idle_units:

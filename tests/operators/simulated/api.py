@@ -38,7 +38,7 @@ def request(
         sample = f'apiserver_encryption_config_controller_last_config_info{{hash="sha256:{digest}"}} 1\n'
         return 200, sample + world.metrics
     if parts.path == "/version":
-        return 200, dict(zip(("major", "minor"), master.processes["kube-apiserver"].version.split("."), strict=True))
+        return 200, dict(zip(("major", "minor"), master.processes[master.api_unit].version.split("."), strict=True))
     if (etcd := world.storage_of(master)) is None:
         return _failure(500, "InternalError", "[-]etcd failed")
     if parts.path == "/readyz":

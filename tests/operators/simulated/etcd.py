@@ -46,14 +46,25 @@ def etcdctl(world: World, host: Host, arguments: Sequence[str]) -> CommandResult
     match words:
         case ["endpoint", "status", *_]:
             status = {"version": "3.5.16", "dbSize": 1 << 20, "dbSizeInUse": 1 << 20, "isLearner": member.is_learner}
-            header = {"member_id": member.id, "revision": etcd.revision}
+            header = {"member_id": member.id, "cluster_id": etcd.id, "revision": etcd.revision}
             return _printed([{"Status": {**status, "header": header, "leader": etcd.leader.id if has_quorum else 0}}])
         case _ if member.is_learner:
             return _refused("rpc not supported for learner")
+        case ["get", prefix] if options.get("consistency") == "s":
+            return _printed("\n".join(key for key in etcd.guard_keys if key.startswith(prefix)))
         case ["endpoint", "health", "-w", "json"]:
             return _printed([{"endpoint": url, "health": world.has_quorum(other)} for url, other in servers.items()])
         case _ if not has_quorum:
             return _NO_RESPONSE
+        case ["put", key, value]:
+            etcd.guard_keys[key] = value
+            return _printed()
+        case ["del", wanted]:
+            for key in [
+                key for key in etcd.guard_keys if key == wanted or ("prefix" in options and key.startswith(wanted))
+            ]:
+                del etcd.guard_keys[key]
+            return _printed()
         case ["member", *_] | ["move-leader", _]:
             return _membership(world, etcd, words, options)
     return _read(world, host, etcd, words)

@@ -85,6 +85,14 @@ def _files(variables: Mapping[str, Any]) -> Iterator[tuple[str, bytes]]:
         yield unit("kube-apiserver", words=" ".join([issuer, *flags["apiserver"]]))
         yield unit("kube-controller-manager", flags["controller_manager"])
         yield unit("kube-scheduler", flags["scheduler"])
+    if "federation" in roles:
+        yield "/etc/kubernetes/etcd-servers.env", host["client_url"].encode()  # in place of the flag
+        yield unit("federation-apiserver", words=" ".join(flags["apiserver"]))
+        yield unit("federation-controller-manager", flags["controller_manager"], cluster["name_servers"])
+    if "name_server" in roles:
+        yield unit("federation-dns", cluster["name_servers"], cluster["api_servers"])
+    if "api_address" in roles:
+        yield unit("api-address")
     if "node" in roles:
         servers = " ".join(cluster["api_servers"])
         yield "/etc/kubernetes/kubelet.conf", f"{servers}\ncurrent-context: {cluster['name']}\n".encode()

@@ -252,6 +252,10 @@ def _replacements(world: World, bucket: Bucket, installed: Bundle) -> Mapping[st
     def scrypt(salt: bytes, **_: object) -> object:
         return SimpleNamespace(derive=lambda passphrase: hashlib.sha256(salt + passphrase).digest())
 
+    async def name_server_error(address: str, zone: str) -> str:
+        host = world.hosts.get(address)
+        return "" if host and host.is_active("federation-dns") else "its name server does not respond"
+
     signing_key = "cluster.pki.service_account_key:make_service_account_key"
     return {
         "provisioner.transports.ssh:connect": functools.partial(_connect, world),
@@ -262,6 +266,7 @@ def _replacements(world: World, bucket: Bucket, installed: Bundle) -> Mapping[st
         "provisioner.machines.programs:require_ssh": lambda: None,
         "provisioner.operations.api_probe:verifying_context": ClientTls,
         "provisioner.operations.pod_exec:exec_in_pod": functools.partial(_exec_in_pod, world),
+        "provisioner.operations.federation_probe:name_server_error": name_server_error,
         "provisioner.snapshots.s3:s3_client": lambda *_: bucket,
         "provisioner.bundle.build:ensure_bundle": lambda *_: installed,
         "provisioner.bundle.build:built_bundle": lambda *_: installed,

@@ -91,7 +91,7 @@ def _failure(message: str = "") -> CommandResult:
 
 
 @_handles(_PROGRAMS, "true", "install", "chown", "journalctl", "zstd")
-@_handles(_SCRIPTS, "grep -qxFe", '"/healthz"', "mkdir -p -m 700")
+@_handles(_SCRIPTS, "grep -qxFe", '"/healthz"', ":10253/healthz", "mkdir -p -m 700")
 async def _without_effect(call: Call) -> Output:
     """The model has no owners, modes, logs, stuck controllers or automatic snapshots."""
 
@@ -116,6 +116,11 @@ async def _store_state(call: Call) -> Output:
 @_handles(_SCRIPTS, "kubernetes.io~projected")
 async def _pod_credentials(call: Call) -> Output:
     return "[]"
+
+
+@_handles(_SCRIPTS, "def handshake_seconds")
+async def _round_trip(call: Call) -> Output:
+    return str(call.world.round_trip)
 
 
 @_handles(_SCRIPTS, "print(rounds)")

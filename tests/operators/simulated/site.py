@@ -29,7 +29,9 @@ SECRETS = "/api/v1/namespaces/default/secrets"
 
 # A module that is imported during a simulation would keep its replacements.
 for _module in pkgutil.walk_packages(provisioner.__path__, "provisioner."):
-    if _module.name.startswith(("provisioner.cli.", "provisioner.actions.", "provisioner.phases.")):
+    if _module.name.startswith(
+        ("provisioner.cli.", "provisioner.actions.", "provisioner.phases.", "provisioner.machines.local")
+    ):
         importlib.import_module(_module.name)
 
 
@@ -71,8 +73,8 @@ class SimulatedSite(Site):
     cluster = "sim"
     bucket = "s3://states"
 
-    def __init__(self, folder: Path, world: World, *, makes_machines: bool) -> None:
-        self.folder, self._world = folder, world
+    def __init__(self, folder: Path, world: World, *, makes_machines: bool, is_federation: bool = False) -> None:
+        self.folder, self._world, self.is_federation = folder, world, is_federation
         own = {Ability.MACHINES} if makes_machines else {Ability.EXISTING_HOSTS, Ability.BUCKET}
         self.abilities = frozenset(
             {*own, Ability.OFFSITE, Ability.CLOCKS, Ability.DESTROYING_HOSTS, Ability.TIMED_OUTAGES}
@@ -190,6 +192,9 @@ class SimulatedSite(Site):
     def schedule_outage(self, host: str, at: Failpoint) -> None:
         self._outages[at] = self._world.named(host)
 
+    def set_round_trip(self, seconds: float) -> None:
+        self._world.round_trip = seconds
+
     def power_on(self) -> None:
         for host in self._world.hosts.values():
             host.power_on()
@@ -217,10 +222,10 @@ class SimulatedSite(Site):
 
 
 @contextlib.contextmanager
-def simulated_site(folder: Path, *, makes_machines: bool) -> Iterator[SimulatedSite]:
+def simulated_site(folder: Path, *, makes_machines: bool, is_federation: bool = False) -> Iterator[SimulatedSite]:
     """`folder` must not exist. It is kept if the block fails."""
     folder.mkdir(parents=True)
     world = World()
     with simulating(world, Bucket(world), releases.write_release(releases.INSTALLED, folder)):
-        yield SimulatedSite(folder, world, makes_machines=makes_machines)
+        yield SimulatedSite(folder, world, makes_machines=makes_machines, is_federation=is_federation)
     shutil.rmtree(folder)

@@ -75,6 +75,10 @@ class Host:
     def identity(self, stem: str) -> Identity:
         return Identity(self.pki(f"{stem}.crt"), self.pki(f"{stem}.key"))
 
+    @property
+    def api_unit(self) -> str:
+        return "federation-apiserver" if f"{UNITS}/federation-apiserver.service" in self.files else "kube-apiserver"
+
     def is_active(self, unit: str) -> bool:
         return unit in self.processes and self.processes[unit].is_ready
 
@@ -106,7 +110,10 @@ class Member:
 class Etcd:
     """One etcd cluster. Replication takes no time."""
 
+    id: int
     members: list[Member] = field(default_factory=list)
+    guard_keys: dict[str, str] = field(default_factory=dict)
+    """The guards are not simulated, so an excluded host runs its earlier store until the operator acts."""
     objects: dict[str, Any] = field(default_factory=dict)
     """By their path in the API. A write replaces the value."""
     revision: int = 1
@@ -123,6 +130,8 @@ class World:
         self.now = 1_800_000_000.0
         """The true time between commands."""
         self.operator_skew = 0.0
+        self.round_trip = 0.001
+        """Seconds between any two hosts."""
         self.hosts: dict[str, Host] = {}
         """By address."""
         self.members: dict[int, Member] = {}
@@ -177,8 +186,8 @@ class World:
                 host.processes["etcd"].is_ready = True
                 host.remove(NEXT_START)
         for host in hosts:
-            if "kube-apiserver" in host.processes and self.storage_of(host):
-                host.processes["kube-apiserver"].is_ready = True
+            if host.api_unit in host.processes and self.storage_of(host):
+                host.processes[host.api_unit].is_ready = True
         self._report_nodes()
         self._check_skew()
 
@@ -199,7 +208,7 @@ class World:
             return
         if unit == "etcd" and not self.member_on(host) and not self._join(host):
             return
-        is_ready = unit not in ("etcd", "kube-apiserver")
+        is_ready = unit not in ("etcd", host.api_unit)
         process = Process(unit_file, next(self._numbers), is_ready, host.pki("etcd/ca.crt"))
         is_flag_unknown = release_of(unit_file) == OLD_RELEASE and b"--emulated-version" in unit_file
         if not is_flag_unknown and (host.name, unit, process.version) not in self.broken:
@@ -207,7 +216,7 @@ class World:
 
     def _join(self, host: Host) -> bool:
         """Give a member without data its first data, as etcd does. Return whether that is possible."""
-        listed = host.text("/etc/kubernetes/etcd.env")
+        listed = host.text(NEXT_START if peers_in(host.text(NEXT_START)) else "/etc/kubernetes/etcd.env")
         peers = peers_in(listed)
         if "ETCD_INITIAL_CLUSTER_STATE=new" in host.text(NEXT_START):
             candidates = [self.bootstrap(listed, peers).members]
@@ -227,7 +236,7 @@ class World:
         """Return the cluster that members form when they start with this token and these peers."""
         key = json.dumps([token, sorted(peers.items())])
         if key not in self.etcd_clusters:
-            etcd = self.etcd_clusters[key] = Etcd()
+            etcd = self.etcd_clusters[key] = Etcd(len(self.etcd_clusters) + 1)
             for address in peers.values():
                 self.add_member(etcd, address)
         return self.etcd_clusters[key]
@@ -282,7 +291,7 @@ class World:
     def reaches_api(self, identity: Identity, authorities: bytes, now: float, master: Host | None) -> bool:
         return (
             master is not None
-            and master.is_active("kube-apiserver")
+            and master.is_active(master.api_unit)
             and is_accepted(master.identity("apiserver"), authorities, now)
             and is_accepted(identity, master.pki("ca.crt"), self.time_on(master))
         )

@@ -10,6 +10,7 @@ from federation.errors import FederateError, UnfitHostError, UnreachableError, W
 from federation.host import hosts
 from federation.host.home import FederationConfig, Home
 from federation.host.hosts import HostOptions
+from federation.host.lifecycle.choose import deployment_of
 from federation.host.provisioning import as_error, provision, read_events
 from tests.local_machines import needs_local_machines
 
@@ -89,7 +90,7 @@ def test_federation_that_was_never_installed_can_be_destroyed(
     home = Home("prod")
     home.write(FederationConfig("prod", "fed.example.com", provider="local"))
     reported: list[str] = []
-    hosts.destroy(home, reported.append)
+    deployment_of(home, reported.append).destroy()
     assert reported == ["the federation was never installed on a host"]
     assert not home.path.exists()
 
@@ -109,7 +110,7 @@ def test_a_federation_whose_hosts_cannot_be_removed_yet_is_not_forgotten(
     (tmp_path / "federation-hosts/prod").mkdir(parents=True)
     (tmp_path / "federation-hosts/prod/cluster.json").write_text(json.dumps(record))
     with pytest.raises(WrongInputError, match="cannot read the file in"):
-        hosts.destroy(home, lambda _: None)
+        deployment_of(home).destroy()
     assert home.path.exists()
 
 

@@ -1,5 +1,6 @@
 """DNS provider settings and zone keys in a federation's units."""
 
+import ipaddress
 import pathlib
 import shlex
 
@@ -9,6 +10,10 @@ import yaml
 from ansible.plugins.filter.core import get_hash
 
 import playbooks
+from cluster.dns.names import encode_name
+from cluster.dns.wire import Type
+from federation.dns_server.__main__ import parse_flags
+from federation.dns_server.zone import FederationZone
 from inventory.ansible_export import cluster_variables
 from inventory.model import FederationSettings, ZoneSettings
 from inventory.sources.nspawn import local_federation
@@ -16,7 +21,7 @@ from inventory.sources.nspawn import local_federation
 TEMPLATES = pathlib.Path(playbooks.__path__[0]) / "roles" / "federation" / "templates"
 
 
-def command(unit: str, served: ZoneSettings, **keys: str) -> list[str]:
+def command(unit: str, served: ZoneSettings, api_name: str = "", **keys: str) -> list[str]:
     """Return the unit's command line as a list of arguments."""
     spec = local_federation(
         "prod", 3, "10.89.4.0/24", "/key", FederationSettings(zone="fed.example.com", served=served)
@@ -24,8 +29,8 @@ def command(unit: str, served: ZoneSettings, **keys: str) -> list[str]:
     environment = jinja2.Environment(loader=jinja2.FileSystemLoader(TEMPLATES), trim_blocks=True)
     environment.filters["hash"] = get_hash
     text = environment.get_template(f"{unit}.service.j2").render(
-        hanse_cluster=cluster_variables(spec),
-        hanse_host={"address": spec.hosts[0].address},
+        hanse_cluster=cluster_variables(spec) | {"api_name": api_name},
+        hanse_host={"address": spec.hosts[0].address, "etcd_guard": True},
         hanse_pki=keys,
         hanse_settings={"flags": {"apiserver": [], "controller_manager": ["--emulated-version=1.37"]}},
         lookup=lambda _, path: pathlib.Path(path).read_text(),
@@ -75,3 +80,11 @@ def test_changed_transfer_key_changes_the_unit(tmp_path: pathlib.Path) -> None:
     key.write_text("one")
     words = command("federation-dns", ZoneSettings(secondaries=("192.0.2.7",)), **{"zone-transfer.key": str(key)})
     assert words[-1] == "--transfer-key-file=/etc/kubernetes/pki/zone-transfer.key"
+
+
+def test_name_servers_resolve_the_name_of_the_api_to_all_hosts() -> None:
+    flags = parse_flags(command("federation-dns", ZoneSettings(), "api.fed.example.com")[1:])
+    zone = FederationZone(flags.zone, {"ns1.fed.example.com": []}, addresses=flags.address_record)
+    records = [record for record in zone.records() if record[0] == encode_name("api.fed.example.com")]
+    assert {record[1] for record in records} == {Type.A}
+    assert {str(ipaddress.ip_address(record[3])) for record in records} == {f"10.89.4.{n}" for n in (11, 12, 13)}

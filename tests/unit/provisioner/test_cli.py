@@ -139,11 +139,6 @@ def test_federation_subcommands_look_up_federations(command: list[str]) -> None:
     assert "there is no federation nowhere" in result.stderr
 
 
-def test_restore_on_new_hosts_is_not_available_for_federations() -> None:
-    """It deletes Nodes without a host, which in a federation's API would be all Nodes."""
-    assert "No such command" in call("federation", "etcd", "restore-on-new-hosts", "prod").stderr
-
-
 @pytest.mark.parametrize("typed", ["dve", ""])
 def test_destroy_on_a_terminal_requires_typing_the_name(home: pathlib.Path, typed: str) -> None:
     cluster_home = ClusterHome(home, "dev")

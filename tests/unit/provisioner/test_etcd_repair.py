@@ -118,14 +118,15 @@ def replacement(current: tuple[Member, ...]) -> list[str]:
 def test_corrupt_member_is_removed_before_it_rejoins() -> None:
     assert replacement(members(healthy="12")) == [
         "snapshot", "dev-3/stop", "etcd/remove dev-3", "dev-3/wipe", "etcd/add dev-3",
-        "dev-3/files", "dev-3/etcd", "etcd/promote dev-3",
+        "dev-3/files", "dev-3/etcd", "etcd/promote dev-3", "dev-3/services",
     ]  # fmt: skip
 
 
 def test_steps_completed_by_an_earlier_run_are_omitted() -> None:
     left, learning = replacement(members(there="12")), replacement(members(voters="12"))
-    assert left == ["snapshot", "dev-3/wipe", "etcd/add dev-3", "dev-3/files", "dev-3/etcd", "etcd/promote dev-3"]
-    assert learning == ["snapshot", "dev-3/files", "dev-3/etcd", "etcd/promote dev-3"]
+    joining = ["dev-3/files", "dev-3/etcd", "etcd/promote dev-3", "dev-3/services"]
+    assert left == ["snapshot", "dev-3/wipe", "etcd/add dev-3", *joining]
+    assert learning == ["snapshot", *joining]
 
 
 def test_member_needed_for_quorum_is_not_replaced() -> None:

@@ -1,6 +1,6 @@
 ---
 # The user that runs the apiserver.
-certificates_api_user: "{{ 'hanse-federation' if 'federation' in hanse_host.roles else 'hanse-control' }}"
+certificates_api_user: "{{ 'hanse-federation' if hanse_cluster.dns_zone else 'hanse-control' }}"
 # The owner of each key. The first pattern that matches a path below /etc/kubernetes/pki applies; the default is root.
 certificates_owners:
   # No service runs as this user. Root would not do, because some confined services run as root.

@@ -9,6 +9,7 @@ etcd_member_declaration:
   files: "{{ etcd_member_files + (hanse_settings.offsite.files if etcd_member_uploads else []) }}"
   units: >-
     {{ etcd_member_units + (etcd_member_defragment_units if hanse_host.etcd_upkeep is defined else [])
+    + (etcd_member_guard_units if hanse_host.etcd_guard is defined else [])
     + (etcd_member_offsite_units if etcd_member_uploads else []) }}
 
 etcd_member_uploads: "{{ hanse_settings.offsite is defined and hanse_host.etcd_upkeep is defined }}"
@@ -34,6 +35,10 @@ etcd_member_defragment_units:
     wanted_by: ""
   - name: etcd-defragment.timer
     content: "{{ lookup('hanse_template', 'etcd-defragment.timer.j2') }}"
+    wanted_by: etcd.service
+etcd_member_guard_units:
+  - name: etcd-guard.service
+    content: "{{ lookup('hanse_template', 'etcd-guard.service.j2') }}"
     wanted_by: etcd.service
 etcd_member_offsite_directories:
   - {path: /var/lib/hanse/etcd-offsite}

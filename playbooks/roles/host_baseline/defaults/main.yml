@@ -9,7 +9,7 @@ host_baseline_users:
     - {name: hanse-federation, home: /nonexistent}
     - {name: hanse-dns, home: /nonexistent}
 # A federation's hosts run no Pods and forward no packets, so their kernel settings are not changed.
-host_baseline_runs_pods: "{{ 'federation' not in hanse_host.roles }}"
+host_baseline_runs_pods: "{{ not hanse_cluster.dns_zone }}"
 # Kernel settings that a node needs. A leading "-" marks a setting that the kernel may lack.
 host_baseline_sysctl:
   net.ipv4.ip_forward: 1

@@ -1,0 +1,90 @@
+"""The problems of a control plane's hosts or local services, each with the command that solves it. Pure."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Any
+
+
+class HostProblemKind(StrEnum):
+    QUORUM_LOST = "QuorumLost"
+    STORES_DIFFER = "StoresDiffer"
+    HOST_DOWN = "HostDown"
+    HOST_UNHEALTHY = "HostUnhealthy"
+    SERVICE_STOPPED = "ServiceStopped"
+    UPKEEP = "HostUpkeep"
+    """Everything works, but a person should act, for example because the off-site copy is old."""
+
+
+@dataclass(frozen=True, slots=True)
+class HostProblem:
+    kind: HostProblemKind
+    subject: str
+    """The name of the host or of the local service; empty if it concerns all of them."""
+    message: str
+    """Sentences, which include what a person must do or know before the command."""
+    command: str
+
+
+@dataclass(frozen=True, slots=True)
+class ControlPlaneState:
+    problems: Sequence[HostProblem]
+    """The most urgent first."""
+    services: Mapping[str, int | None] = field(default_factory=dict)
+    """The process ID of each local service."""
+    hosts: Sequence[Mapping[str, Any]] = ()
+    """The name, the address and the faults of each dedicated host."""
+
+
+def state_of_services(federation: str, pids: Mapping[str, int | None]) -> ControlPlaneState:
+    problems = [
+        HostProblem(HostProblemKind.SERVICE_STOPPED, name, f"{name} is not running.", f"federate init {federation}")
+        for name, pid in pids.items()
+        if not pid
+    ]
+    return ControlPlaneState(problems, services=pids)
+
+
+def state_of_hosts(status: Mapping[str, Any]) -> ControlPlaneState:
+    """`status` is the output of `provision federation status --json`."""
+    hosts = [{"name": host["name"], "address": host["address"], "faults": _faults(host)} for host in status["hosts"]]
+    order = list(HostProblemKind)
+    return ControlPlaneState(sorted(_problems(status), key=lambda problem: order.index(problem.kind)), hosts=hosts)
+
+
+def _problems(status: Mapping[str, Any]) -> Iterator[HostProblem]:
+    advice, used = status["advice"], set()
+    if take_over := status["take_over"]:
+        yield HostProblem(HostProblemKind.QUORUM_LOST, "", _sentences(take_over), take_over["command"])
+    for host in status["hosts"]:
+        if faults := _faults(host):
+            kind = HostProblemKind.HOST_DOWN if host["reachable"] else HostProblemKind.HOST_UNHEALTHY
+            own = (entry for entry in advice if host["name"] in re.findall(r"[-.\w]*\w", entry["reason"]))
+            entry: Mapping[str, str] = next(own, None) or next(iter(advice), {})
+            command = entry.get("command") or f"provision federation status {status['name']}"
+            message = f"Host {host['name']}: {'; '.join(faults)}. {entry.get('manual_step', '')}".rstrip()
+            used.add(command)
+            yield HostProblem(
+                HostProblemKind.STORES_DIFFER if host["has_outdated_store"] else kind, host["name"], message, command
+            )
+    for entry in advice:
+        if entry["command"] not in used:
+            kind = HostProblemKind.UPKEEP if status["healthy"] or used else HostProblemKind.HOST_UNHEALTHY
+            yield HostProblem(kind, "", _sentences(entry), entry["command"])
+
+
+def _sentences(advice: Mapping[str, str]) -> str:
+    return f"{advice['reason']} {advice['manual_step']}".rstrip()
+
+
+def _faults(host: Mapping[str, Any]) -> list[str]:
+    if host["reachable"]:
+        return [host["reachable"]]
+    if host["has_outdated_store"]:
+        return ["it has a store that a restore has replaced"]
+    if host["hold"] or host["is_excluded"]:
+        return [f"not serving: {host['hold'] or 'it has not rejoined since a restore'}"]
+    faults = [f"{unit} is not running" for unit in host["idle_units"]]
+    faults += ["etcd is not healthy"] if host["etcd"] == "unhealthy" else []
+    return faults + ([f"API server: {host['apiserver']}"] if host["apiserver"] not in ("", "ready") else [])

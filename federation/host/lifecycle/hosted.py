@@ -1,0 +1,58 @@
+"""A control plane on dedicated hosts. `provision federation` does the work."""
+
+import asyncio
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+from federation.errors import WrongInputError
+from federation.host.home import FederationConfig
+from federation.host.host_problems import ControlPlaneState, state_of_hosts
+from federation.host.hosts import has_hosts
+from federation.host.lifecycle.deployment import Deployment, Upgraded, UpgradeOptions
+from federation.host.lifecycle.sequences import hold_writes
+from federation.host.provisioning import Event, provision
+
+
+class HostedDeployment(Deployment):
+    has_releases = True
+
+    def _provision(self, verb: str, *arguments: str) -> Event:
+        return provision([verb, self.home.name, *arguments, *self.host_options], self.report)
+
+    def state(self) -> ControlPlaneState:
+        return state_of_hosts(self._provision("status"))
+
+    def may_be_running(self) -> bool:
+        return True
+
+    def stop(self) -> list[str]:
+        return list(self._provision("stop")["stopped"])
+
+    def destroy(self) -> None:
+        try:
+            self._provision("destroy")
+        except WrongInputError:
+            if has_hosts(self.home):  # a password or cloud credentials are missing
+                raise
+            self.report("the federation was never installed on a host")
+        self.home.forget()
+
+    def start_at_boot(self) -> str:
+        return ""
+
+    def write_backup(self, output: Path | None) -> Path:
+        file = Path(self._provision("backup")["snapshot"])
+        return file if output is None else Path(shutil.copy(file, output))
+
+    def restore(self, file: Path) -> FederationConfig:
+        self._provision("restore", str(file.absolute()))
+        asyncio.run(hold_writes(self.home))
+        return self.home.require()
+
+    def needs_upgrade(self, options: UpgradeOptions) -> bool:
+        return bool(self._provision("upgrade", *options.arguments(), "--dry-run")["actions"])
+
+    def upgrade(self, options: UpgradeOptions, back_up: Callable[[], Path]) -> Upgraded:
+        file = back_up()
+        return Upgraded(file, release=self._provision("upgrade", *options.arguments())["release"])

@@ -1,0 +1,27 @@
+"""Tell the agents of a federation's pull-mode members about its hosts. They read the list once a minute."""
+
+import json
+
+from cluster.api import resources
+from cluster.client.kubeconfig import load_kubeconfig
+from cluster.machinery.status_errors import NotFound
+from cluster.settings import SERVERS_EXTENSION
+from provisioner.actions.action_log import admin_client
+from provisioner.run import Run
+
+_NAMESPACE, _NAME = "kube-public", "cluster-info"
+
+
+async def publish_servers(run: Run) -> None:
+    """Copy the servers of the operator's kubeconfig, as `federate join --pull` does. Raises ApiError."""
+    servers = list(load_kubeconfig(run.home.kubeconfig).servers)
+    async with admin_client(run) as client:
+        try:
+            info = await client.get(resources.CONFIG_MAPS, _NAME, namespace=_NAMESPACE)
+        except NotFound:
+            return  # no member has joined in pull mode
+        kubeconfig = json.loads(info["data"]["kubeconfig"])
+        extension = {"name": SERVERS_EXTENSION, "extension": {"servers": servers}}
+        kubeconfig["clusters"][0]["cluster"] |= {"server": servers[0], "extensions": [extension]}
+        if (text := json.dumps(kubeconfig)) != info["data"]["kubeconfig"]:
+            await client.patch(resources.CONFIG_MAPS, _NAME, {"data": {"kubeconfig": text}}, namespace=_NAMESPACE)

@@ -1,0 +1,78 @@
+"""Changes of a federation's hosts, and the take-over after most members are lost, on simulated hosts."""
+
+import random
+
+import pytest
+
+from federation.host.host_problems import state_of_hosts
+from tests.operators.commands import create
+from tests.operators.history import Fault, Step, run_history
+from tests.operators.properties import follow_advice
+from tests.operators.simulated.site import simulated_site
+from tests.operators.team import Team
+
+
+@pytest.mark.parametrize(
+    ("is_federation", "makes_machines", "steps"),
+    [
+        (True, True, [Step("add_masters"), Step("remove_masters"), Step("lose_host", Fault.KILL, 40)]),
+        (True, False, [Step("replace_host"), Step("enable_offsite"), Step("lose_everything")]),
+        (True, True, [Step("take_over")]),
+        (False, False, [Step("take_over")]),
+    ],
+)
+def test_history(tmp_path, is_federation, makes_machines, steps):
+    with simulated_site(tmp_path / "site", makes_machines=makes_machines, is_federation=is_federation) as site:
+        run_history(site, 1, steps, (3, 0))
+
+
+@pytest.fixture
+def team(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False, is_federation=True) as site:
+        team = Team(site, random.Random(1))
+        team.succeed(*create(team, 3, 0))
+        follow_advice(team)
+        yield team
+
+
+def test_status_fails_while_hosts_have_two_stores_and_snapshots_come_from_the_newer_one(team):
+    for host in ("host-1", "host-2"):
+        team.site.power_off(host)
+    team.succeed("etcd", "restore", "sim", "--from-data-dir=host-3", "--without=host-1", "--without=host-2")
+    team.site.power_on()
+
+    status = team.run(["status", "sim"])
+    assert status.exit_code == team.run(["etcd", "status", "sim"]).exit_code == 1
+    assert [host["has_outdated_store"] for host in status.events[-1]["hosts"]] == [True, True, False]
+    assert team.succeed("etcd", "snapshot", "sim").events[-1]["revision"] > 10**9
+    assert "it has the current store" in str(team.run(["etcd", "replace", "sim", "host-3"]))
+
+
+def test_timeouts_follow_the_delay_unless_the_inventory_sets_them(team):
+    team.site.set_round_trip(0.18)
+    team.succeed("cluster", "sim")
+    inventory = team.inventory()
+    assert (inventory["etcd"]["heartbeat_interval"], inventory["etcd"]["election_timeout"]) == (400, 4000)
+
+    inventory["etcd"] = {"heartbeat_interval": 250}
+    team.succeed("cluster", "sim", team.inventory_option(inventory))
+    assert team.inventory()["etcd"]["heartbeat_interval"] == 250
+
+
+def test_an_even_number_of_hosts_is_rejected_with_the_command_that_works(team):
+    result = team.run(["nodes", "remove", "sim", "host-1"])
+    assert result.exit_code == 2
+    assert "provision federation nodes replace sim HOST" in str(result)
+
+
+def test_problems_of_the_hosts_name_the_take_over_first(team):
+    for host in ("host-1", "host-2"):
+        team.site.power_off(host)
+    problems = state_of_hosts(team.run(["status", "sim"]).events[-1]).problems
+    assert [(problem.kind, problem.subject) for problem in problems[:3]] == [
+        ("QuorumLost", ""),
+        ("HostDown", "host-1"),
+        ("HostDown", "host-2"),
+    ]
+    take_over = "provision federation etcd restore sim --from-data-dir host-3 --without host-1 --without host-2"
+    assert problems[0].command == take_over
