@@ -268,6 +268,14 @@ def command_line(kind: str, name: str, verb: str) -> str:
     return f"provision {verb} {name}"
 
 
+def with_commands_for(kind: str, text: str) -> str:
+    """Return advice that was written for a cluster, with the commands that a federation has in their place."""
+    if kind != FEDERATION:
+        return text
+    shared = "certs|cluster|destroy|etcd|inventory|nodes|os-update|state|status|upgrade"
+    return re.sub(rf"(?<=`)provision ({shared})\b", lambda verb: command_line(kind, "", verb[1]).rstrip(), text)
+
+
 def current_command() -> str:
     """Return the current command without its arguments, e.g. ` (provision nodes add)`."""
     context = click.get_current_context(silent=True)

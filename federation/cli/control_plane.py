@@ -23,6 +23,7 @@ from federation.host import control_plane, home as homes, hosts as hosts_of_its_
 from federation.host.dashboard import login
 from federation.host.dns_provider import PROVIDER_DEFAULTS, ProviderFiles
 from federation.host.home import FederationConfig, Home
+from federation.host.host_problems import HostProblemKind
 from federation.host.hosts import HostOptions
 from federation.host.lifecycle import boot
 from federation.host.lifecycle.choose import deployment_of
@@ -284,12 +285,15 @@ def status(name: str | None, as_json: bool) -> None:
 
     with report_errors(as_json):
         home = homes.select_home(name)
-        report = asyncio.run(control_plane.status(home, deployment_of(home).state()))
+        state = deployment_of(home).state()
+        report = asyncio.run(control_plane.status(home, state))
         if as_json:
             print_json(report)
-            return
-        for line in format_status(report, utc_now()):
-            click.echo(line)
+        else:
+            for line in format_status(report, utc_now()):
+                click.echo(line)
+        if any(problem.kind is HostProblemKind.STORES_DIFFER for problem in state.problems):
+            raise click.exceptions.Exit(1)  # the report may come from either store
 
 
 def format_status(report: dict[str, Any], now: dt.datetime) -> Iterator[str]:
