@@ -76,7 +76,8 @@ class MemberChecks:
             return [(key, cluster, self._check_first, "") for cluster in situation.candidates[:1] if is_waiting]
         jobs: list[_Job] = [(key, state.cluster, self._check_source, state.origin)]
         former = {*situation.selected, *(entry.cluster for entry in state.unmerged)}
-        jobs += [(key, name, self._check_kept, state.origin) for name in sorted(former)]
+        unsettled = {entry.cluster for entry in state.unmerged if not entry.until}
+        jobs += [(key, name, self._check_kept, f"{state.origin} {name in unsettled}") for name in sorted(former)]
         jobs += [(key, name, self._check_standby, "") for name in situation.candidates if name != state.cluster]
         return [job for job in jobs if job[1] in situation.reachable]
 
@@ -199,7 +200,9 @@ class MemberChecks:
                     await mark_unmerged(member, claim, key.name, entry.since if entry else "")
                     marked.append(name)
             is_unused = not (marked and (await used_claims(member, key.namespace)).keys() & set(marked))
-        self._data.checks_of(key).kept[cluster] = Kept(origin=state.origin, claims=tuple(marked), is_unused=is_unused)
+        self._data.checks_of(key).kept[cluster] = Kept(
+            origin=state.origin, claims=tuple(marked), is_unused=is_unused, is_complete=is_open
+        )
         return TICK if is_open else CLAIMS_SECONDS if entry else STANDBY_SECONDS
 
     async def _check_standby(self, key: Key, cluster: str, state: DataState, situation: Situation) -> float:

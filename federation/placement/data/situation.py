@@ -49,6 +49,8 @@ class Kept:
     origin: str
     claims: tuple[str, ...]
     is_unused: bool
+    is_complete: bool
+    """The application's claims were marked first. Otherwise only the earlier marks were read."""
 
 
 @dataclass(slots=True)

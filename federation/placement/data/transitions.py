@@ -200,7 +200,11 @@ def _with_kept_claims(state: DataState, situation: Situation) -> DataState:
         if (kept := situation.checks.kept.get(entry.cluster)) is None or kept.origin != state.origin:
             entries.append(entry)
             continue
-        is_idle = kept.is_unused and (entry.cluster == state.cluster or entry.cluster not in situation.holders)
+        is_idle = (
+            kept.is_complete
+            and kept.is_unused
+            and (entry.cluster == state.cluster or entry.cluster not in situation.holders)
+        )
         until = entry.until or (format_time(situation.now) if is_idle else "")
         if kept.claims or not until:
             entries.append(replace(entry, until=until, claims=kept.claims))

@@ -17,8 +17,8 @@ from federation.placement.data.orders import Order, Switch
 from federation.placement.data.planning import local_secrets, next_following
 from federation.placement.data.requests import DATA_IN, MOVING, RESTORE_IN
 from federation.placement.data.risks import with_risks
-from federation.placement.data.situation import Checks, Inspection, Situation, Source
-from federation.placement.data.state import DataState, Hold, Holder, Line, ReportedBackup, RestoreReport
+from federation.placement.data.situation import Checks, Inspection, Kept, Situation, Source
+from federation.placement.data.state import DataState, Hold, Holder, Line, ReportedBackup, RestoreReport, Unmerged
 from federation.placement.data.transitions import next_state, recovered
 from federation.placement.plans import Assignment
 from federation.placement.record import PlacedTemplate, Record
@@ -225,6 +225,13 @@ def test_status_names_what_would_prevent_a_failover(changes, reason):
 def test_status_warns_of_live_backups_and_of_data_outside_the_first_group():
     state = with_risks(IN_EAST, situation(schedule=schedule(consistency="Live"), preferred=["west"]))
     assert [warning["reason"] for warning in summary(state)["warnings"]] == ["LiveBackups", "NotPreferred"]
+
+
+@pytest.mark.parametrize("is_complete", [False, True])
+def test_former_cluster_is_forgotten_only_after_its_claims_were_looked_for(is_complete):
+    kept = {"west": Kept(origin="east-1", claims=(), is_unused=True, is_complete=is_complete)}
+    state = next_state(replace(IN_EAST, unmerged=(Unmerged("west"),)), situation(checks=Checks(kept=kept)))
+    assert (state.unmerged == ()) == is_complete
 
 
 def test_recovery_adopts_no_order_of_an_operation():
