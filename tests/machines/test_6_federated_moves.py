@@ -37,15 +37,21 @@ spec:
   template:
     metadata: {{labels: {{app: counter}}}}
     spec:
+      terminationGracePeriodSeconds: 300
       containers:
       - name: counter
         image: "{WEB}"
-        command: [sh, -c, "trap 'echo stop >>/data/log; exit' TERM; echo start >>/data/log; sleep 9999 & wait"]
+        command:
+        - sh
+        - -c
+        - |
+          trap 'while [ -e /data/wait ]; do sleep 1; done; echo stop >>/data/log; exit' TERM
+          echo start >>/data/log; sleep 9999 & wait
         readinessProbe: {{exec: {{command: [sh, -c, "tail -n1 /data/log | grep start"]}}, timeoutSeconds: 20}}
         volumeMounts: [{{name: counts, mountPath: /data}}]
       volumes: [{{name: counts, persistentVolumeClaim: {{claimName: counts}}}}]
 """
-"""Its last write happens while it stops."""
+"""Its last write happens while it stops, and the file `wait` delays that."""
 
 
 @pytest.fixture
@@ -128,7 +134,7 @@ def test_a_namespace_is_rolled_back_and_then_moves_there_and_back(trial: Trial, 
 
 @long_run
 def test_a_move_to_a_member_in_pull_mode_survives_the_loss_of_the_leader(trial: Trial, namespace: str) -> None:
-    west = member(trial, WEST)
+    east, west = member(trial, EAST), member(trial, WEST)
 
     def leave() -> None:
         federate(trial, "leave", WEST.name)
@@ -147,10 +153,13 @@ def test_a_move_to_a_member_in_pull_mode_survives_the_loss_of_the_leader(trial: 
         trial.kubectl("wait", "--for=condition=Ready", f"cluster/{WEST.name}", "--timeout=120s")
         federate(trial, "migrate", "promote", "deployment/counter", "-n", namespace, "--cluster=east")
         move = ("migrate", "move", "deployment/counter", "-n", namespace, *THERE, "--with-data")
+        in_source = ("exec", east.kubectl("get", "pods", "-n", namespace, "-oname").strip(), "-n", namespace, "--")
+        east.kubectl(*in_source, "touch", "/data/wait")
         operation = kill_at(trial, "Stopping the application", *move)
         leader = status()["move"]["host"]
         trial.provision("federation", "kill", trial.name, leader)
         try:
+            east.try_kubectl(*in_source, "rm", "/data/wait")  # the container may exit before the command
             eventually(lambda: "result" in status(), "another leader ends the move", timeout=300)
             print(ended := status())
         finally:

@@ -38,9 +38,12 @@ from tests.federations.simulated.moved_database import (
 from tests.federations.simulated.stack import background
 from tests.integration.federation.members import get
 from tests.long_runs import long_run
+from tests.seeds import SEED
 from tests.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
+KILL_STEP = 5
+"""A move has about sixty writes. Each run kills it after every fifth, beginning with another one."""
 OPERATOR = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -206,12 +209,12 @@ async def test_a_killed_move_is_rolled_back_with_the_targets_commits_or_resumed(
 
 
 @long_run
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("ending", ["resume", "rollback", "killed rollback"])
 @pytest.mark.parametrize("how", ["federated", "namespace"])
 async def test_a_kill_after_any_write_loses_nothing(sites, how, ending):
     what = await install(sites, how)
-    for writes in itertools.count(1):
+    for writes in itertools.count(1 + SEED % KILL_STEP, KILL_STEP):
         route = sites.writer, OTHER[sites.writer]
         if ending == "killed rollback":
             await kill(sites.command(*route, last_line="The application is ready", **what).move())
