@@ -23,7 +23,8 @@ from federation.cli.frame import (
 from federation.errors import FederateError, WrongInputError
 from federation.host import home as homes
 from federation.host.fleet import Fleet, fleet
-from federation.host.lifecycle import backups, boot
+from federation.host.lifecycle import backups
+from federation.host.lifecycle.choose import deployment_of
 from federation.membership.ownership.mark import hold_of
 from federation.migration.recovery import run
 from federation.migration.recovery.forecast import Forecast, forecast
@@ -71,8 +72,8 @@ def restore(name: str, file: Path, sure: bool, ask_become_pass: bool, as_json: b
         if home.read() is not None and not (sure or as_json):
             confirm(f"Replace all objects of federation {name} with those in {file}?")
         with home.lock():
-            config = backups.restore(home, file, progress_printer(as_json), _password(ask_become_pass))
-            no_boot = "" if config.on_hosts else boot.configure(home)
+            backups.restore(home, file, progress_printer(as_json), _password(ask_become_pass))
+            no_boot = deployment_of(home).start_at_boot()
         if as_json:
             print_json({"federation": name, "restored": str(file), "kubeconfig": str(home.kubeconfig)})
             return
