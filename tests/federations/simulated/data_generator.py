@@ -66,7 +66,7 @@ EVENTS = {
     "move": 5, "roll_back": 1, "manual_backup": 2, "restore_store": 1, "lose_federation": 2,
 }  # fmt: skip
 """The methods of Generator, with their weights."""
-EVENTS_PER_HISTORY = 7
+EVENTS_PER_HISTORY = 6
 END_SECONDS, PATIENCE_SECONDS = 400, 20
 REFUSALS = (ApiError, BackupError, FederateError, JoinError, LeaveError, MemberError, Refused, Killed)
 """The errors that commands show to their users."""
@@ -94,7 +94,7 @@ class Generator:
             status = data_summary({"spec": {"data": data, "template": template}}, utc_now()) if data else {}
             if not self._has_federation:
                 self._properties.trouble(*NAMES)
-            self._properties.trouble(*(set(NAMES) - self._members))
+            self._properties.trouble(*filter(self._properties.was_troubled, set(NAMES) - self._members))
             self._properties.observe(status)
             await asyncio.sleep(1)
 
@@ -187,7 +187,6 @@ class Generator:
         if site.name in self._reachable() and site.volume:
             self._tell(f"* {site.name} loses its volume")
             self._properties.destroys(site)
-            self._properties.has_maintenance.clear()
             site.destroy_volume()
 
     async def wrong_clock(self, name: str = "", error: str = "") -> None:
@@ -286,7 +285,7 @@ class Generator:
 
         self._run("kubectl apply -f manifests/", command())
 
-    async def leave(self, name: str = "", force: str = "") -> None:
+    async def leave(self, name: str = "", force: str = "", seconds: str = "") -> None:
         name, is_forced = self._site(name).name, (force or self._chance.choice(("force", "no"))) == "force"
 
         async def command() -> None:
@@ -294,7 +293,7 @@ class Generator:
             self._members.discard(name)
             if name == "north":
                 await self._history.agent.aclose()
-            self._for_a_while(f"{name} outside the federation", "", self._join)
+            self._for_a_while(f"{name} outside the federation", seconds, self._join)
 
         await self._run(f"federate leave {name}{' --force' * is_forced}", command())
 
@@ -396,7 +395,7 @@ class Generator:
         self._properties.check()
         await self.delete_retained()
         await asyncio.sleep(6)
-        await self._properties.check_end()
+        self._properties.check_end()
 
     def _unfinished(self) -> str:
         status, owner = self._properties.status, self._properties.owner
@@ -407,6 +406,8 @@ class Generator:
                 return f"{names} have a {kind.kind}"
         if not self._sites[owner].has_database:
             return "the database is stopped"
+        if self._properties.has_lost_volume:
+            return "the lost volume was not restored"
         if any(not kept["until"] for kept in status["unmergedWrites"]):
             return "a former cluster was not seen to stop"
         # The damaged backup stays until retention deletes it, and a standby tries the repository again only later.

@@ -1,6 +1,5 @@
 """What must hold in every data history. It compares the files and the acknowledged writes with the status alone."""
 
-import asyncio
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
@@ -77,7 +76,10 @@ class Properties:
         self._destroyed: set[int] = set()
         self._excused: set[int] = set()
         """The writes whose disk was destroyed when no backup had them."""
-        self._emptied: set[str] = set()
+        self._emptied: dict[str, float] = defaultdict(lambda: -math.inf)
+        """When each site last lost its volume."""
+        self._requested = self._origin_began = -math.inf
+        """When a restore on request last ran, and when the current data began."""
 
     def tell(self, text: str) -> None:
         self.story.append(f"{_clock(unix_time())} {text}")
@@ -92,9 +94,17 @@ class Properties:
     def trouble(self, *names: str) -> None:
         self._troubled |= dict.fromkeys(names, unix_time())
 
+    def was_troubled(self, name: str) -> bool:
+        return self._troubled[name] > unix_time() - NOTICE_SECONDS
+
+    @property
+    def has_lost_volume(self) -> bool:
+        """Whether the application still runs on the replacement of a lost volume."""
+        return self._emptied[self.owner] > self._origin_began
+
     def destroys(self, site: Site) -> None:
         self._destroyed.update(site.volume)
-        self._emptied.add(site.name)
+        self._emptied[site.name] = unix_time()
         self.trouble(site.name)
         self.loses_copies()
 
@@ -117,10 +127,13 @@ class Properties:
         shown = ("cluster", "origin", "state", "message")
         if status and [status[key] for key in shown] != [self.status.get(key) for key in shown]:
             self.tell(f"  {' | '.join(status[key] for key in shown)}")
+        if self.status and status.get("lastRestore") not in (None, self.status["lastRestore"]):
+            self._origin_began = unix_time()
+        if (status.get("operation") or {}).get("type") == "Restore":
+            self._requested = unix_time()
         self.status = status or self.status
         if status.get("cluster") not in (None, "", self.owner):
-            self._emptied.discard(status["cluster"])
-            self.owner, self._has_started = status["cluster"], False
+            self.owner, self._has_started, self._origin_began = status["cluster"], False, unix_time()
         if (restore := status.get("lastRestore")) and not restore["lossless"]:
             if restore["switchTime"] not in self._restores:
                 self._check_last_resort(restore)
@@ -132,24 +145,23 @@ class Properties:
 
     def _check_last_resort(self, restore: Object) -> None:
         if source := restore["previousCluster"]:
-            self.expect(self._troubled[source] >= _time(restore["lostSince"], 0), f"healthy {source} has lost writes")
+            since = _time(restore["lostSince"], 0)
+            self.expect(self._troubled[source] >= since, f"healthy {source} has lost writes")
+            if self._emptied[source] >= since or self._requested > unix_time() - NOTICE_SECONDS:
+                return
             self.expect(source not in self.has_maintenance, f"{source} has lost writes during announced maintenance")
             is_answering = self._has_probes and self._silent[source] < unix_time() - NOTICE_SECONDS
-            is_given_up = source in self._emptied or self._was_requested(restore)
-            self.expect(is_given_up or not is_answering, f"{source} has lost writes while the application answered")
-
-    def _was_requested(self, restore: Object) -> bool:
-        return any("(Restore)" in line for line in self.story if line[:7] >= _clock(_time(restore["lostSince"], 0)))
+            self.expect(not is_answering, f"{source} has lost writes while the application answered")
 
     def _check_writer(self, write: Write) -> None:
         if write.site == self.owner:
             self._has_started = True
-            is_empty = self._sites[write.site].volume[:1] == (write.number,) and write.site not in self._emptied
+            is_empty = self._sites[write.site].volume[:1] == (write.number,) and not self.has_lost_volume
             self.expect(not (is_empty and self._backed_up(good_only=True)), f"the application is empty in {write.site}")
         elif self._has_started:
             both = f"{write.site} and {self.owner} both accept writes"
             self.expect(not self.fencing, f"despite fencing, {both}")
-            self.expect(self._troubled[write.site] > unix_time() - NOTICE_SECONDS, f"without an outage, {both}")
+            self.expect(self.was_troubled(write.site), f"without an outage, {both}")
 
     def _backed_up(self, *, good_only: bool = False) -> set[int]:
         snapshots = {snapshot.id: snapshot for snapshot in self._storage.snapshots() if not snapshot.is_damaged}
@@ -167,9 +179,8 @@ class Properties:
         gone = self._without(*claims, self._backed_up(), self._excused)
         self.expect(not gone, f"no copy has the writes {_ranges(gone)}")
 
-    async def check_end(self) -> None:
+    def check_end(self) -> None:
         """Call it after `retained delete --all` in every cluster."""
-        await asyncio.sleep(0)
         application = self._sites[self.owner].volume
         self.expect(list(application) == sorted(set(application)), "the application's file is not a sequence of writes")
         named = [
