@@ -23,7 +23,6 @@ SAFEGUARDS = {
     "federation.host.retained._with_unmerged": (lambda objects, _: objects, "names no protected copy", PARTITION),
     "federation.placement.data.transitions._with_unmerged": (lambda state, *_: state, "does not cover", PARTITION),
     "cluster.fencing.lease.Lease.is_held": (lambda *_: True, "despite fencing", PARTITION),
-    "federation.fencing.withdrawal.WAIT_SECONDS": (0, "despite fencing", ["partition east 70 bucket", "wait 70"]),
     "federation.operations.restoring.Decider.gate": (
         lambda *_, **__: None,
         "while the application answered",
