@@ -18,10 +18,14 @@ import subprocess
 import tempfile
 from collections.abc import Collection, Iterator
 
+from cluster import settings
 from inventory.sources.nspawn import local_cluster
+from provisioner.bundle.architectures import local_architecture
+from provisioner.bundle.build import ensure_bundle
 from provisioner.machines.local_network import LocalNetwork, remove_link
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
+from provisioner.phases.push_bundle import _link_release
 from provisioner.state import ClusterHome
 from tests.machines.conftest import Operator, run
 from tests.machines.plain_hosts import Hosts
@@ -59,8 +63,8 @@ class _Switch(LocalNetwork):
 
 
 class _SiteMachines(NspawnMachines):
-    def __init__(self, home: ClusterHome, subnet: str, **options) -> None:
-        super().__init__(home, subnet, **options)
+    def __init__(self, home: ClusterHome, subnet: str) -> None:
+        super().__init__(home, subnet, share_releases=False)
         self.bridge = self._network.bridge
         self._network = _Switch(self.bridge, f"unused_{self.bridge}", subnet)
 
@@ -126,12 +130,12 @@ class WideArea:
 
 @contextlib.contextmanager
 def wide_area(
-    operator: Operator, name: str, *, behind_nat: Collection[str] = (), share_releases: bool = False, **sizes: int
+    operator: Operator, name: str, *, behind_nat: Collection[str] = (), with_release: bool = False, **sizes: int
 ) -> Iterator[WideArea]:
     """
     Make sites with these numbers of machines. `name` has at most 8 characters.
 
-    With `share_releases`, the machines mount the operator's unpacked releases, and cannot install others.
+    With `with_release`, the machines already have this tree's release as hard links, which saves its upload.
     """
     public = ipaddress.ip_network(choose_subnet(_CLUSTER_NETWORKS))
     bridge, backbone = f"{name}-out", f"{name}-backbone"
@@ -139,7 +143,7 @@ def wide_area(
     for number, (site_name, size) in enumerate(sizes.items()):
         home, subnet = ClusterHome(operator.home, f"{name}-{site_name}-site"), choose_subnet(_CLUSTER_NETWORKS)
         spec = local_cluster(f"{name}-{site_name}", size, subnet, str(home.ssh_key))
-        machines = _SiteMachines(home, subnet, share_releases=share_releases)
+        machines = _SiteMachines(home, subnet)
         router = (f"{name}-{site_name}", str(public[11 + number]), site_name in behind_nat)
         sites[site_name] = RemoteSite(spec, machines, home, site_name, subnet, *router)
 
@@ -162,6 +166,8 @@ def wide_area(
         )
         _ip(backbone, "link add backbone up type bridge forward_delay 0")
         for number, site in enumerate(sites.values()):
+            if with_release:
+                _link_release_into(site)
             asyncio.run(site.machines.create(site.spec.hosts, print))
             _make_router(site, bridge, *_link_names(name, number))
             stack.enter_context(_delayed_link(site, backbone, number))
@@ -170,6 +176,17 @@ def wide_area(
             for number in range(len(site.spec.hosts)):
                 site.await_boot(number)
         yield WideArea(sites, str(public[1]))
+
+
+def _link_release_into(site: RemoteSite) -> None:
+    site.home.make()
+    architecture = local_architecture()
+    bundle = ensure_bundle(site.home.cache, print, [architecture])
+    for host in site.spec.hosts:
+        root = site.home.machines / host.name / "upper"
+        releases = root / settings.RELEASES.relative_to("/")
+        _link_release(bundle, architecture, site.home.cache, releases / bundle.digest)
+        (root / settings.RUNTIMES.relative_to("/")).symlink_to(f"{releases.name}/{settings.RUNTIMES_IN_RELEASES}")
 
 
 def _link_names(name: str, number: int) -> tuple[str, str]:

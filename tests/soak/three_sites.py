@@ -9,6 +9,7 @@ import contextlib
 import dataclasses
 import http.client
 import json
+import os
 import pathlib
 import shutil
 import socket
@@ -178,6 +179,18 @@ class ThreeSites:
 
         self.wait_until(is_healthy, "everything is healthy", 5)
 
+    def lose_each_site(self, lose: Callable[[RemoteSite], None], restore: Callable[[RemoteSite], None]) -> None:
+        """Each site is lost while it has the data, and one of them has the federation's leader."""
+        for lost, standby, third in (("east", "home", "west"), ("home", "west", "east"), ("west", "east", "home")):
+            self.prefer(lost, standby, third)
+            self.write_note(lost, f"written-in-{lost}")
+            lose(self.area.sites[lost])
+            seconds = self.wait_until_served_by(standby)
+            print(f"Time to recovery from the loss of {lost}: {seconds:.0f} s, at a load of {os.getloadavg()[0]:.0f}")
+            restore(self.area.sites[lost])
+            self.wait_until_healthy()
+            assert self.reader.last_address == self.area.sites[standby].public_address(CLUSTER_MACHINE)
+
     def _inventory(self, name: str, hosts: list[dict[str, object]]) -> str:
         (path := self.folder / f"{name}.yaml").write_text(yaml.safe_dump({"hosts": hosts}))
         return f"--inventory={path}"
@@ -240,7 +253,9 @@ def three_sites(operator: Operator, name: str, folder: pathlib.Path) -> Iterator
     forget()
     with contextlib.ExitStack() as stack:
         stack.callback(forget)
-        area = stack.enter_context(wide_area(operator, name, east=2, west=2, home=2, behind_nat=["home"]))
+        area = stack.enter_context(
+            wide_area(operator, name, east=2, west=2, home=2, behind_nat=["home"], with_release=True)
+        )
         bed, sites = ThreeSites(name, operator, area, folder), list(area.sites.values())
         name_servers = [(site.public_address(FEDERATION_MACHINE), 53) for site in sites]
         services = stack.enter_context(tutorial_services(folder, f"{name_servers[0][0]}:53", area.outside))
