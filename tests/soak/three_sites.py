@@ -135,7 +135,15 @@ class ThreeSites:
 
     def describe(self) -> None:
         status = self.try_federate("status", self.name)
-        print(status.out, status.err, flush=True)
+        print(status.out, status.err, f"The machines' logs are in {self.folder}.", flush=True)
+        for site in self.area.sites.values():
+            for number, host in enumerate(site.spec.hosts):
+                root = site.root(number)
+                journal = run(
+                    ["journalctl", f"--directory={root}/var/log/journal", "--no-pager", "-oshort-precise"]
+                ).out
+                pods = (log.read_text() for log in root.glob("var/log/pods/federation-system*/*/*.log"))
+                (self.folder / f"{host.name}.log").write_text("".join([journal, *pods]))
 
     def prefer(self, *sites: str) -> None:
         """Set the order of the standbys. That moves nothing."""
