@@ -65,7 +65,7 @@ async def test_restore_touches_only_its_own_claims_and_needs_no_writable_reposit
         bucket.abandon_lock()
         bucket.is_read_only = True
 
-        assert "claim cache exists" in (await west.restore(existingData="SetAside"))["message"]
+        assert "nothing shows that it belongs" in (await west.restore(existingData="SetAside"))["message"]
         status = await west.restore(existingData="SetAside", secrets=["login"], **OWN)
 
         first, second = sorted(status["setAside"])
