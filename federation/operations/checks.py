@@ -31,7 +31,7 @@ from federation.operations.members import inspect_repository, used_claims
 from federation.placement.data.claims import is_excluded, matches
 from federation.placement.data.risks import OUTDATED, UNCHECKED
 from federation.placement.data.situation import Inspection, Kept, Situation, Source
-from federation.placement.data.state import DataState, Hold
+from federation.placement.data.state import DataState, Hold, ReportedBackup
 
 log = logging.getLogger(__name__)
 
@@ -155,16 +155,11 @@ class MemberChecks:
                 await unmark(member, claim)
         # A claim that is being deleted has its files for as long as a Pod uses it.
         claims |= {name_of(claim): claim for claim in listed}
-        conditions = (schedule.get("status") or {}).get("conditions") or ()
-        is_broken = any((entry["type"], entry["status"]) == ("Continuous", "False") for entry in conditions)
         backup = state.backup
         saved = [name for name in (backup.claims if backup else ()) if not state.claims or matches(name, state.claims)]
 
         def is_gone(name: str) -> bool:
-            if (claim := claims.get(name)) is None or is_lost(claim):
-                return True
-            identity = backup.contents.get(name) if backup else None
-            return is_broken and bool(identity) and not contents_of(claim).has(identity or "", 0)
+            return backup is not None and has_lost_data(claims.get(name), backup, schedule)
 
         needed = [
             name for name in saved if name in situation.replicas or name in situation.required or not state.claims
@@ -248,6 +243,18 @@ class MemberChecks:
             )
             return Hold(OUTDATED, f"standby {cluster} runs an earlier release: {lacks}")
         return None
+
+
+def has_lost_data(claim: Object | None, backup: ReportedBackup, schedule: Object) -> bool:
+    """Return whether a claim of the backup is certainly gone. That a volume was emptied is only an inference."""
+    if claim is None or is_lost(claim):
+        return True
+    identity, contents = backup.contents.get(name_of(claim)), contents_of(claim)
+    if not identity or contents.has(identity, 0) or schedule.get("spec", {}).get("replaces") == backup.name:
+        return False
+    is_fresh = not contents.ancestors and contents.files is None
+    reasons = {entry["reason"] for entry in (schedule.get("status") or {}).get("conditions") or ()}
+    return is_fresh or bool(reasons & {Break.REPLACED, Break.MISSING})
 
 
 def _as_reported(state: DataState, situation: Situation, error: str) -> Source:

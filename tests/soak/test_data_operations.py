@@ -287,6 +287,15 @@ async def test_restored_store_does_not_return_to_the_data_that_it_knows(app, sta
     assert (status["cluster"], [kept["cluster"] for kept in status["unmergedWrites"]]) == ("west", ["east"])
 
 
+@scenario()
+async def test_status_names_what_the_standbys_lack(app, status):
+    claim = app.east.claim()
+    app.east.member.put(CLAIMS, {**claim, "spec": {**claim["spec"], "storageClassName": "fast"}})
+    assert "lacks StorageClass fast" in (await app.held_by("StandbyLacksStorageClass"))["message"]
+    await app.tenant.delete(SECRETS, "repository", namespace=NAMESPACE)
+    assert "lacks Secret repository" in (await app.held_by("StandbyLacksSecret"))["message"]
+
+
 def empty(site):
     """Remove the application from a site, as the deletion of its namespace or a new cluster does."""
     site.destroy_volume()

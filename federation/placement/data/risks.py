@@ -75,6 +75,8 @@ def _of_source(state: DataState, situation: Situation) -> Iterator[Hold]:
     if situation.evidence.cannot_fence:
         yield Hold("CannotFence", situation.evidence.cannot_fence)
     source, continuous = situation.source(state), situation.condition("Continuous")
+    if source is None and cluster not in situation.silent:
+        yield Hold("ClaimsNotRead", f"the federation has not yet read the claims in {cluster}")
     if (source is not None and source.lost) or continuous.get("status") == "False":
         what = (
             continuous.get("message")

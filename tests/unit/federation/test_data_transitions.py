@@ -6,9 +6,12 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from cluster.backups.history.contents import Contents, Files, contents_of, contents_patch
+from cluster.backups.kinds import LOST
 from cluster.machinery.objects import Key
 from federation.fencing.gate import Evidence
 from federation.migration.recovery.content import comparable
+from federation.operations.checks import has_lost_data
 from federation.operations.restoring import Decider
 from federation.operations.table import TABLE, Event
 from federation.placement.data.claims import application_claims, may_have_data, replica_claims, required_claims
@@ -206,8 +209,9 @@ LACKS = Hold("StandbyLacksStorageClass", "it lacks one")
         ({"schedule": schedule(suspend=True)}, "ScheduleSuspended"),
         ({"schedule": schedule(repository={"url": "claim:backups"})}, "LocalRepository"),
         ({"max_age_seconds": 59}, "BackupTooOld"),
+        ({"checks": Checks()}, "ClaimsNotRead"),
         ({"candidates": ["east"]}, "NoStandby"),
-        ({"checks": Checks(standbys={"west": LACKS, "north": LACKS})}, LACKS.reason),
+        ({"checks": Checks(Source(origin="east-1"), standbys={"west": LACKS, "north": LACKS})}, LACKS.reason),
         ({"status": {"conditions": [{"type": "RepositoryIntact", "status": "False"}]}}, "RepositoryDamaged"),
         ({"silent": ["east"], "is_isolated": True}, "FederationIsolated"),
         ({"suspended": ["east"]}, "FailoverSuspended"),
@@ -232,6 +236,23 @@ def test_former_cluster_is_forgotten_only_after_its_claims_were_looked_for(is_co
     kept = {"west": Kept(origin="east-1", claims=(), is_unused=True, is_complete=is_complete)}
     state = next_state(replace(IN_EAST, unmerged=(Unmerged("west"),)), situation(checks=Checks(kept=kept)))
     assert (state.unmerged == ()) == is_complete
+
+
+def test_replaced_claim_is_lost_and_an_emptied_one_is_left_to_a_person():
+    claim = {"metadata": {"name": "data-db-0", "uid": "1"}, "spec": {"volumeName": "disk"}}
+    backup = replace(BACKUP, contents={"data-db-0": contents_of(claim).id})
+    replaced = {**claim, "metadata": {"name": "data-db-0", "uid": "2"}}
+    mark = contents_patch(claim, Contents("data-db-0", "other", files=Files()))
+    emptied = {**claim, "metadata": claim["metadata"] | mark["metadata"]}
+    del emptied["metadata"]["annotations"][LOST]
+    reported = {"status": {"conditions": [{"reason": "ClaimEmptied"}]}}
+    assert [has_lost_data(each, backup, reported) for each in (claim, emptied, replaced, None)] == [
+        False,
+        False,
+        True,
+        True,
+    ]
+    assert not has_lost_data(replaced, backup, {"spec": {"replaces": backup.name}})
 
 
 def test_recovery_adopts_no_order_of_an_operation():
