@@ -142,3 +142,24 @@ def test_a_directory_that_is_lost_later_is_reported_and_restored(owner):
 
     assert in_database(owner, "shop", "cat /data/row") == "first\nafter the snapshot\n"
     assert "No claim is lost." in owner.provision("backup", "restore-lost", NAME)
+
+
+def test_the_claim_of_a_dead_worker_is_restored_on_another_node(owner, repository):
+    worker, claims = f"{NAME}-2", ("-n", "site", "pvc")
+    owner.provision("nodes", "add", NAME)
+    owner.kubectl("create", "namespace", "site")
+    owner.kubectl("-n", "site", "create", "-f", "-", stdin=DATABASE % (WEB, "local"))
+    in_database(owner, "site", "echo on the worker > /data/row")
+    owner.provision("backup", "schedule", NAME, "-n", "site", f"--repository={repository}", "--cron=@yearly")
+    owner.kubectl("-n", "site", "wait", "backupschedule/backup", "--for=condition=Ready", "--timeout=180s")
+    assert "still up" in owner.try_provision("backup", "restore-lost", NAME, f"--dead={worker}").err
+    owner.provision("machines", "kill", NAME, worker)
+    owner.kubectl("taint", "node", f"{NAME}-1", "node-role.kubernetes.io/control-plane-")
+    assert "No claim is lost." in owner.provision("backup", "restore-lost", NAME), "the host may come back"
+
+    assert "Restored claim site/data-db-0" in owner.provision("backup", "restore-lost", NAME, f"--dead={worker}")
+    assert "site/data-db-0-before-" in owner.try_provision("nodes", "remove", NAME, worker, "--dead").err
+    owner.provision("nodes", "remove", NAME, worker, "--dead", "--delete-volumes")
+
+    assert in_database(owner, "site", "cat /data/row") == "on the worker\n"
+    eventually(lambda: len(owner.get(*claims)["items"]) == 1, "only the restored claim is left", timeout=60)

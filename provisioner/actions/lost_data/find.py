@@ -105,7 +105,9 @@ def _marked_loss(claim: Object) -> str:
 
 
 async def _missing_paths(run: Run, host: HostSpec, found: Sequence[Location], *, is_new: bool) -> list[str]:
-    asked = [(entry.path, is_new and not entry.is_provisioned) for entry in found if host.name in entry.nodes]
+    """On an old host, a path that Hanse did not create may be missing because no Pod has started on it yet."""
+    known = [entry for entry in found if host.name in entry.nodes and (is_new or entry.is_provisioned)]
+    asked = [(entry.path, not entry.is_provisioned) for entry in known]
     result = await run.transport(host).run(["python3", "-I", "-c", _LIST_MISSING], stdin=json.dumps(asked).encode())
     if result.exit_code != 0:
         raise ProvisionError(
