@@ -43,6 +43,7 @@ MOUNTED = ("/run/netns/cni-", "/run/containerd/", "/var/lib/kubelet/", "/var/lib
 FOLDERS = (
     "/opt/hanse",
     "/run/hanse",
+    "/run/hanse-etcd-guard",
     "/run/hanse-ingress",
     "/var/lib/hanse",
     "/var/lib/hanse-federation",
