@@ -1,9 +1,14 @@
 """Changes of a federation's hosts, and the take-over after most members are lost, on simulated hosts."""
 
+import json
 import random
 
 import pytest
+from click.testing import CliRunner
 
+from federation.cli import federate
+from federation.host import hosts
+from federation.host.home import Home
 from federation.host.host_problems import state_of_hosts
 from tests.operators.commands import create
 from tests.operators.history import Fault, Step, run_history
@@ -76,3 +81,17 @@ def test_problems_of_the_hosts_name_the_take_over_first(team):
     ]
     take_over = "provision federation etcd restore sim --from-data-dir host-3 --without host-1 --without host-2"
     assert problems[0].command == take_over
+
+
+def test_federate_takes_the_dns_settings_from_a_state_that_it_did_not_create(team, tmp_path, monkeypatch):
+    (key := tmp_path / "transfer.key").write_text('key "k" { algorithm hmac-sha256; secret "c2VjcmV0"; };\n')
+    team.succeed("cluster", "sim", "--dns-secondary=192.0.2.7", f"--dns-transfer-key-file={key}")
+    monkeypatch.setenv("HANSE_HOME", str(team.site.home(0)))
+    monkeypatch.setattr(hosts, "provision", lambda arguments, _: team.succeed(*arguments).events[-1])
+
+    result = CliRunner().invoke(federate, ["init", "sim", "--json"])
+
+    assert json.loads(result.stdout)["changes"] == 0
+    config = Home("sim").require()
+    assert (config.dns_zone, config.dns_secondaries, len(config.name_servers)) == ("fed.example.com", "192.0.2.7", 3)
+    assert Home("sim").transfer_key(config).read_text() == key.read_text()
