@@ -207,7 +207,7 @@ class Guestbook:
             ),
         ]
         logs = sorted(self.federation.kubeconfig.parent.rglob("*controller*.log"))
-        tails = ["\n".join(log.read_text().splitlines()[-60:]) for log in logs]
+        tails = [line for log in logs for line in log.read_text().splitlines() if ".informer " not in line][-60:]
         return "\n".join([self.status(), *(done.out + done.err for done in results), *tails])
 
 

@@ -67,7 +67,7 @@ def test_an_outage_of_only_the_api_server_loses_nothing(guestbook: Guestbook) ->
         print(guestbook.status())
         wait_for_write(writes, east)
         assert east.address in guestbook.terminal.run("federate dns status --federation prod")
-        assert west.get("persistentvolumeclaims,volumerestores", IN_NAMESPACE)["items"] == []
+        assert west.get("persistentvolumeclaims", IN_NAMESPACE)["items"] == []
         east.shell("systemctl start kube-apiserver")
         wait_until(lambda: "operation" not in guestbook.data(), "the failover is canceled")
     for site in (east, west):

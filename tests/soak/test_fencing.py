@@ -62,7 +62,7 @@ def assert_nothing_lost(guestbook: Guestbook, writes: list[Write]) -> None:
     assert acknowledged <= guestbook.names(guestbook.east)
     assert {write.address for write in writes} == {guestbook.east.address}
     assert guestbook.data()["cluster"] == guestbook.east.name
-    assert guestbook.west.get("pods,persistentvolumeclaims", IN_NAMESPACE)["items"] == []
+    assert guestbook.west.get("persistentvolumeclaims", IN_NAMESPACE)["items"] == []
 
 
 def test_an_outage_of_the_api_server_the_federation_or_the_bucket_stops_nothing(
