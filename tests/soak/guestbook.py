@@ -222,6 +222,7 @@ def tutorial(
         "(?m)^pools:": f"{IMAGES}pools:",
         "(?m)--ingress$": "--ingress --inventory primary.yaml",
         "--dns-zone": f"--secure-port {api_port} --dns-port {dns_port} --dns-zone",
+        r"federate (join|recover|data \w+|migrate move)": r"\g<0> --federation prod",  # the machine may have several
         **(replacements or {}),
         r"\b(east|west)\b": rf"{name}-\1",
         r"\bprod\b": name,
