@@ -49,7 +49,15 @@ from provisioner.preflight.run import require_known
 from provisioner.progress import PROMPTING, Display, JsonProgress, LiveProgress, PlainProgress, Progress
 from provisioner.releases import runtime_archive
 from provisioner.run import Run
-from provisioner.state import RECONCILE, ClusterHome, ClusterRecord, LockedError, cluster_names, hanse_home
+from provisioner.state import (
+    RECONCILE,
+    ClusterHome,
+    ClusterRecord,
+    LockedError,
+    cluster_names,
+    hanse_home,
+    with_commands_for,
+)
 from provisioner.transports.login import SshAccess
 
 ResultT = TypeVar("ResultT")
@@ -409,6 +417,8 @@ def _exit_code(error: Exception) -> int:
 
 
 def _print_failure(error: Exception, as_json: bool) -> None:
+    if isinstance(error, ProvisionError):
+        error.next_step = with_commands_for(current_kind(), error.next_step)
     if not as_json:
         click.echo(f"Error: {error}", err=True)
     elif isinstance(error, InvalidInventoryError):

@@ -152,7 +152,7 @@ def test_a_site_that_is_cut_off_stops_before_the_standby_starts_and_keeps_its_wr
     print(f"{len(lost)} of {len(acknowledged)} writes are only in east; {restored}\n{guestbook.status()}")
     assert parse_time(restored["backupTime"]).timestamp() <= lost[0].acknowledged
 
-    wait_until(lambda: "that the application lacks in" in guestbook.status(), "the status names the claim with those writes")
+    wait_until(lambda: "that the application lacks in" in guestbook.status(), "the status names the kept claim")
     for options in (["--dry-run"], ["--yes"]):
         print(guestbook.federate("retained", "delete", "--all", f"--cluster={east.name}", *options))
     assert "deletionTimestamp" not in east.get("persistentvolumeclaim/data-db-0", IN_NAMESPACE)["metadata"]
