@@ -24,7 +24,6 @@ from federation.membership.retention.marks import is_retained
 from federation.migration.recovery.run import adopt, overwrite
 from federation.migration.recovery.survey import survey
 from federation.placement.data.requests import DATA_IN, RESTORE_IN
-from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_network import simulated_network
 from tests.federations.simulated.data_nodes import POOL
@@ -38,6 +37,7 @@ from tests.federations.simulated.data_sites import (
     Volume,
     Write,
     numbers_in,
+    returning_member,
     separate_clocks,
     without_sockets,
 )
@@ -302,7 +302,7 @@ async def running_application(
         bucket = stack.exits.enter_context(simulated_restic(home))
         stack.exits.enter_context(separate_clocks())
         for name in NAMES:
-            stack.members[name] = await stack.exits.enter_async_context(FakeMember(name))
+            stack.members[name] = await stack.exits.enter_async_context(returning_member(name))
         stack.exits.enter_context(without_sockets(stack.members.values()))
         clients = {name: await exits.enter_async_context(ApiClient(stack.members[name].config)) for name in NAMES}
         history = DataHistory(stack, random.Random(seed), clients, bucket)

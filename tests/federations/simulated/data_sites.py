@@ -26,9 +26,11 @@ from cluster.fencing.node import NodeFences
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from tests.fakes.fake_member import FakeMember
+from tests.fakes.member.peculiarities import Peculiarities
 from tests.fakes.member.requests import NoSuchPath
 from tests.federations.simulated.data_nodes import VOLUMES, Nodes
 from tests.federations.simulated.data_restic import Storage
+from tests.ports import free_port
 
 NAMESPACE, NAME, CLAIM, FILE = "shop", "db", "data-db-0", "numbers"
 Volume = tuple[int, ...]
@@ -38,6 +40,13 @@ _site: contextvars.ContextVar["Site | None"] = contextvars.ContextVar("site", de
 def current_site() -> "Site | None":
     """Return the site whose program is running."""
     return _site.get()
+
+
+def returning_member(name: str, behaves: Peculiarities | None = None) -> FakeMember:
+    """Return a member whose port no outgoing connection can take while it is down."""
+    member = FakeMember(name, behaves)
+    member._port = free_port()
+    return member
 
 
 def numbers_in(content: bytes) -> Volume:
@@ -122,7 +131,7 @@ class Site:
         self.has_power = self.has_api = self.is_connected = True
         self.publishes_pool = False
         self.clock_error = 0.0
-        self._inside = FakeMember(member.name, member.behaves)
+        self._inside = returning_member(member.name, member.behaves)
         self._inside.api = member.api
         self._process: Mapping = {}
         """The UID of the database's Pod and its directory, while it runs."""
