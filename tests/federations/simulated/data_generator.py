@@ -7,6 +7,7 @@ overlap. In the end all trouble stops, and an operator follows the advice of the
 
 import asyncio
 import contextlib
+import itertools
 import logging
 import random
 import shutil
@@ -67,7 +68,7 @@ EVENTS = {
 }  # fmt: skip
 """The methods of Generator, with their weights."""
 EVENTS_PER_HISTORY = 6
-END_SECONDS, PATIENCE_SECONDS = 400, 20
+END_SECONDS, PATIENCE_SECONDS, ELECTION_SECONDS = 400, 20, 20
 REFUSALS = (ApiError, BackupError, FederateError, JoinError, LeaveError, MemberError, Refused, Killed)
 """The errors that commands show to their users."""
 
@@ -89,7 +90,9 @@ class Generator:
 
     async def observe(self) -> None:
         await asyncio.sleep(0.5)
-        while True:
+        for second in itertools.count():
+            if second % ELECTION_SECONDS == 0:
+                self._history.commands.elect()
             data, template = self._history.data, {"namespace": NAMESPACE, "name": NAME}
             status = data_summary({"spec": {"data": data, "template": template}}, utc_now()) if data else {}
             if not self._has_federation:
@@ -319,19 +322,13 @@ class Generator:
         target = name or self._chance.choice([other for other in NAMES if other != source])
         limit = int(writes) if writes else self._chance.choice((10**6, self._chance.randint(1, 40)))
         command = self._history.commands.command(source, target, objects=MOVED, writes=limit, seconds=40)
-        self._run(f"federate migrate move --from {source} --to {target}", self._electing(command.move()))
+        self._run(f"federate migrate move --from {source} --to {target}", command.move())
 
     async def roll_back(self) -> None:
         await self.move()
         await asyncio.sleep(self._chance.uniform(1, 20))
         command = self._history.commands.command("", "", objects=MOVED, seconds=40)
-        self._run("federate migrate move --rollback", self._electing(command.roll_back()))
-
-    async def _electing(self, command: Coroutine) -> None:
-        try:
-            await command
-        except Killed:
-            self._for_a_while("no leader for the move", "15", self._history.commands.elect)
+        self._run("federate migrate move --rollback", command.roll_back())
 
     async def manual_backup(self) -> None:
         """Take a backup that stops the application. Half of these commands are killed, and clean up nothing."""
