@@ -137,7 +137,7 @@ class Site:
         """The UID of the database's Pod and its directory, while it runs."""
         self._pod: Object | None = None
         self._fences: NodeFences | None = None
-        self._boots = 0
+        self._boots, self._changing = 0, asyncio.Lock()
         self._programs: dict[str, tuple[asyncio.Task, ApiClient]] = {}
         for definition in definitions():
             member.put(DEFINITIONS, definition)
@@ -209,9 +209,10 @@ class Site:
         self.has_power = self.has_power if power is None else power
         self.has_api = self.has_api if api is None else api
         self.is_connected = self.is_connected if link is None else link
-        is_serving = self.has_power and self.has_api
-        await (self._inside.come_back() if is_serving else self._inside.crash())
-        await (self.member.come_back() if is_serving and self.is_connected else self.member.crash())
+        async with self._changing:
+            is_serving = self.has_power and self.has_api
+            await (self._inside.come_back() if is_serving else self._inside.crash())
+            await (self.member.come_back() if is_serving and self.is_connected else self.member.crash())
         if had_power and not self.has_power:
             self._process, self._pod, self._boots = {}, None, self._boots + 1
             await self._kill(*self._programs)
