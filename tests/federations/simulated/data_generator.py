@@ -399,9 +399,9 @@ class Generator:
         if self._members != set(NAMES) or any(not task.done() for task in (*self._faults, *self._commands)):
             return "a command has not ended"
         for kind, expected in ((STATEFUL_SETS, [owner]), (SCHEDULES, [owner]), (RESTORES, [])):
-            found = {name: list(map(name_of, self._sites[name].member.objects(kind, NAMESPACE))) for name in NAMES}
-            if [name for name in NAMES if found[name]] != expected:
-                return f"the objects of the kind {kind.kind} are {found}"
+            found = [(name, obj) for name in NAMES for obj in self._sites[name].member.objects(kind, NAMESPACE)]
+            if (names := [name for name, obj in found if not obj["spec"].get("dryRun")]) != expected:
+                return f"{names} have a {kind.kind}"
         if not self._sites[owner].has_database:
             return "the database is stopped"
         if self._properties.has_lost_volume:
