@@ -119,7 +119,7 @@ class MemberChecks:
                 await member.get(
                     resources.SECRETS, schedule["spec"]["repository"]["secretName"], namespace=key.namespace
                 )
-                return await inspect_repository(member, schedule, origin=origin)
+                return await inspect_repository(member, schedule, "check", origin=origin)
         except _FAILURES as error:
             return Inspection(error=str(error) or "the check timed out")
 

@@ -11,7 +11,7 @@ from cluster.backups.kinds import RESTORES
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, name_of
-from cluster.machinery.status_errors import BadRequest, Invalid, NotFound
+from cluster.machinery.status_errors import ApiError, BadRequest, Invalid, NotFound
 from federation.placement.data.claims import matches
 from federation.placement.data.situation import Inspection
 from federation.placement.data.state import RestoreReport
@@ -19,7 +19,7 @@ from federation.placement.data.stopping import stopped_copy
 from federation.placement.kind_rules import KindPaths
 from federation.placement.rendering.render import hash_of
 
-POLL_SECONDS = 0.5
+POLL_SECONDS, DELETE_TIMEOUT = 0.5, 3.0
 
 
 async def used_claims(member: ApiClient, namespace: str) -> dict[str, str]:
@@ -48,14 +48,16 @@ async def why_running(
     )
 
 
-async def inspect_repository(member: ApiClient, schedule: Object, *, backup: str = "", origin: str = "") -> Inspection:
-    """Let the member choose a backup without restoring it. `schedule` is rendered for the member."""
+async def inspect_repository(
+    member: ApiClient, schedule: Object, purpose: str, *, backup: str = "", origin: str = ""
+) -> Inspection:
+    """Let the member choose a backup without restoring it. `schedule` is rendered. Each purpose has its own object."""
     namespace = schedule["metadata"]["namespace"]
     spec = {field: schedule["spec"][field] for field in ("repository", "image") if field in schedule["spec"]}
     spec |= {"schedule": name_of(schedule), "dryRun": True} | ({"backup": backup} if backup else {})
     spec |= {"origin": origin} if origin else {}
     metadata = {
-        "name": f"check-{hash_of({'schedule': name_of(schedule), 'backup': backup})[:12]}",
+        "name": f"check-{hash_of({'schedule': name_of(schedule), 'purpose': purpose})[:12]}",
         "namespace": namespace,
     }
     wanted = {"apiVersion": RESTORES.api_version, "kind": RESTORES.kind, "metadata": metadata, "spec": spec}
@@ -68,12 +70,15 @@ async def inspect_repository(member: ApiClient, schedule: Object, *, backup: str
     try:
         # A member that does not know dryRun would drop the field, and restore.
         live = await member.create(RESTORES, wanted, params={"fieldValidation": "Strict"})
+        while (status := live.get("status") or {}).get("phase") not in ("Completed", "Failed"):
+            await asyncio.sleep(POLL_SECONDS)
+            live = await member.get(RESTORES, metadata["name"], namespace=namespace)
     except (BadRequest, Invalid):
         return Inspection(is_outdated=True)
-    while (status := live.get("status") or {}).get("phase") not in ("Completed", "Failed"):
-        await asyncio.sleep(POLL_SECONDS)
-        live = await member.get(RESTORES, metadata["name"], namespace=namespace)
-    await delete()
+    finally:  # the member would repeat a failed one forever
+        with contextlib.suppress(ApiError, TimeoutError):  # the next inspection deletes it
+            async with asyncio.timeout(DELETE_TIMEOUT):
+                await delete()
     report = msgspec.convert({**status, "origin": ""}, RestoreReport)
     is_answer = report.phase == "Completed" or report.reason == "NoBackup"
     is_present = report.backup is not None and set(report.backup.claims) <= set(status.get("presentClaims") or ())

@@ -165,6 +165,8 @@ class Decider:
             return self.attempt(restore.cluster, known, skip=restore.skip, backup=inherited)
         other = report.current_line.backup if report.current_line else ""
         is_usable = other and other not in (*restore.skip, restore.backup)
+        if report.reason == NO_BACKUP and is_usable and state.takes_over and not (self._is_automatic or restore.backup):
+            return self.attempt(restore.cluster, known, skip=restore.skip, backup=other)
         commands = {
             NO_BACKUP: situation.command("restore", "--backup", other, "--force")
             if is_usable

@@ -82,7 +82,7 @@ class _Steps:
             raise Refusal(NO_STANDBY.message)
         schedule, name = self._data.rendered(self._key, targets[0]), decider.operation.spec.backup
         try:
-            found = await inspect_repository(self._context.member(targets[0]), schedule, backup=name)
+            found = await inspect_repository(self._context.member(targets[0]), schedule, "request", backup=name)
         except (ApiError, MemberError) as error:
             log.info("cannot look for the backup in %s before the restore: %s", targets[0], error)
             return

@@ -107,7 +107,8 @@ def _with_backup(state: DataState, situation: Situation) -> DataState:
     if is_later and not (state.takes_over or state.operation):  # the store has lost an operation in this cluster
         return _begun_anew(state, state.cluster, line.generation, situation.now)
     if rival:
-        if state.takes_over:
+        is_continued = "lastBackup" in situation.status and situation.condition("Continuous").get("status") != "False"
+        if state.takes_over and (is_continued or state.replaces is not None):
             state = replace(state, generation=max(state.generation, line.generation + 1))
         if state.replaces is not None:
             state = replace(state, replaces=rival)
@@ -165,7 +166,7 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
     state = replace(_begun(state, switch.cluster, situation.now), restored=restored)
     left = {before.cluster} if before.cluster else set(situation.selected)
     left |= set(situation.with_claims) - {switch.cluster}
-    if not before.cluster and switch.backup:
+    if switch.backup and (not before.cluster or (before.takes_over and switch.backup.origin != before.origin)):
         left |= {_cluster_of(switch.backup.origin)} - {""}  # it need not be a member of a new federation
     if restored is not None:
         state = replace(state, backup=switch.backup, backup_time=restored.lost_since or restored.backup_time)

@@ -255,6 +255,15 @@ def test_replaced_claim_is_lost_and_an_emptied_one_is_left_to_a_person():
     assert not has_lost_data(replaced, backup, {"spec": {"replaces": backup.name}})
 
 
+def test_recovered_copy_that_lacks_the_last_backup_does_not_take_over():
+    state, line = replace(IN_EAST, takes_over=True, backup=None), Line("west-2", 2, "later")
+    status = {"currentLine": line.as_json(), "conditions": [{"type": "Continuous", "status": "False"}]}
+    assert next_state(state, situation(status=status)).generation == 1
+    requested = decider(state=state, op=operation(Type.RESTORE))
+    report = RestoreReport("", "Failed", "NoBackup", current_line=line)
+    assert requested.after_failure(requested.attempt("east", None), report, None).backup == "later"
+
+
 def test_recovery_adopts_no_order_of_an_operation():
     copy = {"apiVersion": "backup.hanse.io/v1alpha1", "kind": "BackupSchedule"}
     assert comparable(copy | schedule(generation=2, finalBackup="1", replaces="east-1"))["spec"] == schedule()["spec"]
