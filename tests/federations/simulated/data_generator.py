@@ -68,7 +68,7 @@ EVENTS = {
 }  # fmt: skip
 """The methods of Generator, with their weights."""
 EVENTS_PER_HISTORY = 6
-END_SECONDS, PATIENCE_SECONDS, ELECTION_SECONDS = 400, 20, 20
+END_SECONDS, PATIENCE_SECONDS, ELECTION_SECONDS = 240, 20, 20
 REFUSALS = (ApiError, BackupError, FederateError, JoinError, LeaveError, MemberError, Refused, Killed)
 """The errors that commands show to their users."""
 
