@@ -23,8 +23,11 @@ from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import parse_time
+from federation.api.refs import Ref
+from federation.controllers.member_sync.restores import MemberRestores
 from federation.controllers.placement.application_data import ApplicationData
 from federation.membership.member_clients import MemberError
+from federation.membership.ownership.mark import hold_of
 from federation.membership.retention.marks import is_retained
 from federation.membership.retention.unmerged import is_unmerged, mark_unmerged, unmark
 from federation.operations.members import inspect_repository, used_claims
@@ -195,10 +198,18 @@ class MemberChecks:
                     await mark_unmerged(member, claim, key.name, entry.since if entry else "")
                     marked.append(name)
             is_unused = not (marked and (await used_claims(member, key.namespace)).keys() & set(marked))
+            if self._orders_nothing_in(key, cluster):  # a restored store has forgotten the restores that it ordered
+                await MemberRestores(member).end(Ref(SCHEDULES.group, SCHEDULES.kind, *key), is_abandoned=True)
         self._data.checks_of(key).kept[cluster] = Kept(
             origin=state.origin, claims=tuple(marked), is_unused=is_unused, is_complete=is_open
         )
         return TICK if is_open else CLAIMS_SECONDS if entry else STANDBY_SECONDS
+
+    def _orders_nothing_in(self, key: Key, cluster: str) -> bool:
+        state, stored = self._data.state_of(key), self._data.clusters.get(Key("", cluster))
+        if state is None or stored is None or hold_of(stored):
+            return False
+        return state.cluster not in ("", cluster) and not (state.operation or state.request)
 
     async def _check_standby(self, key: Key, cluster: str, state: DataState, situation: Situation) -> float:
         if (

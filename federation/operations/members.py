@@ -7,7 +7,8 @@ from collections.abc import Collection, Iterable
 import msgspec
 
 from cluster.api.resources import PODS, Resource
-from cluster.backups.kinds import RESTORES
+from cluster.backups.history.contents import contents_of
+from cluster.backups.kinds import CLAIMS, RESTORES
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, name_of
@@ -15,7 +16,7 @@ from cluster.machinery.status_errors import ApiError, BadRequest, Invalid, NotFo
 from federation.placement.data.claims import matches
 from federation.placement.data.situation import Inspection
 from federation.placement.data.state import RestoreReport
-from federation.placement.data.stopping import stopped_copy
+from federation.placement.data.stopping import is_stopped
 from federation.placement.kind_rules import KindPaths
 from federation.placement.rendering.render import hash_of
 
@@ -40,7 +41,7 @@ async def why_running(
     for resource, name, paths in workloads:
         with contextlib.suppress(NotFound):
             live = await member.get(resource, name, namespace=namespace)
-            if stopped_copy(live, paths) != live:
+            if not is_stopped(live, paths):
                 return f"{resource.kind} {name} was not stopped"
     used = await used_claims(member, namespace)
     return next(
@@ -81,6 +82,9 @@ async def inspect_repository(
                 await delete()
     report = msgspec.convert({**status, "origin": ""}, RestoreReport)
     is_answer = report.phase == "Completed" or report.reason == "NoBackup"
-    is_present = report.backup is not None and set(report.backup.claims) <= set(status.get("presentClaims") or ())
+    # A restored copy of the backup lacks what was written to the original afterwards.
+    claims = {name_of(claim): contents_of(claim).id for claim in await list_all(member, CLAIMS, namespace)}
+    present = {name: claims.get(name) for name in status.get("presentClaims") or ()}
+    is_present = report.backup is not None and bool(present) and present == report.backup.contents
     error = "" if is_answer else status.get("message") or report.reason
     return Inspection(error=error, backup=report.backup, line=report.current_line, is_present=is_present)

@@ -230,6 +230,10 @@ async def test_cluster_with_the_data_leaves_only_when_it_is_gone(app, status):
     await leave(app.api, "east", force=True)
     await app.runs_in(app.west, status)
     assert app.west.volume[0] == 0
+    await app.east.change(power=True)
+    await join(app.api, "east", app.east.member.config)
+    status = await app.until(lambda now: now["unmergedWrites"][0]["until"])
+    assert (status["unmergedWrites"][0]["claims"], app.east.member.objects(STATEFUL_SETS)) == ([CLAIM], [])
 
 
 @scenario()

@@ -298,6 +298,8 @@ spec:
                         cluster: {type: string, maxLength: 253}
                         since: {type: string, format: date-time}
                         until: {type: string, format: date-time, description: When they were first seen unused.}
+                        hasLeft: {type: boolean, description: Whether the cluster has left the federation.}
+                        rejoined: {type: string, format: date-time, description: When it became a member again.}
                         claims: {type: array, items: {type: string}}
                   holds: &holds
                     type: array
@@ -367,6 +369,7 @@ spec:
                   cluster: {type: string, maxLength: 253}
                   hasMoved: {type: boolean, description: Whether another cluster may have older data.}
                   claims: {type: array, items: {type: string}, description: The claims that must exist before the object is created.}
+                  returns: {type: array, items: {type: string}, description: Former clusters whose copies were deleted when they joined again.}
               tombstones:
                 type: array
                 maxItems: 5000

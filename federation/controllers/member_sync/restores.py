@@ -6,12 +6,14 @@ from collections.abc import Collection
 import msgspec
 
 from cluster.backups.kinds import CLAIMS, RESTORES
+from cluster.backups.restore import set_aside_by
+from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import Invalid, NotFound
 from federation.api.refs import Ref
-from federation.membership.retention.marks import retain_patch
-from federation.membership.retention.unmerged import mark_unmerged
+from federation.membership.retention.marks import REASON, retain_patch
+from federation.membership.retention.unmerged import UNMERGED, mark_unmerged
 from federation.placement.data.claims import as_fields, missing_claims
 from federation.placement.data.state import Restore, RestoreReport
 from federation.placement.rendering.render import hash_of
@@ -31,14 +33,11 @@ class MemberRestores:
         wanted = _volume_restore(schedule, restore, any_origin=any_origin)
         existing = {name_of(obj): obj for obj in await self._list(ref)}
         for name in existing.keys() - {name_of(wanted)}:
-            await self._delete(ref, name)
+            await self._delete(ref, existing[name])
         live = existing.get(name_of(wanted)) or await self._create(wanted)
         status = live.get("status") or {}
-        for name in (status.get("setAside") or ()) if restore.unmerged else ():
-            with contextlib.suppress(NotFound):
-                await mark_unmerged(
-                    self._member, await self._member.get(CLAIMS, name, namespace=ref.namespace), ref.name
-                )
+        if status.get("setAside"):
+            await self._mark_set_aside(ref, live)
         report = msgspec.convert({**status, "origin": restore.origin}, RestoreReport)
         return report, f"VolumeRestore {name_of(live)}: {status.get('message') or report.phase or 'Pending'}"
 
@@ -67,7 +66,7 @@ class MemberRestores:
                     claim = await self._member.get(CLAIMS, name, namespace=ref.namespace)
                     patch = retain_patch(claim, "it was restored for a failover that did not take place")
                     await self._member.patch(CLAIMS, name, patch, namespace=ref.namespace)
-            await self._delete(ref, name_of(restore))
+            await self._delete(ref, restore)
 
     async def _list(self, ref: Ref) -> list[Object]:
         try:
@@ -76,9 +75,16 @@ class MemberRestores:
             return []  # the member does not serve the kind
         return [restore for restore in listed.get("items") or () if restore["spec"].get("schedule") == ref.name]
 
-    async def _delete(self, ref: Ref, name: str) -> None:
+    async def _mark_set_aside(self, ref: Ref, restore: Object) -> None:
+        if UNMERGED in annotations_of(restore):
+            for claim in await list_all(self._member, CLAIMS, ref.namespace):
+                if annotations_of(claim).get(REASON, "").endswith(set_aside_by(restore["metadata"]["uid"])):
+                    await mark_unmerged(self._member, claim, ref.name)
+
+    async def _delete(self, ref: Ref, restore: Object) -> None:
+        await self._mark_set_aside(ref, restore)
         with contextlib.suppress(NotFound):
-            await self._member.delete(RESTORES, name, namespace=ref.namespace)
+            await self._member.delete(RESTORES, name_of(restore), namespace=ref.namespace)
 
 
 def _volume_restore(schedule: Object, restore: Restore, *, any_origin: bool) -> Object:
@@ -95,4 +101,6 @@ def _volume_restore(schedule: Object, restore: Restore, *, any_origin: bool) -> 
     spec |= {field: value for field, value in choice.items() if value}
     name = f"failover-{hash_of({'attempt': restore.origin, 'spec': spec})[:12]}"
     metadata = {"name": name, "namespace": schedule["metadata"]["namespace"], "labels": {FAILOVER: "true"}}
+    if restore.unmerged:  # a federation that has lost its record of the restore still marks what it has set aside
+        metadata["annotations"] = {UNMERGED: "true"}
     return {"apiVersion": RESTORES.api_version, "kind": RESTORES.kind, "metadata": metadata, "spec": spec}

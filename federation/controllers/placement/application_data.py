@@ -256,6 +256,7 @@ class ApplicationData:
             candidates=candidates,
             selected=[member.name for member in members if any(group.matches(member) for group in policy.affinities)],
             preferred={member.name for member in members if policy.affinities[0].matches(member)},
+            non_members={entry.cluster for entry in state.unmerged} - self.fleet.members.keys(),
             reachable={member.name for member in members if member.reachable},
             healthy={member.name for member in members if member.ready and member.capacity.nodes != 0},
             with_nodes={member.name for member in members if self._status(member.name).get("nodes", {}).get("ready")},

@@ -11,10 +11,11 @@ from dataclasses import dataclass, replace
 from msgspec import structs
 
 from cluster.machinery.objects import Object
+from cluster.machinery.timestamps import format_time
 from federation.api.refs import Ref
 from federation.controllers.placement.application_data import ApplicationData, is_data_schedule
 from federation.controllers.placement.colocation import Colocation
-from federation.controllers.placement.decide import Decision, TransitionInput, decide, old_copies_of
+from federation.controllers.placement.decide import Decision, TransitionInput, decide, merge_tombstones, old_copies_of
 from federation.controllers.placement.dependencies import Dependencies
 from federation.controllers.placement.effective_policy import EffectivePolicies, rebalance_request
 from federation.controllers.placement.fleet import LEAVING, Fleet, with_kind
@@ -39,7 +40,7 @@ from federation.placement.dropped_fields import has_dropped_fields, members_drop
 from federation.placement.members import Member
 from federation.placement.plan import plan, uses_capacity
 from federation.placement.plans import Plan, PlanInput
-from federation.placement.record import record_of
+from federation.placement.record import EVICTED, Record, Tombstone, record_of
 from federation.placement.rendering.overrides import change_nodes
 from federation.placement.roles.role import DEFAULTS_VERSION, NO_ROLE
 from federation.placement.tenancy.allowed_clusters import disallowed, without_disallowed
@@ -90,7 +91,7 @@ class Planning:
             result, data, again = self.data.plan_schedule(info)
             result = without_disallowed(result, info.policy, self.fleet.members)
             decision = self._transition(replace(info, policy=follower_policy(info.policy)), result, again)
-            return replace(decision, record=structs.replace(decision.record, data=data))
+            return replace(decision, record=self._with_returns(info, structs.replace(decision.record, data=data)))
         follows = self.data.following(info)
         if follows is None:
             return self._transition(info, *self._plan(info))
@@ -100,7 +101,22 @@ class Planning:
             follows = info.before.follows if info.before is not None else None
         info = replace(info, policy=follower_policy(info.policy))
         decision = self._transition(info, *self._plan(info, follows))
-        return replace(decision, record=structs.replace(decision.record, follows=follows, left_volumes=()))
+        return replace(
+            decision,
+            record=self._with_returns(info, structs.replace(decision.record, follows=follows, left_volumes=())),
+        )
+
+    def _with_returns(self, info: TemplateInfo, record: Record) -> Record:
+        """Delete the copy in a cluster that had the data, left the federation, and has just joined it again."""
+        old, new = (
+            state.returns if (state := each and (each.data or each.follows)) else () for each in (info.before, record)
+        )
+        clusters = {token.partition("/")[0] for token in new if token not in old}.difference(record.holders())
+        added = [
+            Tombstone(name, record.uid, EVICTED, format_time(self.now()))
+            for name in sorted(clusters & self.fleet.members.keys())
+        ]
+        return structs.replace(record, tombstones=merge_tombstones(record.tombstones, added)) if added else record
 
     def _transition(self, info: TemplateInfo, result: Plan, again: float | None) -> Decision:
         stored = info.stored

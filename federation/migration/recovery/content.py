@@ -11,6 +11,7 @@ from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object, copy_object
 from federation.controllers.member_sync.copies import LAST_APPLIED, item_of, own_fields
 from federation.membership.retention.stateful_sets import POLICY_FIELD, users_policy
+from federation.placement.data.stopping import without_stop
 from federation.placement.kind_rules import Path, value_at
 from federation.placement.rendering import member_owned
 from federation.placement.workloads import BACKUP_SCHEDULE, group_kind
@@ -24,7 +25,7 @@ def applied_of(live: Object) -> Object:
     applied: Object = orjson.loads(metadata["annotations"][LAST_APPLIED]) if fields is None else _owned(live, fields)
     identity = {name: metadata[name] for name in ("name", "namespace") if name in metadata}
     head = {"apiVersion": live["apiVersion"], "kind": live["kind"]}
-    return {**applied, **head, "metadata": {**(applied.get("metadata") or {}), **identity}}
+    return without_stop({**applied, **head, "metadata": {**(applied.get("metadata") or {}), **identity}})
 
 
 def _owned(value: Any, fields: Object) -> Any:

@@ -86,7 +86,7 @@ def next_following(template: Object, before: Record | None, schedule: str, state
     has_moved = has_moved or bool(given_up & running_clusters(before))
     own = own.intersection(state.claims if state.backup is not None else ())
     saved = own.difference(missing_claims(own, state.backup.claims if state.backup else ()))
-    return Following(schedule, state.origin, state.cluster, has_moved, tuple(sorted(saved)))
+    return Following(schedule, state.origin, state.cluster, has_moved, tuple(sorted(saved)), state.returns)
 
 
 def local_secrets(templates: Iterable[Object], schedule: Object, federated: Collection[str]) -> list[str]:

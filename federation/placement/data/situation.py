@@ -37,7 +37,7 @@ class Inspection:
     backup: ReportedBackup | None = None
     line: Line | None = None
     is_present: bool = False
-    """The cluster's claims have all that the backup has."""
+    """The cluster has the very claims that were backed up."""
     is_outdated: bool = False
     """The cluster cannot look."""
 
@@ -78,6 +78,8 @@ class Situation:
     healthy: Collection[str]
     preferred: Collection[str] = ()
     """The clusters of the policy's first group."""
+    non_members: Collection[str] = ()
+    """The former clusters that have left the federation."""
     reachable: Collection[str] = ()
     with_nodes: Collection[str] = ()
     """The members that have a ready node, and need not create one."""

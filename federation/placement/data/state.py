@@ -87,6 +87,9 @@ class Unmerged(Stored, frozen=True):
     """When they were first seen unused. Empty while the cluster may still accept writes."""
     claims: tuple[str, ...] = ()
     """Empty until the cluster has been read."""
+    has_left: bool = False
+    rejoined: str = ""
+    """When it became a member again. Its tombstones ended when it left, so it needs new ones."""
 
 
 class Holder(Stored, frozen=True):
@@ -162,6 +165,11 @@ class DataState(Stored, frozen=True):
     holds: tuple[Hold, ...] = ()
     warnings: tuple[Hold, ...] = ()
 
+    @property
+    def returns(self) -> tuple[str, ...]:
+        """CLUSTER/TIME for each former cluster that has joined again."""
+        return tuple(f"{entry.cluster}/{entry.rejoined}" for entry in self.unmerged if entry.rejoined)
+
 
 class Following(Stored, frozen=True):
     """`spec.follows` of an object that runs only where a BackupSchedule's data is."""
@@ -174,6 +182,8 @@ class Following(Stored, frozen=True):
     """Whether another cluster may have older data."""
     claims: tuple[str, ...] = ()
     """Patterns of the object's claims that have a backup. It is not created in a cluster that lacks them."""
+    returns: tuple[str, ...] = ()
+    """Those of the DataState for which the object's copies have been given tombstones."""
 
 
 class RestoreReport(Stored, frozen=True):

@@ -184,7 +184,7 @@ def _with_unmerged(state: DataState, clusters: Iterable[str], since: str) -> Dat
     entries = {entry.cluster: entry for entry in state.unmerged}
     for cluster in sorted(clusters):
         earlier = entries.pop(cluster, Unmerged(cluster, since))
-        entries[cluster] = Unmerged(cluster, min(earlier.since, since), claims=earlier.claims)
+        entries[cluster] = replace(earlier, since=min(earlier.since, since), until="")
     return replace(state, unmerged=tuple(entries.values())[-_MAX_UNMERGED:])
 
 
@@ -209,7 +209,14 @@ def _with_kept_claims(state: DataState, situation: Situation) -> DataState:
         until = entry.until or (format_time(situation.now) if is_idle else "")
         if kept.claims or not until:
             entries.append(replace(entry, until=until, claims=kept.claims))
-    return replace(state, unmerged=tuple(entries))
+    return replace(state, unmerged=tuple(_with_membership(entry, situation) for entry in entries))
+
+
+def _with_membership(entry: Unmerged, situation: Situation) -> Unmerged:
+    has_left = entry.cluster in situation.non_members
+    if entry.has_left and not has_left:
+        entry = replace(entry, rejoined=format_time(situation.now), until="")
+    return replace(entry, has_left=has_left)
 
 
 def _with_requests(state: DataState, situation: Situation) -> DataState:

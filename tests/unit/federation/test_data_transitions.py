@@ -22,7 +22,9 @@ from federation.placement.data.requests import DATA_IN, MOVING, RESTORE_IN
 from federation.placement.data.risks import with_risks
 from federation.placement.data.situation import Checks, Inspection, Kept, Situation, Source
 from federation.placement.data.state import DataState, Hold, Holder, Line, ReportedBackup, RestoreReport, Unmerged
+from federation.placement.data.stopping import is_stopped, stopped_copy, without_stop
 from federation.placement.data.transitions import next_state, recovered
+from federation.placement.kind_rules import NO_PATHS
 from federation.placement.plans import Assignment
 from federation.placement.record import PlacedTemplate, Record
 from federation.placement.status.data import data_lines, data_summary
@@ -262,6 +264,14 @@ def test_recovered_copy_that_lacks_the_last_backup_does_not_take_over():
     requested = decider(state=state, op=operation(Type.RESTORE))
     report = RestoreReport("", "Failed", "NoBackup", current_line=line)
     assert requested.after_failure(requested.attempt("east", None), report, None).backup == "later"
+
+
+@pytest.mark.parametrize("kind", ["StatefulSet", "Job"])
+def test_stop_of_a_copy_can_be_undone(kind):
+    workload = {**DATABASE, "apiVersion": "batch/v1" if kind == "Job" else "apps/v1", "kind": kind}
+    stopped = stopped_copy(workload, NO_PATHS)
+    assert (is_stopped(workload, NO_PATHS), is_stopped(stopped, NO_PATHS)) == (False, True)
+    assert (without_stop(stopped)["spec"], without_stop(stopped)["metadata"]["annotations"]) == (workload["spec"], {})
 
 
 def test_recovery_adopts_no_order_of_an_operation():
