@@ -16,11 +16,11 @@ from dataclasses import replace
 from cluster.api import resources
 from cluster.backups.history.contents import contents_of, is_lost
 from cluster.backups.history.continuity import Break
-from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, SCHEDULES
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, RESTORING, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
-from cluster.machinery.objects import Key, Object, name_of
+from cluster.machinery.objects import Key, Object, annotations_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import parse_time
 from federation.api.refs import Ref
@@ -167,11 +167,14 @@ class MemberChecks:
         needed = [
             name for name in saved if name in situation.replicas or name in situation.required or not state.claims
         ]
+        # The operation that was restoring them may have been lost with the federation's store.
+        is_recovered = state.takes_over and state.replaces is None
+        partial = [name for name, claim in own.items() if is_recovered and RESTORING in annotations_of(claim)]
         taken = self._data.claims_in(key.namespace)
         others = (claim for name, claim in claims.items() if state.claims and not matches(name, taken))
         return Source(
             origin=state.origin,
-            lost=tuple(filter(is_gone, needed)),
+            lost=(*filter(is_gone, needed), *partial),
             intact=tuple(name for name in saved if not is_gone(name)),
             others=tuple(name_of(claim) for claim in others if _is_ordinary(claim)),
             storage_classes=frozenset(filter(None, (claim["spec"].get("storageClassName") for claim in own.values()))),

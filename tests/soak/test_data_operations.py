@@ -10,7 +10,7 @@ from unittest import mock
 import pytest
 
 from cluster.api.resources import PODS, SECRETS
-from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, SCHEDULES
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, RESTORING, SCHEDULES
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key, copy_object, name_of
 from cluster.machinery.status_errors import Forbidden
@@ -298,6 +298,20 @@ async def test_status_names_what_the_standbys_lack(app, status):
     assert "lacks StorageClass fast" in (await app.held_by("StandbyLacksStorageClass"))["message"]
     await app.tenant.delete(SECRETS, "repository", namespace=NAMESPACE)
     assert "lacks Secret repository" in (await app.held_by("StandbyLacksSecret"))["message"]
+
+
+@scenario()
+async def test_claim_of_a_forgotten_restore_does_not_become_the_current_data(app, status):
+    await app.api.patch(PROPAGATION_POLICIES, NAME, {"spec": {"failover": {"data": None}}}, namespace=NAMESPACE)
+    await asyncio.sleep(3)
+    app.history.bucket.failing_schedules.add("east")
+    claim = copy_object(app.east.claim())
+    claim["metadata"].setdefault("annotations", {})[RESTORING] = "lost/backup"
+    app.east.member.put(CLAIMS, claim)
+    await app.api.patch(PROPAGATION_POLICIES, NAME, {"spec": POLICY}, namespace=NAMESPACE)
+    await asyncio.sleep(3)
+    status = await app.until(lambda now: now["state"] == "Blocked" and not app.east.has_database)
+    assert status["holds"][0]["command"].startswith("federate data restore db -n shop --backup")
 
 
 def empty(site):
