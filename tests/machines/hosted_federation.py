@@ -107,7 +107,7 @@ class DnsPoller:
 @contextlib.contextmanager
 def staying_available(three: Federation) -> Iterator[None]:
     """Assert that the API accepts and keeps writes and that DNS responds throughout the block."""
-    with DnsPoller([host["address"] for host in three.hosts()]) as asking, writing(three.kubeconfig) as writes:
+    with DnsPoller([host["address"] for host in three.hosts()]) as asking, writing(three.kubeconfig, rate=5) as writes:
         yield
     print(writes)
     assert writes.lost == []

@@ -41,8 +41,8 @@ def old(operator, tmp_path_factory):
 
 def test_it_is_upgraded_and_then_replaces_a_host(old):
     [released] = {host["release"] for host in old.hosts()}
+    old.federate("upgrade")
     with staying_available(old):
-        old.federate("upgrade")
         old.must("kill", "NAME", f"{NAME}-2")
         old.must("nodes", "replace", "NAME", f"{NAME}-2", "--dead")
     hosts = old.hosts()

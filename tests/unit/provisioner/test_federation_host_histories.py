@@ -95,3 +95,13 @@ def test_federate_takes_the_dns_settings_from_a_state_that_it_did_not_create(tea
     config = Home("sim").require()
     assert (config.dns_zone, config.dns_secondaries, len(config.name_servers)) == ("fed.example.com", "192.0.2.7", 3)
     assert Home("sim").transfer_key(config).read_text() == key.read_text()
+
+
+def test_errors_of_shared_code_name_the_federations_commands(team):
+    for host in ("host-1", "host-2"):
+        team.site.power_off(host)
+    inventory = team.inventory()
+    inventory["hosts"].append(team.site.new_host())
+    result = team.run(["nodes", "replace", "sim", "host-1", "--dead", team.inventory_option(inventory)])
+    assert "`provision federation init`" in str(result)
+    assert "`provision federation etcd restore`" in str(result)
