@@ -8,6 +8,7 @@ been silent for MAX_SILENCE, so code that waits does not have to.
 import abc
 import contextlib
 import json
+import os
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -186,7 +187,9 @@ class JsonProgress(Display):
 
     def _show_activity(self, text: str) -> None:
         # Commands without phases, such as `status`, print a single document, which must stay the only one.
-        self._event(self._out if self._running() else sys.stderr, "line", text=text)
+        # `federate` reads a stream of events instead, and shares stderr with the user.
+        is_stream = self._running() or os.environ.get("HANSE_JSON_STREAM")
+        self._event(self._out if is_stream else sys.stderr, "line", text=text)
 
     def _show_summary(self, text: str) -> None:
         """The command's last event has the result."""

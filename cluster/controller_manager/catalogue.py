@@ -35,6 +35,7 @@ from cluster.controller_manager.nodes.node_ipam import NodeIpamController
 from cluster.controller_manager.nodes.node_lifecycle import NodeLifecycleController
 from cluster.controller_manager.nodes.node_ttl import NodeTtlController
 from cluster.controller_manager.nodes.taint_eviction import TaintEvictionController
+from cluster.controller_manager.notify_alerts import AlertNotifier
 from cluster.controller_manager.policy.cluster_role_aggregation import ClusterRoleAggregationController
 from cluster.controller_manager.policy.disruption import DisruptionController
 from cluster.controller_manager.policy.resource_quota import ResourceQuotaController
@@ -103,6 +104,7 @@ CONTROLLERS: Mapping[str, ControllerFactory] = {
     "local-volume-controller": LocalVolumeController,
     "volume-snapshot-controller": SnapshotController,
     "backup-controller": BackupController,
+    "notification-controller": AlertNotifier,
     "persistentvolumeclaim-protection-controller": ClaimProtectionController,
     "persistentvolume-protection-controller": VolumeProtectionController,
     "volumeattributesclass-protection-controller": AttributesClassProtectionController,

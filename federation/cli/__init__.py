@@ -14,6 +14,7 @@ _RECOVERY = "federation.cli.recovery"
 COMMANDS = {
     "init": LazyCommand(f"{_CONTROL_PLANE}:init", "Create a federation control plane, or restart failed services."),
     "status": LazyCommand(f"{_CONTROL_PLANE}:status", "Show the status of member clusters, placements and DNS."),
+    "notify": LazyCommand("federation.cli.notify:notify", "Test the receivers of the federation's notifications."),
     "kubeconfig": LazyCommand("federation.cli.kubeconfig:kubeconfig", "Print the administrator's kubeconfig."),
     "board": LazyCommand(f"{_CONTROL_PLANE}:board", "Print the dashboard URL and a read-only token."),
     "grafana": LazyCommand(

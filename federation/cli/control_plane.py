@@ -14,11 +14,12 @@ from cluster.api import versions
 from cluster.api.printers.ages import human_duration
 from cluster.cli_support.options import ASK_BECOME_PASS, FEDERATION_CLOUD_OPTIONS, federation_init_options, pop_flags
 from cluster.clock import utc_now
+from cluster.notifications.problems import exit_code
 from cluster.shell_quoting import export_command
 from cluster.wording import pluralize
 from federation.cli.frame import JSON, age, print_json, progress_printer, report_errors
 from federation.dns.providers.choose import PROVIDERS
-from federation.errors import FederateError, WrongInputError
+from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.host import control_plane, home as homes, hosts as hosts_of_its_own, members
 from federation.host.dashboard import login
 from federation.host.dns_provider import PROVIDER_DEFAULTS, ProviderFiles
@@ -28,6 +29,7 @@ from federation.host.hosts import HostOptions
 from federation.host.lifecycle import boot
 from federation.host.lifecycle.choose import deployment_of
 from federation.host.services import context_name, url
+from federation.placement.status.data import data_lines
 
 LOCAL_ONLY_OPTIONS = (
     "data_dir",
@@ -279,21 +281,42 @@ def _confirm_by_name(home: Home) -> None:
 
 @click.command()
 @click.argument("name", required=False)
+@click.option("--check", is_flag=True, help="Print only the problems, and fail if there are any.")
 @JSON
-def status(name: str | None, as_json: bool) -> None:
-    """Show the status of member clusters, placements and DNS. Changes nothing."""
+def status(name: str | None, check: bool, as_json: bool) -> None:
+    """
+    Show the status of member clusters, placements and DNS. Changes nothing.
+
+    With --check, exits with 1 if something is broken or unreachable, and with 5 if something needs attention.
+    """
 
     with report_errors(as_json):
         home = homes.select_home(name)
         state = deployment_of(home).state()
-        report = asyncio.run(control_plane.status(home, state))
+        try:
+            report = asyncio.run(control_plane.status(home, state))
+        except UnreachableError as error:
+            if check:
+                raise FederateError(error.what, why=error.why, next_step=error.next_step) from error
+            raise
         if as_json:
             print_json(report)
         else:
-            for line in format_status(report, utc_now()):
+            for line in format_problems(report["problems"]) if check else format_status(report, utc_now()):
                 click.echo(line)
+        if check:
+            raise click.exceptions.Exit(exit_code([problem["severity"] for problem in report["problems"]]))
         if any(problem.kind is HostProblemKind.STORES_DIFFER for problem in state.problems):
             raise click.exceptions.Exit(1)  # the report may come from either store
+
+
+def format_problems(problems: Sequence[dict[str, str]]) -> Iterator[str]:
+    for problem in problems:
+        yield f"{problem['severity'].capitalize()}: {problem['message']}"
+        if problem["command"]:
+            yield f"  Next step: {problem['command']}"
+    if not exit_code([problem["severity"] for problem in problems]):
+        yield "Nothing needs attention."
 
 
 def format_status(report: dict[str, Any], now: dt.datetime) -> Iterator[str]:
@@ -337,8 +360,9 @@ def format_status(report: dict[str, Any], now: dt.datetime) -> Iterator[str]:
     for data in report.get("data") or ():
         seconds = data["backupAgeSeconds"]
         backup = "no backup" if seconds is None else f"the last backup is {human_duration(seconds)} old"
-        details = filter(None, (data["cluster"] and f"in {data['cluster']}", backup, data["message"]))
+        details = filter(None, (data["cluster"] and f"in {data['cluster']}", backup, data["state"]))
         yield f"Data of {data['namespace']}/{data['name']}: {'; '.join(details)}"
+        yield from (f"  {line}" for line in data_lines(data))
     dns = report["dns"]
     yield (
         f"DNS: {pluralize(dns['records'], 'record')} of {pluralize(dns['recordSets'], 'Service')}; "

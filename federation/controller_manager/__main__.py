@@ -14,6 +14,8 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from yarl import URL
+
 from cluster.api import versions
 from cluster.client.component import Background, add_bool, add_component_flags, go_duration, parse_flags, run_component
 from cluster.client.rest import ApiClient
@@ -26,6 +28,13 @@ from federation.dns.secondaries import read_secondary
 
 LIFETIME = 90 * 86400.0
 """Default agent certificate lifetime in seconds, the same as for cluster certificates."""
+
+
+def _other_host(text: str) -> tuple[str, URL]:
+    name, _, url = text.partition("=")
+    if not (name and URL(url).host and URL(url).port):
+        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=URL")
+    return name, URL(url)
 
 
 def parse(argv: Sequence[str]) -> argparse.Namespace:
@@ -66,6 +75,14 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         default=os.environ.get("STATE_DIRECTORY"),
         help="directory for the temporary repositories of moves (default: $STATE_DIRECTORY, which systemd sets)",
     )
+    parser.add_argument(
+        "--other-host",
+        type=_other_host,
+        action="append",
+        default=[],
+        metavar="NAME=URL",
+        help="another host of the federation and its etcd URL, so that its loss is reported; may be repeated",
+    )
     sign = parser.add_argument_group("agent certificate signing")
     sign.add_argument("--cluster-signing-cert-file", type=Path, help="client CA certificate of the API server")
     sign.add_argument("--cluster-signing-key-file", type=Path, help="CA key; both are required to admit agents")
@@ -103,6 +120,7 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
     from federation.controllers.keep_remedies import ClusterRemedyController
     from federation.controllers.propagation import run_propagation
     from federation.controllers.watch_members import ClusterStatusController
+    from federation.problems.reporter import ProblemReporter
 
     members = ClusterStatusController(client)
     async with asyncio.TaskGroup() as tasks:
@@ -112,6 +130,9 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
             members,
             lambda sources: DependentCollector(client, sources.templates).run(),
             lambda sources: QuotaShareController(client, sources).run(),
+            lambda sources: ProblemReporter(
+                client, sources, members.secrets, options.federation_name, dict(options.other_host)
+            ).run(),
             operate=lambda data, operations: run_operations(client, members, data, operations, options.move_directory),
         )
         tasks.create_task(propagation, name="propagation")

@@ -16,7 +16,8 @@ from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ApiError
+from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.notifications.problems import Problem, Severity, most_urgent_first
 from cluster.pki.authority import PkiError
 from federation.api.kinds import definitions
 from federation.dns.key_files import KeyFileError
@@ -25,7 +26,7 @@ from federation.errors import FederateError, UnfitHostError, UnreachableError, W
 from federation.host.admin_kubeconfig import renewed_kubeconfig
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider
 from federation.host.home import FederationConfig, Home
-from federation.host.host_problems import ControlPlaneState, HostProblem
+from federation.host.host_problems import ControlPlaneState, HostProblem, HostProblemKind
 from federation.host.processes import Processes, Service
 from federation.host.services import APISERVER, DNS_SERVICE, SERVICES, expected, prepare, processes, url
 from federation.host.supervisor import SUPERVISOR, supervisor_of
@@ -35,9 +36,11 @@ from federation.membership.remedies import is_drained
 from federation.membership.taints import as_text
 from federation.placement.status.data import data_summary
 from federation.placement.status.holds import holds_of
+from federation.problems.find import CERTIFICATES, Observed, find_problems
 
 START_SECONDS = 45.0
 SETTLE_SECONDS = 1.5
+_PROBLEM_FIELDS = ("kind", "subject", "severity", "message", "command")
 
 
 async def init(
@@ -224,8 +227,9 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
     }
     try:
         async with asyncio.timeout(10), client(home) as api:
-            clusters, placements, wide, records = await asyncio.gather(
-                *(_list(api, kind) for kind in ("Cluster", "Placement", "ClusterPlacement", "DNSRecordSet"))
+            clusters, placements, wide, records, certificates = await asyncio.gather(
+                *(_list(api, kind) for kind in ("Cluster", "Placement", "ClusterPlacement", "DNSRecordSet")),
+                _certificates(api),
             )
     except (ApiError, TimeoutError) as error:
         raise unreachable_error(home, description, error, state.problems) from error
@@ -240,7 +244,24 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
     report["data"] = [data_summary(placement, utc_now()) for placement in placements if "data" in placement["spec"]]
     report["dns"] = _dns(records)
     report["dnsWarnings"] = warnings_in(records)
+    observed = Observed(clusters, [*placements, *wide], records, certificates)
+    of_hosts = list(map(_as_problem, state.problems))
+    report["problems"] = [
+        {field: getattr(problem, field) for field in _PROBLEM_FIELDS} | {"ofControlPlane": problem in of_hosts}
+        for problem in most_urgent_first([*of_hosts, *find_problems(observed, utc_now())])
+    ]
     return report
+
+
+def _as_problem(problem: HostProblem) -> Problem:
+    severity = Severity.WARNING if problem.kind is HostProblemKind.UPKEEP else Severity.CRITICAL
+    return Problem(problem.kind.value, problem.subject, severity, problem.message, problem.command)
+
+
+async def _certificates(api: ApiClient) -> list[Object]:
+    with contextlib.suppress(NotFound):  # an earlier release lacks the kind
+        return list((await api.list(CERTIFICATES))["items"])
+    return []
 
 
 async def _list(api: ApiClient, kind: str) -> list[Object]:

@@ -5,6 +5,7 @@ The federation depends only on the provisioner's output, one JSON object per lin
 """
 
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -36,7 +37,8 @@ def run_provision(arguments: Sequence[str], report: ProgressCallback) -> Event:
     if (setpriv := shutil.which("setpriv")) is not None:
         # Kill the child with this process. Otherwise it would keep the lock and block the next run.
         argv = [setpriv, "--pdeathsig", "KILL", *argv]
-    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as child:
+    environment = {**os.environ, "HANSE_JSON_STREAM": "1"}  # otherwise some progress events go to stderr
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True, env=environment) as child:
         assert child.stdout is not None  # noqa: S101 - stdout is a pipe
         last = read_events(child.stdout, report)
     if child.returncode in (130, -2, -15):

@@ -34,6 +34,7 @@ COMMANDS = {
     "grafana": LazyCommand(
         "provisioner.cli.grafana:grafana", "Write a data source and dashboards for your own Grafana."
     ),
+    "notify": LazyCommand("provisioner.cli.status.notify:notify", "Test the receivers of a cluster's alerts."),
     "destroy": LazyCommand(f"{_CLUSTER}:destroy", "Destroy a cluster and the resources that were created for it."),
     "nodes": LazyCommand("provisioner.cli.nodes:nodes", "Add, remove and replace the hosts of a cluster."),
     "pools": LazyCommand("provisioner.cli.pools:pools", "Manage node pools: sets of identical workers."),

@@ -9,7 +9,8 @@ import json
 import dns.resolver
 import pytest
 
-from federation.trial import NODE_PORT, REPLICAS, Region, Trial
+from federation.trial import NODE_PORT, REPLICAS, Region, Trial, TrialError
+from tests.fakes.notification_receiver import listening
 from tests.machines.conftest import WEB, Kubectl, Traces, run
 from tests.machines.federated import QUICK_FAILOVER, addresses
 from tests.machines.other_releases import other_release
@@ -41,6 +42,12 @@ def home(federation):
     place = (f"--region={HOME.name}", f"--zone={HOME.zone}")
     federation.provision("cluster", NAME, "--nodes=3", "--masters=3", *place, "--no-merge")
     return Kubectl(federation.home / "clusters" / NAME / "kubeconfig")
+
+
+@pytest.fixture(scope="module")
+def receiver():
+    with listening() as listener:
+        yield listener
 
 
 def notes_pod(home):
@@ -81,6 +88,21 @@ def test_an_application_with_a_claim_is_deployed(home):
 
     by_name = ("exec", "deployment/notes", "--", "curl", "-sS", "--max-time", "3", "http://notes")
     eventually(lambda: "hello from notes-" in home.try_kubectl(*by_name).out, "the Service answers by its name")
+
+
+def test_the_cluster_sends_a_test_message_and_reports_a_receiver_that_fails(home, operator):
+    secret = ("secret", "generic", "hanse-notifications", "-n", "kube-system")
+    # The masters' own loopback: the API server's /livez is a heartbeat URL, and nothing listens on port 1.
+    urls = ("--from-literal=heartbeat=https://127.0.0.1:6443/livez", "--from-literal=webhook=http://127.0.0.1:1/")
+    home.kubectl("create", *secret, *urls, f"--from-file=ca.crt={home.kubeconfig.parent / 'pki' / 'ca.crt'}")
+    try:
+        result = operator.provision("notify", "test", NAME, "--json")
+    finally:
+        home.kubectl("delete", "-n", "kube-system", "secret", "hanse-notifications")
+
+    errors = {entry["name"]: entry["error"] for entry in json.loads(result.out.splitlines()[-1])["receivers"]}
+    assert (result.code, errors["webhook"]) == (1, "cannot connect to it")
+    assert errors["heartbeat"] in ("", "it responded with HTTP status 401"), "the server's certificate is trusted"
 
 
 def test_the_cluster_survives_the_loss_of_a_master(home, federation, operator):
@@ -148,7 +170,15 @@ def test_a_federation_runs_an_application_in_both_clusters(home, federation):
         eventually(lambda nodes=nodes: resolve(federation) & nodes, f"the name resolves to {region.name}")
 
 
-def test_the_application_fails_over_when_a_cluster_is_lost(home, federation):
+def test_the_federation_sends_a_test_message(federation, receiver):
+    secret = ("secret", "generic", "hanse-notifications", f"--from-literal=webhook={receiver.url}/hook")
+    federation.kubectl("-n", "federation-system", "create", *secret)
+
+    assert "webhook: delivered" in federation.federate("notify", "test", f"--federation={federation.name}")
+    assert ("firing", "Test", "") in receiver.told()
+
+
+def test_the_application_fails_over_when_a_cluster_is_lost(home, federation, receiver):
     surviving = set(addresses(federation, HOME.name))
 
     federation.provision("machines", "kill", federation.cluster(AWAY), f"{federation.cluster(AWAY)}-1")
@@ -158,6 +188,9 @@ def test_the_application_fails_over_when_a_cluster_is_lost(home, federation):
     for address in resolve(federation):
         request = ["curl", "-s", "--max-time", "3", f"http://{address}:{NODE_PORT}/"]
         eventually(lambda request=request: "hello from web-" in run(request).out, f"{address} serves the page")
+    eventually(lambda: ("firing", "MemberLost", AWAY.name) in receiver.told(), "the webhook gets the incident")
+    with pytest.raises(TrialError, match=f"Member cluster {AWAY.name} is Unreachable"):
+        federation.federate("status", federation.name, "--check")
 
 
 def test_nothing_remains_when_everything_is_destroyed(home, federation):

@@ -3,7 +3,7 @@
 import json
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -40,19 +40,9 @@ def summarize_federation(name: str, report: Mapping[str, Any]) -> Summary:
         return Summary(FEDERATION, name, Health.UNREACHABLE if is_unreachable else Health.UNKNOWN, (advice,))
     stopped = [service for service, pid in report["services"].items() if not pid]
     faults = [Advice(f"federate init {name}", f"Services are not running: {', '.join(stopped)}.")] if stopped else []
-    problems = [Advice(command, problem) for problem in _problems(report)]
+    problems = [
+        Advice(problem["command"] or command, problem["message"])
+        for problem in report["problems"]
+        if problem["severity"] != "info" and not problem["ofControlPlane"]  # the caller checks the hosts itself
+    ]
     return Summary(FEDERATION, name, Health.UNHEALTHY if stopped else Health.HEALTHY, (*faults, *problems))
-
-
-def _problems(report: Mapping[str, Any]) -> Iterator[str]:
-    for member in report["clusters"]:
-        if member["phase"] != "Ready":
-            yield f"Member cluster {member['name']} is {member['phase']}."
-    placements = report["placements"]
-    if placements["conflict"] or placements["failed"]:
-        yield f"Placements: {placements['conflict']} in conflict, {placements['failed']} failed."
-    for hold in report["rollouts"]:
-        name = f"{hold['namespace']}/{hold['name']}".lstrip("/")
-        yield f"{hold['kind']} {name}: {hold['phase']}: {hold['message']}"
-    if report["dns"]["failing"]:
-        yield "DNS records cannot be published."

@@ -189,6 +189,31 @@ async def test_problems_are_listed_first_with_response_and_next_step(
         assert await page.run("document.documentElement.scrollWidth") == width
 
 
+async def test_applications_show_where_their_data_is_and_whether_they_could_fail_over(
+    page: Page, federation: Endpoint, api: ApiClient
+) -> None:
+    await add_namespace(api, "shop")
+    await add_cluster(api, "east", "eu-1")
+    ready = {"state": "Applied", "status": {"replicas": 1, "readyReplicas": 1}}
+    await place(api, "shop", "db", {"east": ready}, follows={"schedule": "nightly", "origin": "o"})
+    now = format_time(dt.datetime.now(dt.UTC))
+    data = {"cluster": "east", "backup": {"name": "b", "time": now}, "backupTime": now}
+    schedule = {"apiVersion": "backup.hanse.io/v1beta1", "kind": "BackupSchedule", "name": "nightly", "uid": "2"}
+    await place(
+        api, "shop", "nightly", {"east": {"state": "Applied"}}, template=schedule | {"namespace": "shop"}, data=data
+    )
+    await sign_in(page, federation.url)
+    await page.until("document.getElementById('lists').innerText.includes('data in east · can fail over')")
+
+    hold = {"reason": "NoStandby", "message": "no standby is available", "command": "federate uncordon west"}
+    await api.patch(PLACEMENTS, "nightly", {"spec": {"data": {"holds": [hold]}}}, namespace="shop")
+
+    await page.until("document.getElementById('lists').innerText.includes('data in east · failover at risk')")
+    assert "federate uncordon west" in await text(page, "#troubles")
+    await page.run("document.querySelector('.row').click()")
+    await page.until("document.getElementById('details').innerText.includes('at risk: no standby is available')")
+
+
 async def test_pods_are_shown_with_their_last_error(page: Page, federation: Endpoint) -> None:
     await page.open(f"{federation.url}/board/")
     owner = {"kind": "ReplicaSet", "name": "web-5d4"}

@@ -14,7 +14,7 @@ import pytest
 from click.testing import CliRunner
 
 from federation.cli import federate
-from federation.cli.control_plane import format_status
+from federation.cli.control_plane import format_problems, format_status
 from federation.errors import FederateError
 from federation.host.control_plane import check_alive
 from federation.host.home import FederationConfig, Home, checked_zone
@@ -182,3 +182,13 @@ def test_interactive_destroy_requires_typing_the_name() -> None:
 
     assert (process.returncode, "the name typed is not prod" in message) == (1, True), message
     assert Home("prod").read() == described
+
+
+def test_check_prints_each_problem_with_its_next_step() -> None:
+    moved = {"severity": "info", "message": "shop/db runs in west.", "command": ""}
+    held = {"severity": "critical", "message": "The failover is held.", "command": "federate confirm-lost east"}
+    assert list(format_problems([moved])) == ["Info: shop/db runs in west.", "Nothing needs attention."]
+    assert list(format_problems([held])) == [
+        "Critical: The failover is held.",
+        "  Next step: federate confirm-lost east",
+    ]

@@ -150,7 +150,7 @@ class App {
 
   drawTroubles(clusters) {
     const names = [...this.names.all.values()];
-    const problems = troubles(clusters, [...this.lists.objects.notable.values()], names, Date.now());
+    const problems = troubles(clusters, [...this.lists.objects.notable.values()], [...this.lists.objects.schedules.values()], names, Date.now());
     this.trouble = problems.filter((problem) => problem.type === "object").length;
     const isKnown = this.clusters.whole && (this.placements.whole || this.placements.state === "forbidden");
     const shown = this.allTroubles ? problems : problems.slice(0, SHOWN_TROUBLES);
@@ -248,7 +248,7 @@ class App {
     const content = !record
       ? el("p", { class: "hint" }, foreign(key), " no longer exists.")
       : type === "cluster" ? clusterDetails(record, this.tally.of(key), actions)
-        : type === "object" ? objectDetails(record, health, this.pods(record), actions)
+        : type === "object" ? objectDetails(record, health, this.pods(record), this.lists.objects.dataOf(record), actions)
           : namesDetails(record, this.effectivePolicy(record), health, actions);
     const scrolled = root.scrollTop;
     fill(root, close, content);

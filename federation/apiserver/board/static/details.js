@@ -47,7 +47,7 @@ export function clusterDetails(cluster, tally, { showObjects }) {
 }
 
 /** `pods` is a list of Pod records, null while loading, or an error message. */
-export function objectDetails(placement, healthOf, pods, { showCluster }) {
+export function objectDetails(placement, healthOf, pods, data, { showCluster }) {
   const now = Date.now();
   const cluster = (name) => el("button", { type: "button", class: "link", onclick: () => showCluster(name) }, foreign(name, 253));
   const health = (name) => (healthOf(name) ? healthMark(healthOf(name)) : "");
@@ -58,6 +58,10 @@ export function objectDetails(placement, healthOf, pods, { showCluster }) {
       ["API", placement.apiVersion],
       ["Policy", placement.policy || "none: every ready cluster gets it"],
       [placement.kind === "Job" ? "Completions" : "Replicas", placement.wanted === null ? "" : `${placement.ready ?? 0} of ${placement.wanted} ${placement.kind === "Job" ? "done" : "ready"}${placement.shortSince ? `; not all Pods are ready ${since(placement.shortSince, now)}` : ""}`],
+      ["Data", data ? `${data.where}; ${data.backupTime ? `backed up ${ago(data.backupTime, now)}` : "no backup"}` : ""],
+      ["Could fail over", data ? [data.answer, data.why].filter(Boolean).join(": ") : ""],
+      ["Next step", data?.command ?? ""],
+      ["Unmerged writes", data?.unmergedIn ? `may be in ${data.unmergedIn}` : ""],
       ["Rollout", placement.rollout ? `${placement.rollout.updated} of ${many(placement.rollout.clusters.length, "cluster")} updated; ${placement.rollout.message}` : ""],
       ["Unplaced", placement.unplaced ? `${many(placement.unplaced, "replica")} with no eligible cluster that has capacity` : ""],
       ["Error", placement.fault],

@@ -1,6 +1,7 @@
 // The two side lists: objects with their placement, and DNS names with their targets.
 
 import { byId, el, fill, foreign } from "./dom.js";
+import { dataNow } from "./data.js";
 import { Rows } from "./rows.js";
 import { MOVING, TROUBLE, isNotable, stateNow } from "./records.js";
 import { STATE, many, named } from "./words.js";
@@ -54,6 +55,7 @@ export class ObjectList extends Filtered {
   label = "Objects";
   noun = "object";
   notable = new Map(); // placements that are changing or need attention
+  schedules = new Map(); // the placements of BackupSchedules that have data, by namespace and name
 
   open() {
     this.options([["workloads", "Applications"], ["", "All objects"]], OBJECT_STATES);
@@ -63,6 +65,15 @@ export class ObjectList extends Filtered {
   count_(placement, sign) {
     if (sign < 0) this.notable.delete(placement.key);
     else if (isNotable(placement)) this.notable.set(placement.key, placement);
+    if (!placement.data) return;
+    if (sign < 0) this.schedules.delete(`${placement.namespace}/${placement.name}`);
+    else this.schedules.set(`${placement.namespace}/${placement.name}`, placement);
+  }
+
+  /** Return the summary of the data that an object follows, or null. */
+  dataOf(placement) {
+    const schedule = this.schedules.get(`${placement.namespace}/${placement.schedule}`);
+    return schedule ? dataNow(schedule.data, Date.now()) : null;
   }
 
   keys() {
@@ -79,6 +90,7 @@ export class ObjectList extends Filtered {
   row(placement) {
     const state = stateNow(placement, Date.now());
     const { sign, tone, label } = STATE[state];
+    const data = this.dataOf(placement);
     const left = [...new Set(placement.tombstones.map((tombstone) => tombstone.cluster))];
     const replicas = placement.wanted === null ? "" : `${placement.ready ?? "–"}/${placement.wanted} ${placement.kind === "Job" ? "done" : "ready"}`;
     return [
@@ -86,7 +98,8 @@ export class ObjectList extends Filtered {
       el("span", { class: "row-main" }, el("span", { class: "row-name" }, foreign(placement.name, 253)),
         el("span", { class: "hint" }, foreign(placement.kind, 63), placement.namespace ? [" in ", foreign(placement.namespace, 63)] : "")),
       el("span", { class: "row-side" }, el("span", { "data-tone": tone }, state === "Moved" ? `Moved from ${named(left, 1)}` : label),
-        el("span", { class: "hint" }, [many(placement.copies.length, "cluster"), replicas].filter(Boolean).join(" · "))),
+        data ? el("span", { class: "hint", "data-tone": data.tone }, foreign(`data ${data.where} · ${data.short}`, 100))
+          : el("span", { class: "hint" }, [many(placement.copies.length, "cluster"), replicas].filter(Boolean).join(" · "))),
     ];
   }
 

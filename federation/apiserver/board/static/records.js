@@ -72,6 +72,8 @@ export function placementRecord(object) {
     policy: text(spec.policy),
     suspended: spec.suspended === true,
     fault: text(spec.fault),
+    data: spec.data ?? null,
+    schedule: text(spec.data ? template.name : spec.follows?.schedule),
     unplaced: number(spec.unplaced),
     rollout: rollout(spec.rollout, there),
     copies,

@@ -1,5 +1,6 @@
 // Lists current problems with their start time, the federation's response and the next step. Pure.
 
+import { dataNow } from "./data.js";
 import { stateNow } from "./records.js";
 import { STATE, many, named } from "./words.js";
 
@@ -8,10 +9,11 @@ const RANK = { cut: 0, bad: 1, warn: 2 };
 /**
  * Return [{type, key, tone, title, time, did, todo}, …], worst first. A click selects `type` and `key`.
  *
- * `notable` has the placements that are changing or need attention, and `names` all DNS record sets.
+ * `notable` has the placements that are changing or need attention, `schedules` those with data, and `names` all DNS record sets.
  */
-export function troubles(clusters, notable, names, now) {
+export function troubles(clusters, notable, schedules, names, now) {
   const problems = [...clusters.flatMap((cluster) => ofCluster(cluster, notable, names)), ...notable.flatMap((placement) => ofObject(placement, now))];
+  problems.push(...schedules.flatMap((schedule) => ofData(schedule, now)));
   return problems.sort((a, b) => RANK[a.tone] - RANK[b.tone] || (a.type < b.type ? -1 : a.type > b.type ? 1 : 0) || (a.time < b.time ? -1 : 1));
 }
 
@@ -51,6 +53,13 @@ function failoverSummary(name, notable, names) {
   if (!said.length) said.push("Nothing has been moved yet: the failover toleration of its applications has not expired.");
   said.push(names.some((recordSet) => recordSet.clusters.has(name)) ? "Some DNS names still resolve to its addresses." : "No DNS name resolves to its addresses.");
   return said.join(" ");
+}
+
+function ofData(schedule, now) {
+  const data = dataNow(schedule.data, now);
+  if (!data.why) return [];
+  const title = `Data of ${schedule.namespace}/${schedule.name}: ${data.short}: ${data.why}`;
+  return [{ type: "object", key: schedule.key, tone: data.tone, title, time: "", did: `The data is ${data.where}.`, todo: data.command }];
 }
 
 function ofObject(placement, now) {

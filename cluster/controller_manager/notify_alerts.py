@@ -1,0 +1,49 @@
+"""Sends the firing alerts of the cluster's Prometheus to the receivers."""
+
+import asyncio
+
+import orjson
+
+from cluster.api.resources import SECRETS
+from cluster.controller_manager.context import Context
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import ApiError
+from cluster.notifications.notifier import Notifier
+from cluster.notifications.problems import Findings, Problem, Severity
+from cluster.notifications.receivers import NAME
+
+NAMESPACE = "kube-system"
+UNAVAILABLE_SECONDS = 300.0
+_TIMEOUT = 10.0
+
+
+def problem_of(alert: Object) -> Problem:
+    """Convert an alert of Prometheus's API. The rule's `for` has already delayed it."""
+    labels = dict(alert["labels"])
+    kind, severity = labels.pop("alertname"), labels.pop("severity", "")
+    return Problem(
+        kind,
+        ",".join(f"{name}={value}" for name, value in sorted(labels.items()) if name != "cluster"),
+        Severity(severity) if severity in list(Severity) else Severity.WARNING,
+        (alert.get("annotations") or {}).get("summary") or kind,
+    )
+
+
+class AlertNotifier(Notifier):
+    def __init__(self, context: Context) -> None:
+        secrets = context.informers.of(SECRETS, namespace=NAMESPACE, field_selector=f"metadata.name={NAME}")
+        self._name = context.settings.cluster_name
+        super().__init__(context.client, secrets, NAMESPACE, f"cluster/{self._name}", self._firing_alerts)
+
+    async def _firing_alerts(self) -> Findings:
+        try:
+            async with asyncio.timeout(_TIMEOUT):
+                response = await self._client.request("GET", "/prometheus/api/v1/alerts")
+            alerts = orjson.loads(response)["data"]["alerts"]
+        except (ApiError, TimeoutError, ValueError, KeyError) as error:
+            why = str(error) or "the request timed out"
+            message = f"Cannot read the alerts, because monitoring is disabled or Prometheus is down: {why}"
+            command = f"provision status {self._name}"
+            problem = Problem("AlertsUnavailable", "", Severity.WARNING, message, command, UNAVAILABLE_SECONDS)
+            return Findings([problem], is_complete=False)
+        return Findings([problem_of(alert) for alert in alerts if alert["state"] == "firing"])

@@ -1,0 +1,108 @@
+"""Decides when a problem becomes an incident, when that ends, and which receiver must be notified. Pure."""
+
+import hashlib
+from collections.abc import Collection, Iterator, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster.notifications.problems import Findings, Problem, Severity, most_urgent_first
+
+QUIET_SECONDS = 30.0
+"""An incident ends when its problem has been absent for this long, so that a flapping problem is one incident."""
+RETRY_SECONDS = 24 * 3600.0
+"""An incident that has ended is dropped after this time, even if a receiver was not notified."""
+MAX_INCIDENTS = 100
+MAX_TEXT = 1000
+"""With MAX_INCIDENTS, this keeps the record below the size limit of a ConfigMap."""
+
+
+class Incident(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
+    """Times are in seconds since the epoch."""
+
+    problem: Problem
+    since: float
+    is_open: bool = False
+    """The problem has outlasted its delay."""
+    absent_since: float | None = None
+    has_ended: bool = False
+    told_start: tuple[str, ...] = ()
+    told_end: tuple[str, ...] = ()
+    """The names of receivers."""
+
+    @property
+    def id(self) -> str:
+        return hashlib.sha256(repr((self.problem.key, self.since)).encode()).hexdigest()[:16]
+
+
+def advance(
+    incidents: Sequence[Incident], findings: Findings, receivers: Collection[str], now: float
+) -> list[Incident]:
+    """Return the incidents after a pass, oldest first."""
+    present = _limited(findings.problems, {incident.problem.key for incident in incidents if not incident.has_ended})
+    following: list[Incident] = []
+    for incident in incidents:
+        if incident.has_ended:
+            is_owed = not set(receivers) <= set(incident.told_end)
+            following += [incident] if is_owed and now - (incident.absent_since or 0) < RETRY_SECONDS else []
+        elif (problem := present.pop(incident.problem.key, None)) is not None:
+            following.append(_continued(incident, problem, now))
+        elif not findings.is_complete:
+            following.append(incident)
+        elif incident.is_open:
+            absent_since = now if incident.absent_since is None else incident.absent_since
+            following.append(
+                replace(incident, absent_since=absent_since, has_ended=now - absent_since >= QUIET_SECONDS)
+            )
+    following += [_continued(Incident(problem, now), problem, now) for problem in present.values()]
+    dropped = {incident.id for incident in [kept for kept in following if kept.has_ended][:-MAX_INCIDENTS]}
+    return [incident for incident in following if incident.id not in dropped]
+
+
+def _continued(incident: Incident, problem: Problem, now: float) -> Incident:
+    """The text is fixed when the incident opens. Otherwise a message with an age would cause a write in each pass."""
+    if incident.is_open or now - incident.since < problem.delay:
+        return replace(incident, absent_since=None)
+    return replace(incident, problem=problem, is_open=True)
+
+
+def _limited(
+    problems: Sequence[Problem], known: Collection[tuple[str, str, str]]
+) -> dict[tuple[str, str, str], Problem]:
+    """Known problems keep their places, or their end would be announced. Critical ones have spare places."""
+    present: dict[tuple[str, str, str], Problem] = {}
+    room, left_out = MAX_INCIDENTS - len(known), 0
+    for problem in most_urgent_first(problems):
+        if problem.key not in known and problem.key not in present:
+            if room <= (0 if problem.severity is Severity.CRITICAL else MAX_INCIDENTS // 4):
+                left_out += 1
+                continue
+            room -= 1
+        present[problem.key] = replace(problem, message=_cut(problem.message), command=_cut(problem.command))
+    if left_out:
+        overflow = Problem("TooManyProblems", "", Severity.WARNING, f"Problems that are not reported: {left_out}.")
+        present[overflow.key] = overflow
+    return present
+
+
+def _cut(text: str) -> str:
+    encoded = text.encode(errors="replace")
+    return encoded[:MAX_TEXT].decode(errors="ignore") + "…" * (len(encoded) > MAX_TEXT)
+
+
+def owed(incidents: Sequence[Incident], receiver: str) -> Iterator[Incident]:
+    """Yield a message for each start and end that the receiver lacks. `has_ended` says which one it is."""
+    for incident in incidents:
+        if incident.is_open and receiver not in incident.told_start:
+            yield replace(incident, has_ended=False)
+        if incident.has_ended and receiver not in incident.told_end:
+            yield incident
+
+
+def after_telling(incidents: Sequence[Incident], message: Incident, receiver: str) -> list[Incident]:
+    def told(incident: Incident) -> Incident:
+        if message.has_ended:
+            return replace(incident, told_end=(*incident.told_end, receiver))
+        return replace(incident, told_start=(*incident.told_start, receiver))
+
+    return [told(incident) if incident.id == message.id else incident for incident in incidents]

@@ -1,0 +1,56 @@
+"""The messages about an incident. `source` names the cluster or federation. Pure."""
+
+import datetime as dt
+
+from cluster.machinery.objects import Object
+from cluster.machinery.timestamps import format_time
+from cluster.notifications.incidents import Incident
+
+ALERT_SECONDS = 3600.0
+"""Alertmanager resolves an alert by itself if it is not sent again within this time."""
+
+
+def _time(seconds: float) -> str:
+    return format_time(dt.datetime.fromtimestamp(seconds, dt.UTC))
+
+
+def title(incident: Incident, source: str) -> str:
+    problem = incident.problem
+    state = "resolved" if incident.has_ended else problem.severity
+    return f"[{state}] {source}: {problem.kind} {problem.subject}".rstrip()
+
+
+def body(incident: Incident) -> str:
+    problem = incident.problem
+    if incident.has_ended:
+        return f"This lasted from {_time(incident.since)} to {_time(incident.absent_since or 0)}: {problem.message}"
+    return problem.message + (f"\nNext step: {problem.command}" if problem.command else "")
+
+
+def as_webhook(incident: Incident, source: str) -> Object:
+    problem = incident.problem
+    return {
+        "id": incident.id,
+        "status": "resolved" if incident.has_ended else "firing",
+        "source": source,
+        "kind": problem.kind,
+        "subject": problem.subject,
+        "severity": problem.severity.value,
+        "message": problem.message,
+        "command": problem.command,
+        "startsAt": _time(incident.since),
+        "endsAt": _time(incident.absent_since or 0) if incident.has_ended else None,
+        "text": f"{title(incident, source)}\n{body(incident)}",
+    }
+
+
+def as_alert(incident: Incident, source: str, now: float) -> Object:
+    """Return a postableAlert of Alertmanager's API v2. Its labels identify it, so they must not change."""
+    problem = incident.problem
+    labels = {"alertname": problem.kind, "severity": problem.severity.value, "source": source, "incident": incident.id}
+    return {
+        "labels": labels | ({"subject": problem.subject} if problem.subject else {}),
+        "annotations": {"summary": problem.message} | ({"command": problem.command} if problem.command else {}),
+        "startsAt": _time(incident.since),
+        "endsAt": _time(max(incident.since, incident.absent_since or 0) if incident.has_ended else now + ALERT_SECONDS),
+    }

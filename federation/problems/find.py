@@ -1,0 +1,153 @@
+"""The one list of a federation's problems, for notifications, metrics and `federate status`. Pure."""
+
+import datetime as dt
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
+
+from cluster.acme.conditions import condition_in
+from cluster.api.acme.kinds import ISSUING, READY as CERTIFICATE_READY, UP_TO_DATE, certificates_in
+from cluster.machinery.objects import Object, name_of
+from cluster.machinery.timestamps import parse_time
+from cluster.notifications.problems import Problem, Severity, most_urgent_first
+from federation.api.kinds import GROUP
+from federation.dns.public_addresses import PUBLIC
+from federation.dns.routes import display_name
+from federation.membership.health import LEAVING, PENDING, READY, UNREACHABLE
+from federation.membership.isolation.holds import failover_holds
+from federation.membership.ownership.mark import HOLD_CONDITION
+from federation.placement.status.data import AT_RISK, BLOCKED, RECOVERING, data_summary
+from federation.placement.status.holds import holds_of
+
+CERTIFICATES = certificates_in(GROUP)
+CRITICAL, WARNING, INFO = Severity.CRITICAL, Severity.WARNING, Severity.INFO
+MINUTE = 60.0
+FAILOVER_SECONDS = 5 * MINUTE
+"""A failover is reported for at least this long, so that a new leader still sees it, and until the next backup."""
+_BACKUP_REASONS = ("BackupFailed", "RepositoryDamaged")
+
+
+class Observed(NamedTuple):
+    clusters: Sequence[Object]
+    placements: Sequence[Object]
+    """With the ClusterPlacements."""
+    record_sets: Sequence[Object]
+    certificates: Sequence[Object]
+
+
+def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
+    """Return the problems that the API's objects show, most urgent first."""
+    lost = {name_of(cluster) for cluster in observed.clusters if _phase(cluster) == UNREACHABLE}
+    problems = list(_of_clusters(observed.clusters))
+    for placement in observed.placements:
+        if "data" in placement["spec"]:
+            problems += _of_data(data_summary(placement, now), lost, now)
+    problems += _of_placements(observed.placements, lost)
+    for record_set in observed.record_sets:
+        problems += _of_record_set(record_set)
+    for certificate in observed.certificates:
+        problems += _of_certificate(certificate)
+    return most_urgent_first(problems)
+
+
+def lost_host(name: str, federation: str) -> Problem:
+    message = f"Host {name} of the federation does not respond."
+    return Problem("HostDown", name, CRITICAL, message, f"federate status {federation}", MINUTE)
+
+
+def _phase(cluster: Object) -> str:
+    return str((cluster.get("status") or {}).get("phase") or PENDING)
+
+
+def _key(obj: Object) -> str:
+    return f"{obj.get('namespace') or ''}/{obj['name']}".lstrip("/")
+
+
+def _of_clusters(clusters: Sequence[Object]) -> Iterator[Problem]:
+    for cluster in clusters:
+        name, phase = name_of(cluster), _phase(cluster)
+        if phase == UNREACHABLE:
+            why = condition_in(cluster, "Ready").get("message") or "it does not respond"
+            yield Problem("MemberLost", name, CRITICAL, f"Member cluster {name} is Unreachable: {why}.")
+        elif phase != READY:
+            delay = (30 if phase in (PENDING, LEAVING) else 5) * MINUTE
+            yield Problem("MemberNotReady", name, WARNING, f"Member cluster {name} is {phase}.", delay=delay)
+        if held := condition_in(cluster, HOLD_CONDITION):
+            yield Problem("WritesHeld", name, CRITICAL, f"{held.get('message') or 'Writes are held'}.", delay=MINUTE)
+    for hold in failover_holds(clusters):
+        message = f"The failover of member cluster {hold.cluster} is held: {hold.message}."
+        yield Problem("FailoverBlocked", hold.cluster, CRITICAL, message, hold.command, MINUTE, hold.reason)
+
+
+def _of_data(summary: Object, lost: Collection[str], now: dt.datetime) -> Iterator[Problem]:
+    name, state, holds = _key(summary), summary["state"], summary["holds"]
+
+    def held(kind: str, severity: Severity, what: str, causes: Sequence[Object], minutes: int) -> Problem:
+        message = f"{what}: {'; '.join(cause['message'] for cause in causes)}."
+        command = next((cause["command"] for cause in causes if cause["command"]), "")
+        return Problem(kind, name, severity, message, command, minutes * MINUTE)
+
+    if state == BLOCKED or (state == AT_RISK and summary["cluster"] in lost):
+        yield held("FailoverBlocked", CRITICAL, f"The recovery of {name} is blocked", holds, 2)
+    elif state == AT_RISK:
+        if failures := [hold for hold in holds if hold["reason"] in _BACKUP_REASONS]:
+            yield held("BackupFailed", WARNING, f"The backup of {name} has failed", failures, 2)
+        if others := [hold for hold in holds if hold not in failures]:
+            yield held("FailoverWouldFail", WARNING, f"A failover of {name} would fail or lose data", others, 5)
+    elif state == RECOVERING:
+        message = f"The data of {name} is being restored or moved: {summary['message'] or 'no cluster has it yet'}."
+        yield Problem("DataRecovering", name, WARNING, message, delay=30 * MINUTE)
+    if (restore := summary["lastRestore"]) and _is_recent(restore, summary["backupTime"], now):
+        message = f"{name} runs in {summary['cluster'] or 'no cluster'}: {restore['message']}."
+        severity = INFO if restore["lossless"] else WARNING
+        yield Problem("Failover", name, severity, message, occurrence=restore["switchTime"])
+    for kept in summary["unmergedWrites"]:
+        since = f" after {kept['since']}" if kept["since"] else ""
+        message = f"Member cluster {kept['cluster']} may have writes{since} that {name} lacks."
+        command = "federate retained list" if kept["until"] else ""
+        # The delay lets the member return, so that the message can say where the writes are.
+        yield Problem("UnmergedWrites", name, WARNING, message, command, 5 * MINUTE, kept["cluster"])
+
+
+def _is_recent(restore: Object, backup_time: str | None, now: dt.datetime) -> bool:
+    switch = parse_time(restore["switchTime"])
+    return (now - switch).total_seconds() < FAILOVER_SECONDS or not backup_time or parse_time(backup_time) < switch
+
+
+def _of_placements(placements: Sequence[Object], lost: Collection[str]) -> Iterator[Problem]:
+    """Objects that fail in a member are one problem, because they usually have one cause."""
+    failures: dict[str, list[str]] = {}
+    for placement in placements:
+        for entry in (placement.get("status") or {}).get("clusters") or ():
+            if entry.get("state") in ("Failed", "Conflict") and entry["name"] not in lost:
+                template = placement["spec"]["template"]
+                why = entry.get("message") or entry["state"]
+                failures.setdefault(entry["name"], []).append(f"{template['kind']} {_key(template)}: {why}")
+        for hold in holds_of(placement):
+            subject = f"{hold['kind']} {_key(hold)}"
+            message = f"{subject}: {hold['phase']}: {hold['message']}"
+            yield Problem("RolloutHeld", subject, WARNING, message, delay=15 * MINUTE)
+    for cluster, objects in failures.items():
+        more = f" (and {len(objects) - 1} more)" if objects[1:] else ""
+        message = f"The federation cannot apply objects in {cluster}: {min(objects)}{more}."
+        yield Problem("PlacementFailed", cluster, WARNING, message, delay=5 * MINUTE)
+
+
+def _of_record_set(record_set: Object) -> Iterator[Problem]:
+    name = display_name(_key(record_set["metadata"]))
+    conditions = (record_set.get("status") or {}).get("conditions") or ()
+    if errors := [entry.get("message") or entry["type"] for entry in conditions if entry.get("status") == "False"]:
+        message = f"The DNS records of {name} cannot be published: {'; '.join(errors)}."
+        yield Problem("DNSNotPublished", name, WARNING, message, delay=2 * MINUTE)
+    if private := condition_in(record_set, PUBLIC):
+        yield Problem("PrivateAddress", name, WARNING, f"{name}: {private['message']}.", delay=5 * MINUTE)
+
+
+def _of_certificate(certificate: Object) -> Iterator[Problem]:
+    """Each new attempt has the reason Issuing for a while, so that must not end the incident."""
+    name, condition = _key(certificate["metadata"]), condition_in(certificate, UP_TO_DATE)
+    if condition.get("status") == "False":
+        is_valid = condition_in(certificate, CERTIFICATE_READY).get("status") == "True"
+        severity = INFO if condition.get("reason") == ISSUING else WARNING
+        message = f"Certificate {name} is not {'renewed' if is_valid else 'issued'}: {condition.get('message')}."
+        command = f"kubectl -n {certificate['metadata']['namespace']} describe {CERTIFICATES.qualified} "
+        yield Problem("RenewalFailed", name, severity, message, command + name_of(certificate), 15 * MINUTE)

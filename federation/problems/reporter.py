@@ -1,0 +1,113 @@
+"""Exports the federation's problems as metrics, and sends them to the receivers. An error ends no other controller."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Mapping
+
+from yarl import URL
+
+from cluster.client.informer import Informer
+from cluster.client.metrics import Gauge
+from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
+from cluster.machinery.objects import Object
+from cluster.machinery.timestamps import parse_time
+from cluster.notifications.notifier import Notifier
+from cluster.notifications.problems import Findings
+from cluster.process.supervision import restart_on_error
+from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.api.resources import DNS_RECORD_SETS
+from federation.controllers.member_sync.sources import Sources
+from federation.placement.status.data import PROTECTED, data_summary
+from federation.problems.find import CERTIFICATES, Observed, find_problems, lost_host
+
+METRICS_SECONDS = 30.0
+CONNECT_SECONDS = 3.0
+
+PROBLEMS = Gauge("hanse_federation_problems", "Current problems, except those of hosts.", ("kind", "severity"))
+DATA_PROTECTED = Gauge(
+    "hanse_federation_data_protected", "1 if an application could fail over now.", ("namespace", "schedule", "cluster")
+)
+LAST_BACKUP = Gauge(
+    "hanse_federation_last_backup_timestamp_seconds", "When an application was backed up.", ("namespace", "schedule")
+)
+LAST_RESTORE = Gauge(
+    "hanse_federation_last_restore_timestamp_seconds",
+    "When an application last switched to restored data.",
+    ("namespace", "schedule"),
+)
+
+
+def _conditions_only(obj: Object) -> Object:
+    metadata = {key: obj["metadata"][key] for key in ("name", "namespace", "uid", "resourceVersion")}
+    return {"metadata": metadata, "status": {"conditions": (obj.get("status") or {}).get("conditions") or []}}
+
+
+async def _accepts_connections(url: URL) -> bool:
+    try:
+        async with asyncio.timeout(CONNECT_SECONDS):
+            _, writer = await asyncio.open_connection(url.host, url.port)
+    except OSError:
+        return False
+    writer.transport.abort()
+    return True
+
+
+class ProblemReporter:
+    """`hosts` has the etcd URL of each other host. The caller runs `sources` and `secrets`."""
+
+    def __init__(
+        self, client: ApiClient, sources: Sources, secrets: Informer, name: str, hosts: Mapping[str, URL]
+    ) -> None:
+        self._client, self._sources, self._secrets, self._name, self._hosts = client, sources, secrets, name, hosts
+        # The watches would take connections from the shared pool.
+        self._reading = ApiClient(client.config, user_agent="hanse-federation-problems", connections=0)
+        self._record_sets = Informer(self._reading, DNS_RECORD_SETS, keep=_conditions_only)
+        self._certificates = Informer(self._reading, CERTIFICATES, keep=_conditions_only)
+        self._exported: set[tuple[Gauge, tuple[str, ...]]] = set()
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        own, sources = (self._record_sets, self._certificates), self._sources
+        async with self._reading, asyncio.TaskGroup() as tasks:
+            for informer in own:
+                tasks.create_task(informer.run(), name=f"problems of {informer.resource.plural}")
+            for informer in (*own, sources.clusters, sources.placements, sources.cluster_placements):
+                await informer.wait_synced()
+            tasks.create_task(restart_on_error("metrics of problems", self._export, METRICS_SECONDS))
+            await Notifier(self._client, self._secrets, SYSTEM_NAMESPACE, f"federation/{self._name}", self._find).run()
+
+    def _observed(self) -> Observed:
+        sources = self._sources
+        placements = [*sources.placements.list(), *sources.cluster_placements.list()]
+        return Observed(sources.clusters.list(), placements, self._record_sets.list(), self._certificates.list())
+
+    async def _find(self) -> Findings:
+        responses = await asyncio.gather(*map(_accepts_connections, self._hosts.values()))
+        lost = [lost_host(name, self._name) for name, is_up in zip(self._hosts, responses, strict=True) if not is_up]
+        return Findings([*lost, *find_problems(self._observed(), utc_now())])
+
+    async def _export(self) -> None:
+        while True:
+            values = self._metric_values()
+            for gauge, labels in self._exported - set(values):
+                gauge.forget(*labels)
+            for (gauge, labels), value in values.items():
+                gauge.set(value, *labels)
+            self._exported = set(values)
+            await asyncio.sleep(METRICS_SECONDS)
+
+    def _metric_values(self) -> dict[tuple[Gauge, tuple[str, ...]], float]:
+        observed, now = self._observed(), utc_now()
+        counts = Counter((problem.kind, problem.severity.value) for problem in find_problems(observed, now))
+        values: dict[tuple[Gauge, tuple[str, ...]], float] = {(PROBLEMS, labels): n for labels, n in counts.items()}
+        for summary in (
+            data_summary(placement, now) for placement in observed.placements if "data" in placement["spec"]
+        ):
+            key = (summary["namespace"], summary["name"])
+            values[DATA_PROTECTED, (*key, summary["cluster"])] = float(summary["state"] == PROTECTED)
+            if summary["backupTime"]:
+                values[LAST_BACKUP, key] = parse_time(summary["backupTime"]).timestamp()
+            if summary["lastRestore"]:
+                values[LAST_RESTORE, key] = parse_time(summary["lastRestore"]["switchTime"]).timestamp()
+        return values

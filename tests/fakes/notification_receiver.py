@@ -1,0 +1,59 @@
+"""An HTTP server on loopback that records notifications. It runs in a thread, or in the test's event loop."""
+
+import asyncio
+import contextlib
+import json
+import threading
+
+from aiohttp import web
+
+
+class Listener:
+    def __init__(self):
+        self.url = ""
+        self.status = 200
+        self.attempts = 0
+        self.accepted = []
+        """The path and the JSON body of each request."""
+
+    async def handle(self, request):
+        body = await request.read()
+        self.attempts += 1
+        if self.status == 200:
+            self.accepted.append((request.path, json.loads(body or "null")))
+        return web.Response(status=self.status)
+
+    def bodies(self, path="/hook"):
+        return [body for at, body in list(self.accepted) if at == path]
+
+    def told(self):
+        return [(body["status"], body["kind"], body["subject"]) for body in self.bodies()]
+
+
+@contextlib.asynccontextmanager
+async def serving():
+    listener, app = Listener(), web.Application()
+    app.router.add_route("*", "/{path:.*}", listener.handle)
+    runner = web.AppRunner(app, access_log=None)
+    await runner.setup()
+    try:
+        await web.TCPSite(runner, "127.0.0.1", 0).start()
+        listener.url = f"http://127.0.0.1:{runner.addresses[0][1]}"
+        yield listener
+    finally:
+        await runner.cleanup()
+
+
+@contextlib.contextmanager
+def listening():
+    loop, exits = asyncio.new_event_loop(), contextlib.AsyncExitStack()
+    listener = loop.run_until_complete(exits.enter_async_context(serving()))
+    thread = threading.Thread(target=loop.run_forever, daemon=True)
+    thread.start()
+    try:
+        yield listener
+    finally:
+        loop.call_soon_threadsafe(loop.stop)
+        thread.join()
+        loop.run_until_complete(exits.aclose())
+        loop.close()

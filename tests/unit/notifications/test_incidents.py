@@ -1,0 +1,134 @@
+"""Incidents, receivers and the problems that objects show."""
+
+import base64
+import datetime as dt
+import random
+
+import msgspec
+import pytest
+
+from cluster.notifications.incidents import MAX_INCIDENTS, RETRY_SECONDS, advance, after_telling, owed
+from cluster.notifications.problems import Findings, Problem, Severity, exit_code
+from cluster.notifications.receivers import receivers_in
+from federation.problems.find import Observed, find_problems
+
+LOST = Problem("MemberLost", "east", Severity.CRITICAL, "lost")
+NOW = dt.datetime(2026, 12, 30, 12, tzinfo=dt.UTC)
+
+
+def messages_of(passes, is_up=lambda: True):
+    """Return (pass, has_ended, ID) of each message. The passes are ten seconds apart."""
+    incidents, sent = [], []
+    for number, findings in enumerate(passes):
+        incidents = advance(incidents, findings, ["hook"], 10.0 * number)
+        for message in list(owed(incidents, "hook")):
+            if not is_up():
+                break
+            sent.append((number, message.has_ended, message.id))
+            incidents = after_telling(incidents, message, "hook")
+    return sent
+
+
+def timeline(text, problem=LOST):
+    return [Findings([problem] * (sign == "x"), is_complete=sign != "?") for sign in text]
+
+
+@pytest.mark.parametrize(
+    ("text", "delay", "expected"),
+    [
+        ("xxx.....", 0, [(0, False), (6, True)]),
+        ("x..x..x....", 0, [(0, False), (10, True)]),
+        ("xx.xx.....", 20, []),
+        ("xxx....", 20, [(2, False), (6, True)]),
+        ("x????????", 0, [(0, False)]),
+        ("x....x", 0, [(0, False), (4, True), (5, False)]),
+    ],
+)
+def test_when_messages_are_sent(text, delay, expected):
+    sent = messages_of(timeline(text, msgspec.structs.replace(LOST, delay=delay)))
+    assert [message[:2] for message in sent] == expected
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_receiver_that_often_fails_gets_the_same_messages_in_the_same_order(seed):
+    chance = random.Random(seed)
+    passes = timeline("".join(chance.choices("x.?", (1, 4, 1), k=100)) + "." * 200)
+
+    sent = messages_of(passes, lambda: chance.random() < 0.3)
+
+    assert [message[1:] for message in sent] == [message[1:] for message in messages_of(passes)] != []
+
+
+def test_attempts_stop_a_day_after_the_end():
+    incidents = []
+    for now, problems in ((0, [LOST]), (10, []), (40, [])):
+        incidents = advance(incidents, Findings(problems), ["hook"], now)
+    assert len(list(owed(incidents, "hook"))) == 2
+    assert advance(incidents, Findings([]), ["hook"], 10 + RETRY_SECONDS) == []
+
+
+def test_a_flood_of_warnings_fits_into_a_config_map_and_leaves_room_for_a_critical_problem():
+    incidents = []
+    for now in range(0, 400, 20):
+        flood = [Problem("Pod", f"{now // 60}-{n}", Severity.WARNING, "ü" * 5000, "x" * 5000) for n in range(500)]
+        incidents = advance(incidents, Findings(flood), ["hook"], now)
+    incidents = advance(incidents, Findings([*flood, LOST]), ["hook"], 400)
+
+    firing = [incident.problem.kind for incident in incidents if not incident.has_ended]
+    assert {"MemberLost", "TooManyProblems"} <= set(firing)
+    assert len(firing) <= MAX_INCIDENTS + 1
+    assert len(msgspec.json.encode(incidents)) < 2**20
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "error"),
+    [
+        ("webhook.chat", b"https://127.0.0.1/hidden\r\n", ""),
+        ("apprise", b"json://127.0.0.1/hidden", ""),
+        ("webhok", b"https://127.0.0.1/hidden", "the key must be"),
+        ("webhook", b"127.0.0.1/hidden", "http://"),
+        ("heartbeat", b"http://127.0.0.1:hidden/", "http://"),
+        ("webhook", b"http://127.0.0.1/hidden\nhttp://127.0.0.1/", "one URL"),
+        ("alertmanager", b"", "one URL"),
+        ("webhook", b"\xff\xfehidden", "http://"),
+    ],
+)
+def test_receivers_are_checked_without_quoting_them(key, value, error):
+    [receiver] = receivers_in({"data": {key: base64.b64encode(value).decode()}})
+    assert (error in receiver.error, bool(receiver.error)) == (True, bool(error))
+    assert "hidden" not in repr(receiver)
+
+
+def schedule(**data):
+    backup = {"cluster": "east", "backup": {"name": "b", "time": "2026-12-30T11:59:00Z"}}
+    template = {"kind": "BackupSchedule", "namespace": "shop", "name": "db"}
+    return {"spec": {"template": template, "data": backup | {"backupTime": "2026-12-30T11:59:00Z"} | data}}
+
+
+def problems(phase="Ready", placements=(), certificates=()):
+    east = {"metadata": {"name": "east"}, "status": {"phase": phase}}
+    found = find_problems(Observed([east], placements, [], certificates), NOW)
+    return [problem.kind for problem in found], exit_code([problem.severity for problem in found])
+
+
+def test_the_state_of_an_application_decides_its_problem():
+    no_standby = schedule(holds=[{"reason": "NoStandby", "message": "no standby is available"}])
+    assert problems(placements=[schedule()]) == ([], 0)
+    assert problems(placements=[no_standby]) == (["FailoverWouldFail"], 5)
+    assert problems(placements=[schedule(maxAgeSeconds=30)]) == (["FailoverWouldFail"], 5)
+    assert problems("Unreachable", [no_standby]) == (["MemberLost", "FailoverBlocked"], 1)
+    assert problems(placements=[schedule(holds=[{"reason": "BackupFailed", "message": "x"}])]) == (["BackupFailed"], 5)
+
+
+@pytest.mark.parametrize(
+    ("status", "reason", "expected"),
+    [
+        ("True", "Issued", ([], 0)),
+        ("False", "Issuing", (["RenewalFailed"], 0)),
+        ("False", "Failed", (["RenewalFailed"], 5)),
+    ],
+)
+def test_a_certificate_is_a_problem_until_it_is_up_to_date(status, reason, expected):
+    condition = {"type": "UpToDate", "status": status, "reason": reason, "message": "x"}
+    certificate = {"metadata": {"namespace": "shop", "name": "tls"}, "status": {"conditions": [condition]}}
+    assert problems(certificates=[certificate]) == expected
