@@ -12,6 +12,7 @@ from ansible.plugins.filter.core import get_hash
 import playbooks
 from cluster.dns.names import encode_name
 from cluster.dns.wire import Type
+from federation.controller_manager.__main__ import parse as parse_manager_flags
 from federation.dns_server.__main__ import parse_flags
 from federation.dns_server.zone import FederationZone
 from inventory.ansible_export import cluster_variables
@@ -30,7 +31,7 @@ def command(unit: str, served: ZoneSettings, api_name: str = "", **keys: str) ->
     environment.filters["hash"] = get_hash
     text = environment.get_template(f"{unit}.service.j2").render(
         hanse_cluster=cluster_variables(spec) | {"api_name": api_name},
-        hanse_host={"address": spec.hosts[0].address, "etcd_guard": True},
+        hanse_host={"name": spec.hosts[0].name, "address": spec.hosts[0].address, "etcd_guard": True},
         hanse_pki=keys,
         hanse_settings={"flags": {"apiserver": [], "controller_manager": ["--emulated-version=1.37"]}},
         lookup=lambda _, path: pathlib.Path(path).read_text(),
@@ -88,3 +89,8 @@ def test_name_servers_resolve_the_name_of_the_api_to_all_hosts() -> None:
     records = [record for record in zone.records() if record[0] == encode_name("api.fed.example.com")]
     assert {record[1] for record in records} == {Type.A}
     assert {str(ipaddress.ip_address(record[3])) for record in records} == {f"10.89.4.{n}" for n in (11, 12, 13)}
+
+
+def test_controller_manager_gets_the_other_hosts_whose_loss_it_reports() -> None:
+    options = parse_manager_flags(command("federation-controller-manager", ZoneSettings())[1:])
+    assert [(name, url.port) for name, url in options.other_host] == [("prod-2", 2379), ("prod-3", 2379)]
