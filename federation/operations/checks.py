@@ -16,7 +16,7 @@ from dataclasses import replace
 from cluster.api import resources
 from cluster.backups.history.contents import contents_of, is_lost
 from cluster.backups.history.continuity import Break
-from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, RESTORING, SCHEDULES
+from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORED, RESTORES, RESTORING, SCHEDULES
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
@@ -177,6 +177,9 @@ class MemberChecks:
             lost=(*filter(is_gone, needed), *partial),
             intact=tuple(name for name in saved if not is_gone(name)),
             others=tuple(name_of(claim) for claim in others if _is_ordinary(claim)),
+            restored_from=frozenset(
+                annotations_of(claim).get(RESTORED, "").rpartition("/")[2] for claim in own.values()
+            ),
             storage_classes=frozenset(filter(None, (claim["spec"].get("storageClassName") for claim in own.values()))),
             is_outdated=bool(schedule)
             and schedule["spec"].get("origin") == state.origin
@@ -206,7 +209,7 @@ class MemberChecks:
         self._data.checks_of(key).kept[cluster] = Kept(
             origin=state.origin, claims=tuple(marked), is_unused=is_unused, is_complete=is_open
         )
-        return TICK if is_open else CLAIMS_SECONDS if entry else STANDBY_SECONDS
+        return TICK if is_open else CLAIMS_SECONDS if entry or cluster == state.cluster else STANDBY_SECONDS
 
     def _orders_nothing_in(self, key: Key, cluster: str) -> bool:
         state, stored = self._data.state_of(key), self._data.clusters.get(Key("", cluster))

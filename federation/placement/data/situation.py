@@ -24,6 +24,8 @@ class Source:
     intact: tuple[str, ...] = ()
     others: tuple[str, ...] = ()
     """Claims in the namespace that belong to no application."""
+    restored_from: frozenset[str] = frozenset()
+    """The names of the backups that the claims were restored from."""
     storage_classes: frozenset[str] = frozenset()
     is_outdated: bool = False
     """The cluster or its agent runs a release that does not know the history of data."""

@@ -17,7 +17,7 @@ from federation.placement.data.operation import Operation, Result, Type
 from federation.placement.data.orders import Order, Switch
 from federation.placement.data.requests import paused_message, requested, with_requests, without_requests
 from federation.placement.data.situation import Situation
-from federation.placement.data.state import DataState, Holder, Line, ReportedBackup, Unmerged
+from federation.placement.data.state import DataState, Holder, Line, ReportedBackup, Restored, Unmerged
 
 _MAX_UNMERGED = 64
 _ORIGIN = re.compile(r"(?P<cluster>.{1,31})-[0-9]+-[0-9]{14}")
@@ -33,7 +33,7 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
     state = _with_order(_with_kept_claims(_with_backup(state, situation), situation), situation)
     if not state.cluster and state.is_new and not situation.operations:
         state = _first_cluster(state, situation)
-    state = _with_requests(state, situation)
+    state = _with_requests(_with_forgotten_restore(state, situation), situation)
     return replace(state, message=paused_message(state.moving) if state.moving else "")
 
 
@@ -129,6 +129,15 @@ def _with_backup(state: DataState, situation: Situation) -> DataState:
     time = (state.backup_seen or format_time(situation.now)) if is_ahead else backup.time
     backup = replace(backup, origin=state.origin)
     return replace(state, backup=backup, backup_time=time, backup_seen=format_time(situation.now))
+
+
+def _with_forgotten_restore(state: DataState, situation: Situation) -> DataState:
+    """State the loss of a restore that an earlier federation ordered, if it began with the repository's last backup."""
+    if state.restored is None and (source := situation.source(state)) is not None:
+        for backup in filter(None, (found.backup for found in situation.checks.first.values())):
+            if backup.name in source.restored_from:
+                return replace(state, restored=Restored(backup.name, backup.time, 0, "", format_time(situation.now)))
+    return state
 
 
 def _with_order(state: DataState, situation: Situation) -> DataState:

@@ -274,6 +274,11 @@ def test_stop_of_a_copy_can_be_undone(kind):
     assert (without_stop(stopped)["spec"], without_stop(stopped)["metadata"]["annotations"]) == (workload["spec"], {})
 
 
+def test_new_federation_states_the_loss_of_its_predecessors_restore():
+    checks = Checks(Source(origin="east-1", restored_from=frozenset({"noon"})), {"west": Inspection(backup=BACKUP)})
+    assert summary(next_state(IN_EAST, situation(checks=checks)))["lastRestore"]["lostSince"] == NOON
+
+
 def test_recovery_adopts_no_order_of_an_operation():
     copy = {"apiVersion": "backup.hanse.io/v1alpha1", "kind": "BackupSchedule"}
     assert comparable(copy | schedule(generation=2, finalBackup="1", replaces="east-1"))["spec"] == schedule()["spec"]
