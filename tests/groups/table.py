@@ -25,7 +25,10 @@ _ETCD = ("provisioner/actions/etcd/", "provisioner/snapshots/", "cluster/snapsho
 _UPGRADES = (*_RELEASE, "provisioner/actions/upgrade/", "playbooks/roles/", "cluster/stored_formats.py")
 _PLACEMENT = ("federation/placement/", "federation/controllers/")
 _DNS = ("federation/dns/", "federation/dns_server/", "federation/controllers/dns/")
-_DATA = ("cluster/backups/", "cluster/controller_manager/backups/", "federation/migration/", *_PLACEMENT)
+_BACKUPS = ("cluster/backups/", "cluster/controller_manager/backups/", "provisioner/cli/backup/")
+_FENCING = ("cluster/fencing/", "federation/fencing/", "federation/controllers/fencing/")
+_DATA = (*_BACKUPS, *_FENCING, "federation/operations/", "federation/migration/", *_PLACEMENT)
+_FEDERATION_HOSTS = ("federation/host/", *_PROVISIONER)
 
 
 def _soak(*names: str, covers: tuple[str, ...], on_hosts: bool = False) -> Group:
@@ -90,11 +93,16 @@ _ON_HOSTS = {
     "pools": _machines("8_verify_provider", "8_pools", covers=_POOLS),
     "federated-features": _machines("6_federated_*", covers=("federation/", "cluster/acme/", "cluster/backups/")),
     "federated-members": _machines("6_federation", covers=("federation/",)),
-    "federation-hosts": _machines("8_federation_hosts", covers=("federation/host/", *_PROVISIONER)),
+    "federation-hosts": _machines("8_federation_hosts", covers=_FEDERATION_HOSTS),
 }
 """The machine tests that have both a quick and a long form."""
 _CLOUDS = _machines("8_clouds", covers=_PROVIDERS)
 _PROVIDER_TESTS = _named("", "clouds hetzner libvirt")
+_SIMULATED_DATA = {
+    "simulated-moves": _named("unit/federation/simulated/", "moves_with_data migration"),
+    "simulated-data": _named("unit/federation/simulated/", "released_moves fencing"),
+}
+"""Unit tests with many long variants."""
 
 FIXED = {
     "unit": Group(("unit", "docs"), options=("--timeout=60", "-n2", *_BY_FILE)),
@@ -115,8 +123,13 @@ QUICK = {
 POOL = {
     **QUICK,
     "properties": Group(
-        ("unit",), (*_API, *_CONTROLLERS, *_PLACEMENT), ("-n2", *_BY_FILE), {**LONG, "HANSE_HYPOTHESIS": "searching"}
+        ("unit",),
+        (*_API, *_CONTROLLERS, *_PLACEMENT),
+        ("-n2", *_BY_FILE),
+        {**LONG, "HANSE_HYPOTHESIS": "searching"},
+        excluded=tuple(file for files in _SIMULATED_DATA.values() for file in files),
     ),
+    **{name: Group(files, _DATA, ("--timeout=600", "-n2"), LONG) for name, files in _SIMULATED_DATA.items()},
     "fuzzing": _soak("fuzzing", covers=_API),
     "long-lists": _soak("long_lists", covers=_API),
     "invalid-manifests": Group(
@@ -145,6 +158,11 @@ POOL = {
     "guides": _machines("8_guides", "8_release_transfer", covers=("docs/create/", "provisioner/sharing/", *_RELEASE)),
     "cloud-pools": _machines("8_cloud_pools", covers=_POOLS),
     "autoscaling": _machines("8_autoscaler", covers=_AUTOSCALER),
+    "rebuild-with-data": _machines("8_rebuild_with_data", covers=("provisioner/actions/lost_data/", *_ETCD, *_BACKUPS)),
+    "federation-take-over": _machines("8_federation_take_over", covers=_FEDERATION_HOSTS),
+    "federation-rebuild": _machines("8_federation_rebuild", covers=_FEDERATION_HOSTS),
+    "federation-released": _machines("8_federation_released", covers=_FEDERATION_HOSTS),
+    "lost-together": _machines("8_lost_together", covers=("federation/membership/",)),
     "shop": _machines("8_shop", covers=("federation/",)),
     "operator-histories-on-hosts": _machines("8_operator_histories", covers=_PROVISIONER),
     # Tests that exist only in the pool.
@@ -153,7 +171,13 @@ POOL = {
     **_divided("api-histories", _soak("long_history", covers=_API), "workers"),
     "placement-histories": _soak("placement", "placement_histories", covers=_PLACEMENT),
     "federation-histories": replace(_soak("platform_histories", covers=("federation/",)), options=("-n2",)),
-    "data-histories": _soak("data_histories", covers=_DATA),
+    "data-histories": replace(_soak("data_histories", covers=_DATA), options=("-n2",)),
+    "data-operations": _soak("data_operations", covers=_DATA),
+    "data-mishaps": _soak("data_mishaps", covers=_DATA, on_hosts=True),
+    "fencing": _soak("fencing", covers=_DATA, on_hosts=True),
+    "sites-lose-link": _soak("sites_lose_link", covers=("federation/",), on_hosts=True),
+    "sites-lose-power": _soak("sites_lose_power", covers=("federation/",), on_hosts=True),
+    "tutorial-services": _soak("tutorial_services", covers=("tests/tutorial_services.py",)),
     "fleet-upgrade-histories": _soak("upgrade_histories", covers=("federation/host/lifecycle/",)),
     "site-loss": _soak("site_loss", covers=_DATA, on_hosts=True),
     "federation-chaos": _soak("federation_chaos", covers=_PLACEMENT),
@@ -180,7 +204,7 @@ SETS = {
     "quick-on-hosts": tuple(name for name, group in QUICK.items() if group.on_hosts),
     "before-release": (
         *QUICK,
-        *("data-histories", "site-loss", "operator-histories", "federation-histories"),
+        *("data-histories", "site-loss", "data-mishaps", "fencing", "operator-histories", "federation-histories"),
         *("released-upgrade", "installation", "release"),
     ),
     "node": ("node-comparison", "node-services"),
