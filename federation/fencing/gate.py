@@ -1,8 +1,8 @@
 """Decides whether an application may be replaced by a backup, which loses the writes since then. Pure."""
 
-from dataclasses import dataclass
 from enum import Enum
 
+from federation.placement.data.evidence import Evidence
 from federation.placement.data.operation import Operation, Stage, Type
 
 
@@ -13,22 +13,6 @@ class Replacement(Enum):
     AUTOMATIC = "Automatic"
     REQUESTED = "Requested"
     """A person asked for it, and accepts the loss."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Evidence:
-    """What is known about the application in the cluster that has its data. Empty texts are the normal case."""
-
-    answers: str = ""
-    """The application still answers there, or its probes have not failed often enough yet."""
-    maintenance: str = ""
-    """Maintenance was announced, and the announcement has not expired."""
-    not_fenced: str = ""
-    """The policy asks for fencing, and the nodes may still run the application."""
-    cannot_fence: str = ""
-    """The policy asks for fencing, and waiting will not show that the application has stopped."""
-    warning: str = ""
-    """No reason to wait: why an outage of only the federation or the API server would stop the application."""
 
 
 def replacement_by(operation: Operation | None, cluster: str) -> Replacement:

@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 
 from cluster.fencing.fences import LEASE_SECONDS, MARGIN_SECONDS
-from federation.fencing.gate import Evidence, Replacement, why_not_restore
+from federation.fencing.gate import Replacement, why_not_restore
+from federation.placement.data.evidence import Evidence
 
 WAIT_SECONDS = LEASE_SECONDS + MARGIN_SECONDS
 

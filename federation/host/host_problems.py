@@ -61,7 +61,7 @@ def _problems(status: Mapping[str, Any]) -> Iterator[HostProblem]:
         if faults := _faults(host):
             kind = HostProblemKind.HOST_DOWN if host["reachable"] else HostProblemKind.HOST_UNHEALTHY
             own = (entry for entry in advice if host["name"] in re.findall(r"[-.\w]*\w", entry["reason"]))
-            entry: Mapping[str, str] = next(own, None) or next(iter(advice), {})
+            entry: Mapping[str, str] = next(iter([*own, *advice]), {})
             command = entry.get("command") or f"provision federation status {status['name']}"
             message = f"Host {host['name']}: {'; '.join(faults)}. {entry.get('manual_step', '')}".rstrip()
             used.add(command)

@@ -225,12 +225,15 @@ def kinds_reference() -> str:
 
 def declared_metrics(source: str) -> Iterator[str]:
     """Yield a row for each metric that the source declares under a name of Hanse's own."""
-    for call in ast.walk(ast.parse(source)):
+    module = ast.parse(source)
+    constants = {ast.unparse(line.targets[0]): line.value for line in module.body if isinstance(line, ast.Assign)}
+    for call in ast.walk(module):
         if not (isinstance(call, ast.Call) and isinstance(call.func, ast.Name) and call.func.id in METRIC_TYPES):
             continue
         if call.args and isinstance(name := call.args[0], ast.Constant) and name.value.startswith(OWN_METRICS):
             keywords = [keyword.value for keyword in call.keywords if keyword.arg == "labels"]
-            labels = [f"`{label}`" for node in (*call.args[2:3], *keywords) for label in ast.literal_eval(node)]
+            nodes = [constants.get(ast.unparse(node), node) for node in (*call.args[2:3], *keywords)]
+            labels = [f"`{label}`" for node in nodes for label in ast.literal_eval(node)]
             yield _row(f"`{name.value}`", METRIC_TYPES[call.func.id], ", ".join(labels), ast.literal_eval(call.args[1]))
 
 

@@ -70,6 +70,7 @@ _SLOW_INTEGRATION = {
     ),
     "federation": _integration(
         *_named("federation/", "chaos charts dashboard federate_command members registration_guide runbooks tunnels"),
+        "federation/test_lost_together.py",
         covers=("federation/",),
     ),
     "provisioner": _integration(
@@ -162,7 +163,6 @@ POOL = {
     "federation-take-over": _machines("8_federation_take_over", covers=_FEDERATION_HOSTS),
     "federation-rebuild": _machines("8_federation_rebuild", covers=_FEDERATION_HOSTS),
     "federation-released": _machines("8_federation_released", covers=_FEDERATION_HOSTS),
-    "lost-together": _machines("8_lost_together", covers=("federation/membership/",)),
     "shop": _machines("8_shop", covers=("federation/",)),
     "operator-histories-on-hosts": _machines("8_operator_histories", covers=_PROVISIONER),
     # Tests that exist only in the pool.

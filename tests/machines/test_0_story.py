@@ -191,6 +191,9 @@ def test_the_application_fails_over_when_a_cluster_is_lost(home, federation, rec
     eventually(lambda: ("firing", "MemberLost", AWAY.name) in receiver.told(), "the webhook gets the incident")
     with pytest.raises(TrialError, match=f"Member cluster {AWAY.name} is Unreachable"):
         federation.federate("status", federation.name, "--check")
+    assert "is confirmed" in federation.federate("confirm-lost", AWAY.name, f"--federation={federation.name}")
+    with pytest.raises(TrialError, match=f"cluster {HOME.name} is not lost"):
+        federation.federate("confirm-lost", HOME.name, f"--federation={federation.name}")
 
 
 def test_nothing_remains_when_everything_is_destroyed(home, federation):

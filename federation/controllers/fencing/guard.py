@@ -18,11 +18,12 @@ from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref
 from federation.controllers.fencing.answers import Answers
 from federation.controllers.fencing.caches import Caches, schedule_ref
-from federation.fencing.gate import Evidence, Replacement
+from federation.fencing.gate import Replacement
 from federation.fencing.grants import FenceReport, Grant, grants_of, reports_of, term_prefix
 from federation.fencing.withdrawal import Withdrawal, must_revoke
 from federation.membership.health import READY, UNREACHABLE
 from federation.membership.remedies import why_data_stays
+from federation.placement.data.evidence import Evidence
 
 log = logging.getLogger(__name__)
 

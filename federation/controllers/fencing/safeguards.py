@@ -14,8 +14,9 @@ from federation.api.refs import placement_key, ref_of_template
 from federation.api.resources import CLUSTERS
 from federation.controllers.fencing.caches import Caches, schedule_ref
 from federation.controllers.fencing.guard import ApplicationGuard
-from federation.fencing.gate import Evidence, Replacement
+from federation.fencing.gate import Replacement
 from federation.fencing.grants import Grant, grants_of
+from federation.placement.data.evidence import Evidence
 
 log = logging.getLogger(__name__)
 

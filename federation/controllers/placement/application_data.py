@@ -23,7 +23,6 @@ from federation.controllers.placement.reports import NO_REPORT, Report
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.templates import Change, Templates
-from federation.fencing.gate import Evidence
 from federation.placement.data.claims import (
     application_claims,
     is_excluded,
@@ -32,6 +31,7 @@ from federation.placement.data.claims import (
     replica_claims,
     required_claims,
 )
+from federation.placement.data.evidence import Evidence
 from federation.placement.data.planning import (
     candidates_for,
     local_secrets,

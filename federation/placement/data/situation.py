@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from cluster.machinery.objects import Key, Object
-from federation.fencing.gate import Evidence
+from federation.placement.data.evidence import Evidence
 from federation.placement.data.operation import Operation
 from federation.placement.data.state import DataState, Hold, Line, ReportedBackup, RestoreReport
 

@@ -4,7 +4,6 @@ import io
 import json
 import pathlib
 import signal
-import subprocess
 
 import psutil
 import pytest
@@ -14,10 +13,10 @@ from provisioner.progress import PlainProgress
 from provisioner.runbooks.execute import execute_runbook
 from provisioner.runbooks.library import runbook
 from tests.integration.control_plane_processes import ROOT
+from tests.integration.federation.command_steps import deployment, run, wait_for_output
 from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.terminal import member, operator as operator
 from tests.kubectl import needs_kubectl
-from tests.waiting import eventually
 
 pytestmark = [needs_kubectl, pytest.mark.timeout(240)]
 FEDERATION = {"FEDERATION": "prod"}
@@ -27,27 +26,6 @@ async def run_runbook_to_end(name: str, **variables: str) -> str:
     out = io.StringIO()
     await execute_runbook(runbook(name), {**FEDERATION, **variables}, PlainProgress(out))
     return out.getvalue()
-
-
-def wait_for_output(endpoint: Endpoint, expected: str, *arguments: str) -> None:
-    """Run kubectl until it prints `expected`."""
-    eventually(lambda: endpoint.kubectl(*arguments).stdout.strip() == expected, f"{arguments} prints {expected!r}")
-
-
-def run(*arguments: str, code: int = 0) -> str:
-    """Run a `federate` command that only reads, and return its output."""
-    argv = ["federate", *arguments]
-    done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
-    assert done.returncode == code, (arguments, done.stdout, done.stderr)
-    return done.stdout or done.stderr
-
-
-def deployment(name: str, replicas: int) -> str:
-    labels = {"app": name}
-    pod = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "web", "image": "hanse.local/web:1"}]}}
-    spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": pod}
-    head = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": "default"}}
-    return json.dumps({**head, "spec": spec})
 
 
 async def test_federation_lifecycle_from_init_to_member_removal(operator: Endpoint, tmp_path: pathlib.Path) -> None:

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 from cluster.backups.history.contents import Contents, Files, contents_of, contents_patch
 from cluster.backups.kinds import LOST
 from cluster.machinery.objects import Key
-from federation.fencing.gate import Evidence
 from federation.migration.recovery.content import comparable
 from federation.operations.checks import has_lost_data
 from federation.operations.restoring import Decider
 from federation.operations.table import TABLE, Event
 from federation.placement.data.claims import application_claims, may_have_data, replica_claims, required_claims
+from federation.placement.data.evidence import Evidence
 from federation.placement.data.operation import Operation, Result, Spec, Stage, Status, Type
 from federation.placement.data.orders import Order, Switch
 from federation.placement.data.planning import local_secrets, next_following

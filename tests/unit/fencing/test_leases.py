@@ -7,9 +7,10 @@ import pytest
 from cluster.fencing.fences import LEASE_SECONDS, Fence, fences_in
 from cluster.fencing.lease import Lease
 from federation.fencing.application import fence_for, serves
-from federation.fencing.gate import Evidence, Replacement, why_not_restore, why_not_switch
+from federation.fencing.gate import Replacement, why_not_restore, why_not_switch
 from federation.fencing.grants import FenceReport, Grant, report_on
 from federation.fencing.withdrawal import WAIT_SECONDS, Withdrawal, must_revoke
+from federation.placement.data.evidence import Evidence
 from tests.federations.templates import stateful_set
 
 SCHEDULE = {"spec": {"repository": {"url": "s3:https://s3.example.com/backups", "secretName": "keys"}}}

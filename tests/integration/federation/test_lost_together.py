@@ -8,9 +8,9 @@ import signal
 
 import pytest
 
+from tests.integration.federation.command_steps import deployment, run, wait_for_output
 from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.terminal import member, operator as operator
-from tests.integration.federation.test_runbooks import deployment, run, wait_for_output
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(300)
