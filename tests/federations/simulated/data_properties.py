@@ -9,7 +9,7 @@ from cluster.clock import unix_time
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 from tests.federations.simulated.data_restic import Snapshot, Storage
-from tests.federations.simulated.data_sites import FILE, Site, Write, numbers_in
+from tests.federations.simulated.data_sites import FILE, NAME, Site, Write, numbers_in
 
 NOTICE_SECONDS = 20
 """How long a probe can be out of date, or a site that has returned can keep its old database running."""
@@ -163,9 +163,10 @@ class Properties:
             self.expect(not self.fencing, f"despite fencing, {both}")
             self.expect(self.was_troubled(write.site), f"without an outage, {both}")
 
-    def _backed_up(self, *, good_only: bool = False) -> set[int]:
+    def _backed_up(self, *, good_only: bool = False, by_hand: bool = False) -> set[int]:
         snapshots = {snapshot.id: snapshot for snapshot in self._storage.snapshots() if not snapshot.is_damaged}
         records = [entry.tags for entry in snapshots.values() if not (good_only and "unrelated=true" in entry.tags)]
+        records = [tags for tags in records if not (by_hand and f"schedule={NAME}" in tags)]
         named = {tag.rpartition(":")[2] for tags in records for tag in tags if tag.startswith("claim=")}
         return set().union(*(numbers_of(snapshots[identity]) for identity in named & snapshots.keys()))
 
@@ -188,7 +189,9 @@ class Properties:
             for kept in self.status["unmergedWrites"]
             for claim in kept["claims"]
         ]
-        unnamed = self._without(application, *named, self._excused)
+        # A person who took a backup by hand knows of it, and it never expires.
+        by_hand = self._destroyed & self._backed_up(by_hand=True)
+        unnamed = self._without(application, *named, by_hand, self._excused)
         self.expect(not unnamed, f"the status names no protected copy of the writes {_ranges(unnamed)}")
         losses = [*self._restores.values(), *self._unmerged.values()]
         unreported = [write for write in self._without(application) if not any(loss.covers(write) for loss in losses)]
