@@ -287,6 +287,7 @@ class Generator:
             await self._history.apply_manifests()
 
         self._run("kubectl apply -f manifests/", command())
+        self._run("kubectl taint, which must move nothing", self._history.taint())
 
     async def leave(self, name: str = "", force: str = "", seconds: str = "") -> None:
         name, is_forced = self._site(name).name, (force or self._chance.choice(("force", "no"))) == "force"

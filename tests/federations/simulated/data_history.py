@@ -23,7 +23,7 @@ from federation.membership.join import join
 from federation.membership.retention.marks import is_retained
 from federation.migration.recovery.run import adopt, overwrite
 from federation.migration.recovery.survey import survey
-from federation.placement.data.requests import DATA_IN, RESTORE_IN
+from federation.placement.data.requests import DATA_IN
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_network import simulated_network
 from tests.federations.simulated.data_nodes import POOL
@@ -189,9 +189,6 @@ class DataHistory:
     async def stop_api(self) -> None:
         await self.owner.change(api=False)
 
-    async def lose_standby(self) -> None:
-        await self.cut_off(self.data.get("restore", {}).get("cluster") or self._chance.choice(NAMES))
-
     async def reconnect(self) -> None:
         for site in self.sites.values():
             await site.change(power=True, api=True, link=True)
@@ -211,9 +208,6 @@ class DataHistory:
 
     async def break_backups(self) -> None:
         self.bucket.failing_schedules = set(NAMES) - {self.owner.name}
-
-    async def drill(self) -> None:
-        await self.annotate(RESTORE_IN, self._chance.choice(NAMES))
 
     async def taint(self) -> None:
         name = self.owner.member.name
@@ -235,12 +229,6 @@ class DataHistory:
     async def restart(self) -> None:
         await self.stack.stop_manager()
         await self.stack.start_manager()
-
-    async def outage(self) -> None:
-        """Cut the owner off for long enough to begin a failover, and perhaps to finish it."""
-        await self.cut_off()
-        await asyncio.sleep(self._chance.uniform(5, 40))
-        await self.reconnect()
 
     async def move(self) -> None:
         await self.calm_down()
