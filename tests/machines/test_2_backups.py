@@ -104,8 +104,9 @@ class Database:
 
     def on_volume(self, script, name="data-db-0"):
         claim = self.get("pvc", name)
-        path = self.get("pv", claim["spec"]["volumeName"])["spec"]["local"]["path"]
-        node = claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"]
+        volume = self.get("pv", claim["spec"]["volumeName"])["spec"]
+        [term] = volume["nodeAffinity"]["required"]["nodeSelectorTerms"]
+        path, node = volume["local"]["path"], (term.get("matchFields") or term["matchExpressions"])[0]["values"][0]
         return on_host(self.cluster, int(node.rpartition("-")[2]), f"set -e; cd {path}\n{script}")
 
     def argv(self, verb, *args):
