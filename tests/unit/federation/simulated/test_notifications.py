@@ -18,7 +18,7 @@ from federation.problems.reporter import DATA_PROTECTED
 from tests.fakes.notification_receiver import serving
 from tests.federations.simulated.data_history import running_application
 from tests.federations.simulated.data_sites import NAME as SCHEDULE, NAMESPACE
-from tests.federations.simulated.stack import background
+from tests.federations.simulated.stack import background, real_member
 from tests.ports import free_port
 
 
@@ -120,3 +120,14 @@ async def test_a_clusters_alert_does_not_end_while_prometheus_is_down(stack):
             client.response = b'{"data":{"alerts":[]}}'
             await asyncio.sleep(60)
         assert [status for status, _, _ in listener.told()[2:]] == ["resolved"] * 2
+
+
+async def test_a_cluster_without_monitoring_says_so_with_the_rights_of_its_controller(stack):
+    async with serving() as listener, real_member(hollow_nodes=0) as cluster:
+        await configure(cluster, {"webhook": f"{listener.url}/hook"}, "kube-system")
+
+        assert await request_test(cluster, "kube-system", FederateError) == {"webhook": ""}
+
+        await asyncio.sleep(320)
+        assert listener.told() == [("firing", "Test", ""), ("firing", "AlertsUnavailable", "")]
+        assert "forbidden" not in listener.bodies()[1]["message"].lower()
