@@ -36,7 +36,7 @@ WITHOUT_POOL = {
 IMAGES = "image_archives: [image.tar]\n"
 
 
-def wait_until(condition: Callable[[], object], what: str, timeout: float = 400) -> None:
+def wait_until(condition: Callable[[], object], what: str, timeout: float = 300) -> None:
     eventually(lambda: condition() or time.sleep(2), what, timeout=timeout)
     print(f"{time.strftime('%X')} {what}", flush=True)
 

@@ -22,8 +22,8 @@ from tests.soak.guestbook import (
 pytestmark = pytest.mark.timeout(1200)
 CHANGES = {
     **WITHOUT_POOL,
-    ", fencing: true": "",
-    "@every 30s": "@every 15s",
+    ", fencing: true}": "}\n    tolerationSeconds: 10",
+    "@every 30s": "@every 10s",
     "last: 60, daily: 7": "last: 2",
     r"(kind: BackupSchedule\nmetadata: \{name: guestbook)": r"\1, annotations: {federation.hanse.io/data-in: east}",
     "kubectl create namespace guestbook": "kubectl get namespace guestbook || kubectl create namespace guestbook",
@@ -93,14 +93,18 @@ def test_a_lost_volume_is_restored_and_its_backups_outlast_the_retention(guestbo
     east.kubectl("delete", "persistentvolumeclaim/data-db-0", "pod/db-0", IN_NAMESPACE, "--grace-period=1")
     assert guestbook.names(east) == set()
     with writing(guestbook.tls, east.address) as writes:
-        wait_until(lambda: len(writes) > 40, "the schedule has been due more often than the retention keeps backups")
+        wait_until(lambda: len(writes) > 30, "the schedule has been due more often than the retention keeps backups")
     guestbook.terminal.run("federate init prod")
 
-    wait_until(lambda: guestbook.data()["origin"] != before, "the claim is restored")
+    wait_until(lambda: guestbook.data()["origin"] != before, "the claim is restored", 180)
     assert guestbook.data()["cluster"] == east.name
     assert saved <= guestbook.names(east)
-    wait_until(lambda: "that the application lacks in" in guestbook.status(), "the writes in between are kept")
+    wait_until(lambda: "that the application lacks in" in guestbook.status(), "the writes in between are kept", 90)
     print(guestbook.status())
+    for option in ("--dry-run", "--yes"):
+        done = guestbook.federate("retained", "delete", "--all", f"--cluster={east.name}", option)
+        assert "is kept, because" in done.out, done
+    assert len(east.get("persistentvolumeclaims", IN_NAMESPACE)["items"]) == 2
 
 
 def test_an_unchanged_manifest_does_not_return_to_stale_data(guestbook: Guestbook) -> None:
