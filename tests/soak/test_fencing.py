@@ -112,7 +112,9 @@ def test_a_slow_reboot_by_os_update_causes_no_failover(guestbook: Guestbook, wri
     east.shell("rm /etc/systemd/system/kube-apiserver.service.d/slow.conf; systemctl daemon-reload")
     print("\n".join(dict.fromkeys(output.splitlines())))
     assert "announced maintenance" in output
-    assert f"node {east.name}-1 shuts down" in output
+    away = [line for line in output.splitlines() if line.startswith("Unreachable:")]
+    assert "provision os-update" in away[0]
+    assert f"node {east.name}-1 shuts down" in away[0]
     assert "is under maintenance until" in output
     assert_nothing_lost(guestbook, writes)
 

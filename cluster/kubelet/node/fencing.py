@@ -16,8 +16,12 @@ from cluster.machinery.status_errors import ApiError, Forbidden
 
 log = logging.getLogger(__name__)
 
-ANNOUNCE_SECONDS = 8.0
-"""The longest that the announcement delays a shutdown."""
+ANNOUNCE_SECONDS, RECEIPT_SECONDS = 8.0, 20.0
+"""
+How long a shutdown waits for the API server, and then for the federation.
+
+A master gives up the virtual IP when it shuts down, and the federation needs up to ten seconds to notice that.
+"""
 
 
 def node_fences(
@@ -53,7 +57,9 @@ def node_fences(
 async def announce_shutdown(client: ApiClient, node_name: str) -> None:
     try:
         async with asyncio.timeout(ANNOUNCE_SECONDS):
-            if announcement := await maintenance.announce(client, _holder(node_name), f"node {node_name} shuts down"):
+            announcement = await maintenance.announce(client, _holder(node_name), f"node {node_name} shuts down")
+        if announcement:
+            async with asyncio.timeout(RECEIPT_SECONDS):
                 await maintenance.wait_received(client, announcement)
     except (ApiError, TimeoutError) as error:
         log.warning("cannot announce the shutdown to a federation: %s", str(error) or "it did not answer")
