@@ -21,7 +21,7 @@ from cluster.backups.catalog import (
 from cluster.backups.claim_groups import only
 from cluster.backups.claims import set_contents
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.history.contents import ClaimSet, Contents, contents_of, is_lost, is_retained
+from cluster.backups.history.contents import WHOLE, ClaimSet, Contents, contents_of, is_lost, is_retained
 from cluster.backups.history.continuity import Break, breaks_with, describe_breaks, last_with, observed
 from cluster.backups.history.lines import Backup, Consistency, CurrentLine, current_line, last_good, numbered
 from cluster.backups.hooks import claims_without_hooks, pods_with_hooks, require_same_processes
@@ -275,7 +275,10 @@ async def _read(client: ApiClient, request: BackupRequest, report: Report) -> Ap
     left_out = {request.repository.claim}
     for claim in application.claims:
         name = name_of(claim)
-        is_needed = any(is_using(pod, [name]) for pod in application.pods) or (request.final and name in request.claims)
+        # After a move, the schedule can begin before the workload has taken its claim into use.
+        was_moved = any(copied == WHOLE for _, copied in contents_of(claim).ancestors[:1])
+        is_named = name in request.claims and bool(request.final or was_moved)
+        is_needed = is_named or any(is_using(pod, [name]) for pod in application.pods)
         if not request.claims.includes(name) or (is_retained(claim) and not is_needed):
             left_out.add(name)
     objects = [obj for obj in application.objects if kind_of(obj) != CLAIMS.kind or name_of(obj) not in left_out]

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from cluster.backups.claims import record_copy
-from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.backups.kinds import CLAIMS, RETAINED, SCHEDULES
 from cluster.backups.schedules import problem_of
 from cluster.clock import utc_now
 from tests.fakes.member.controllers import STATEFUL_SETS
@@ -143,8 +143,8 @@ async def test_final_backup_has_every_write_and_a_copy_continues_it(tmp_path):
         last = east.status["lastBackup"]
         assert saved(bucket)[last["name"]] == east.volume
 
-        await west.add_claim(CLAIM, (east.folder(east.claim()) / FILE).read_text())
+        await west.add_claim(CLAIM, (east.folder(east.claim()) / FILE).read_text(), **{RETAINED: "true"})
         await record_copy(west.client, west.claim(), east.claim())
-        assert (await west.schedule(origin="west-2", generation=2))["currentLine"]["origin"] == "west-2"
+        assert (await west.schedule(origin="west-2", generation=2, **OWN))["currentLine"]["origin"] == "west-2"
         await asyncio.sleep(30)
         assert east.status["lastBackup"] == last
