@@ -78,8 +78,8 @@ class Properties:
         """The writes whose disk was destroyed when no backup had them."""
         self._emptied: dict[str, float] = defaultdict(lambda: -math.inf)
         """When each site last lost its volume."""
-        self._requested = self._origin_began = -math.inf
-        """When a restore on request last ran, and when the current data began."""
+        self._requested = self._moved = self._origin_began = -math.inf
+        """When a restore on request and a move last ran, and when the current data began."""
 
     def tell(self, text: str) -> None:
         self.story.append(f"{_clock(unix_time())} {text}")
@@ -131,9 +131,14 @@ class Properties:
             self._origin_began = unix_time()
         if (status.get("operation") or {}).get("type") == "Restore":
             self._requested = unix_time()
+        if (status.get("operation") or {}).get("type") == "Move":
+            self._moved = unix_time()
         self.status = status or self.status
         if status.get("cluster") not in (None, "", self.owner):
+            was_lost = self.has_lost_volume
             self.owner, self._has_started, self._origin_began = status["cluster"], False, unix_time()
+            if was_lost and self._moved > unix_time() - NOTICE_SECONDS:  # the move has copied the replacement
+                self._emptied[self.owner] = self._troubled[self.owner] = unix_time() + 1
         if (restore := status.get("lastRestore")) and not restore["lossless"]:
             if restore["switchTime"] not in self._restores:
                 self._check_last_resort(restore)
