@@ -95,7 +95,7 @@ type: $(STAMP)  ## Check types with mypy --strict
 			| grep -vF $(addprefix -e ,$(LINUX_ONLY)))
 
 unit: $(STAMP)  ## Run the unit and documentation tests (no root needed)
-	$(BIN)/python -m tests.groups --fixed unit
+	$(BIN)/python -m tests.groups --fixed unit simulations
 
 # etcd and the other programs of the release, for the tests that run them without a cluster.
 programs: setup
@@ -133,7 +133,8 @@ static: setup
 # Skips outside tests/allowed_skips.py fail, as in CI. `make test CI=false` allows them.
 check test: export CI ?= true
 check: static  ## Run the quick checks: linters, types, unit tests and recorded responses (as root)
-	@$(MAKE) --no-print-directory unit recorded
+	$(RUN_GROUPS) --fixed unit
+	@$(MAKE) --no-print-directory recorded
 
 test: setup apt-tests  ## Run the checks, the unit tests, the quick integration tests and the story (as root)
 	$(RUN_GROUPS) --fixed

@@ -48,7 +48,7 @@ def announcements_in(config_map: Object) -> dict[str, Announcement]:
 
 
 async def announce(client: ApiClient, holder: str, reason: str, seconds: int = SECONDS) -> str:
-    """Replace the holder's announcement. Return its ID, or an empty string if nobody listens. Raises ApiError."""
+    """Replace the holder's announcement. Return its ID, or an empty string without a federation. Raises ApiError."""
     announcement = Announcement(secrets.token_hex(6), reason[:300], seconds)
     change = {"data": {holder: msgspec.json.encode(announcement).decode()}}
     try:

@@ -140,7 +140,7 @@ class NodeFences:
         for key, fence in fences.items():
             lease = self._leases[key] = before.get(key) or Lease(fence)
             if key not in before:
-                # Pods that already run go on. The federation does not rely on this node before it has reported.
+                # Running Pods continue. The federation does not rely on this node before it has reported.
                 lease.pods = {pod["metadata"]["uid"] for pod in pods if fence.covers(pod)}
                 lease.deadline = requested + LEASE_SECONDS if lease.pods & running else None
             lease.read(fence, requested)

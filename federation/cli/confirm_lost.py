@@ -16,7 +16,7 @@ def confirm_lost(clusters: tuple[str, ...], federation: str | None, as_json: boo
     """
     Confirm that unreachable members are down, so that their workloads fail over.
 
-    A federation that loses several members at once may be cut off itself, and then moves nothing. Check first that the
+    A federation that loses several members together may be cut off itself, and then moves nothing. Check first that the
     members no longer serve clients. The confirmation ends when a member responds again.
     """
 

@@ -62,7 +62,11 @@ def restore(
 def use(
     schedule: str, namespace: str, cluster: str, force: bool, sure: bool, federation: str | None, as_json: bool
 ) -> None:
-    """Start the application of a BackupSchedule on the claims that a cluster has, even if they are empty or old."""
+    """
+    Start an application on a cluster's own claims.
+
+    SCHEDULE names the application's BackupSchedule. The claims are used even if they are empty or old.
+    """
     question = "" if sure else f"Run the application of {schedule} on the claims in {cluster}, even if they are empty?"
     _run(Key(namespace, schedule), {"type": "Declare", "to": cluster, "force": force}, question, federation, as_json)
 

@@ -99,6 +99,7 @@ _ON_HOSTS = {
 """The machine tests that have both a quick and a long form."""
 _CLOUDS = _machines("8_clouds", covers=_PROVIDERS)
 _PROVIDER_TESTS = _named("", "clouds hetzner libvirt")
+_SIMULATIONS = ("unit/federation/simulated",)
 _SIMULATED_DATA = {
     "simulated-moves": _named("unit/federation/simulated/", "moves_with_data migration"),
     "simulated-data": _named("unit/federation/simulated/", "released_moves fencing"),
@@ -106,7 +107,8 @@ _SIMULATED_DATA = {
 """Unit tests with many long variants."""
 
 FIXED = {
-    "unit": Group(("unit", "docs"), options=("--timeout=60", "-n2", *_BY_FILE)),
+    "unit": Group(("unit", "docs"), options=("--timeout=60", "-n2", *_BY_FILE), excluded=_SIMULATIONS),
+    "simulations": Group(_SIMULATIONS, options=("--timeout=60", "-n2", *_BY_FILE)),
     "integration": Group(
         ("integration",),
         options=("--timeout=180", "-n4", *_BY_FILE),  # they mostly wait

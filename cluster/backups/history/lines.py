@@ -90,7 +90,7 @@ def last_of_lines(backups: Sequence[Backup], schedule: str) -> dict[str, Backup]
 
 
 def supersedes(later: Backup, earlier: Backup, backups: Sequence[Backup]) -> bool:
-    """Return whether nobody would restore `earlier` instead of `later`, except to go back in time."""
+    """Return whether the only reason to restore `earlier` instead of `later` is to go back in time."""
     is_after = backups.index(later) > backups.index(earlier)
     if later.schedule and later.schedule == earlier.schedule:
         if later.origin == earlier.origin:

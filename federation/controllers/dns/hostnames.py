@@ -65,7 +65,7 @@ class Hostnames:
             due = [name for name, known in self._known.items() if known.due <= now]
             slots = asyncio.Semaphore(CONCURRENCY)
             has_changed = any(await asyncio.gather(*(self._resolve(name, slots) for name in due)))
-            # Nobody asks while nothing changes. Make those who still use a name ask before it expires.
+            # No name is looked up while nothing changes. Make the users of a name ask before it expires.
             idle = [known for known in self._known.values() if now - known.wanted > UNUSED_EXPIRY / 2]
             if has_changed or (due and idle):
                 self.changed()

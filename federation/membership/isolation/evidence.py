@@ -1,5 +1,5 @@
 """
-Tests whether a federation that has lost several members at once still has its connection to the outside.
+Tests whether a federation that has lost several members together still has its connection to the outside.
 
 Only a federation with its quorum has a leader. If the leader also reaches a member and a backup bucket, the lost
 members are the ones that are cut off. A member alone proves nothing, because it can be at the federation's own site.

@@ -78,7 +78,7 @@ async def release(federation: ApiClient, name: str, member: ApiClient) -> None:
     annotations = {RELEASED_UNTIL: format_time(utc_now() + RELEASE_PERIOD)}
     await federation.patch(CLUSTERS, name, {"metadata": {"annotations": annotations}})
     if await give_up(member, await federation_id(federation)):
-        for config_map in (fences.NAME, maintenance.NAME):  # the applications go on without a federation
+        for config_map in (fences.NAME, maintenance.NAME):  # the applications run without a federation
             with contextlib.suppress(NotFound):
                 await member.delete(resources.CONFIG_MAPS, config_map, namespace=fences.NAMESPACE)
 

@@ -63,11 +63,11 @@ def recovered(
     if is_trusted and state.takes_over:  # its generation has not been compared with the repository yet
         cluster = ""
     left = {state.cluster, *running} - {cluster, ""}
-    state = replace(_begun_anew(state, cluster, highest, now), is_incomplete=False)
+    state = replace(_with_new_line(state, cluster, highest, now), is_incomplete=False)
     return _with_unmerged(state, left if cluster else (), "")
 
 
-def _begun_anew(state: DataState, cluster: str, generation: int, now: dt.datetime) -> DataState:
+def _with_new_line(state: DataState, cluster: str, generation: int, now: dt.datetime) -> DataState:
     """Begin an origin after ones that the store does not know. What it knows of backups may be outdated."""
     state = _begun(replace(state, generation=max(state.generation, generation)), cluster, now)
     return replace(state, is_new=False, takes_over=True, restored=None, backup=None, backup_time="")
@@ -96,7 +96,7 @@ def _first_cluster(state: DataState, situation: Situation) -> DataState:
         if found.backup is not None and not (found.is_present and _cluster_of(found.backup.origin) == cluster):
             return state
         generation = found.line.generation if found.line else 0
-    return _begun_anew(state, cluster, generation, situation.now)
+    return _with_new_line(state, cluster, generation, situation.now)
 
 
 def _with_backup(state: DataState, situation: Situation) -> DataState:
@@ -105,7 +105,7 @@ def _with_backup(state: DataState, situation: Situation) -> DataState:
     rival = next((origin for origin in (line.origin, *line.rivals) if origin not in ("", state.origin)), "")
     is_later = line.generation > state.generation and _cluster_of(line.origin) == state.cluster
     if is_later and not (state.takes_over or state.operation):  # the store has lost an operation in this cluster
-        return _begun_anew(state, state.cluster, line.generation, situation.now)
+        return _with_new_line(state, state.cluster, line.generation, situation.now)
     if rival:
         is_continued = "lastBackup" in situation.status and situation.condition("Continuous").get("status") != "False"
         if state.takes_over and (is_continued or state.replaces is not None):

@@ -23,7 +23,7 @@ from provisioner.phase_status import current_phase
 from provisioner.run import Run
 
 VERB = "backup restore-lost"
-PATIENCE = 180.0
+FAILURE_TIMEOUT = 180.0
 """Seconds for which a restore may keep failing. The nodes of a rebuilt cluster have only just started."""
 POLL_INTERVAL = 1.0  # seconds
 
@@ -141,10 +141,10 @@ async def _result(client: ApiClient, restore: Object) -> Object:
             return status
         elif failing_since is None:
             failing_since = monotonic()
-        elif monotonic() - failing_since > PATIENCE:
+        elif monotonic() - failing_since > FAILURE_TIMEOUT:
             return {
                 **status,
-                "message": f"VolumeRestore {name} goes on in the cluster after this error: {status.get('message')}",
+                "message": f"VolumeRestore {name} continues in the cluster after this error: {status.get('message')}",
             }
         phase.waiting_for = f"VolumeRestore {namespace}/{name}"
         await asyncio.sleep(POLL_INTERVAL)

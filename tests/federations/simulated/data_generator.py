@@ -68,7 +68,7 @@ EVENTS = {
 }  # fmt: skip
 """The methods of Generator, with their weights."""
 EVENTS_PER_HISTORY = 6
-END_SECONDS, PATIENCE_SECONDS, ELECTION_SECONDS = 240, 20, 20
+END_SECONDS, OPERATOR_SECONDS, ELECTION_SECONDS = 240, 20, 20
 REFUSALS = (ApiError, BackupError, FederateError, JoinError, LeaveError, MemberError, Refused, Killed)
 """The errors that commands show to their users."""
 
@@ -263,7 +263,7 @@ class Generator:
         await self._join()
         await self._history.deploy()
         await self._recover()
-        await asyncio.sleep(PATIENCE_SECONDS)
+        await asyncio.sleep(OPERATOR_SECONDS)
         await self._follow_advice()
 
     async def _restart_federation(self, change: Coroutine) -> None:
@@ -385,7 +385,7 @@ class Generator:
             await asyncio.sleep(1)
             if not (unfinished := self._unfinished()) and second > 5:
                 break
-            if second % PATIENCE_SECONDS == 0:
+            if second % OPERATOR_SECONDS == 0:
                 await self._join()
                 await self._recover()
                 await self._follow_advice()

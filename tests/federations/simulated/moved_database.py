@@ -111,7 +111,7 @@ class Commands:
     def __init__(self, federation, members, folder, namespace):
         self.federation, self.members, self.folder, self.namespace = federation, members, folder, namespace
         self.lines, self.at_line = [], {}
-        """`at_line` has a coroutine function for the beginning of a line, which runs once before the move goes on."""
+        """`at_line` has a coroutine function for the beginning of a line, which runs once before the move resumes."""
         self._writes_left, self._last_line, self._term = math.inf, "", 0
         self._has_leader, self._is_killed = asyncio.Event(), asyncio.Event()
         self.elect()

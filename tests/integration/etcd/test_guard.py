@@ -71,7 +71,7 @@ def machines(tmp_path):
         yield machines
 
 
-def test_a_host_serves_at_once_if_all_members_have_its_store(machines):
+def test_a_host_serves_immediately_if_all_members_have_its_store(machines):
     machines[0].reboot()
     machines[0].guard.check_peers()
     assert machines[0].guard.host.is_confirmed()

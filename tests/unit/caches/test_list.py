@@ -24,6 +24,7 @@ BOUNDED_OTHERWISE = {
         PolicyRules._new PullRecords._recently_used Generation._written _Page.samples Versions.contents
         ScaleUp._groups ScaleUp._held_back ScaleUp._upcoming Simulation._slices PoolSizes._sizes
         PoolSizes._with_new_node TemplatePlanner._kinds TemplatePlanner._placed PolicyCompiler._types
+        Volumes.passes LocalData._reaching _Move._locked _Move._mounted
     """,
     "it describes objects that exist, and is rebuilt with them": """
         Discovery._documents OpenApi._documents IngressController._targets HaproxyManager._endpoints NodeApi._images
