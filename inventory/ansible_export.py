@@ -120,7 +120,7 @@ def cluster_variables(spec: ClusterSpec) -> dict[str, Any]:
         "dns_address": spec.network.dns_address,
         "api_servers": list(spec.api_servers),
         "etcd": [_member(host) for host in spec.with_role(Role.ETCD)],
-        "waits_for_all_members": spec.waits_for_all_members,
+        "waits_for_all_members": spec.etcd.wait_for_all_members,
         "has_forwarded_ports": any(host.public_address for host in spec.hosts),
         "api_name": spec.api_name,
         "service_account_issuer": spec.service_account_issuer,

@@ -282,13 +282,12 @@ class EtcdSettings:
         bool, setting("Whether the members defragment themselves, one at a time, before they reach the quota.")
     ] = True
     wait_for_all_members: Annotated[
-        bool | None,
+        bool,
         setting(
             "Whether the hosts serve nothing after all of them have restarted, until every member has responded. A "
-            "member that does not respond may have taken over. Defaults to `true` for a federation, and to `false` "
-            "for a cluster."
+            "member that does not respond may have taken over. Set it for a federation in two sites."
         ),
-    ] = None
+    ] = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -690,11 +689,6 @@ class ClusterSpec:
         """The name in a federation's zone that its name servers resolve to its hosts; empty if there is none."""
         name = self.control_plane.load_balancer
         return name if self.name_servers and self.federation and name.endswith(f".{self.federation.zone}") else ""
-
-    @property
-    def waits_for_all_members(self) -> bool:
-        wanted = self.etcd.wait_for_all_members
-        return self.federation is not None if wanted is None else wanted
 
     @property
     def service_account_issuer(self) -> str:

@@ -14,7 +14,7 @@ from federation.host import cordon, home as homes
 @JSON
 def confirm_lost(clusters: tuple[str, ...], federation: str | None, as_json: bool) -> None:
     """
-    Confirm that unreachable members are down, so that their workloads fail over.
+    Confirm that unreachable members are down, so that they fail over.
 
     A federation that loses several members together may be cut off itself, and then moves nothing. Check first that the
     members no longer serve clients. The confirmation ends when a member responds again.

@@ -36,7 +36,7 @@ COMMANDS = {
     ),
     "notify": LazyCommand("provisioner.cli.status.notify:notify", "Test the receivers of a cluster's alerts."),
     "destroy": LazyCommand(f"{_CLUSTER}:destroy", "Destroy a cluster and the resources that were created for it."),
-    "nodes": LazyCommand("provisioner.cli.nodes:nodes", "Add, remove and replace the hosts of a cluster."),
+    "nodes": LazyCommand("provisioner.cli.nodes:nodes", "Add, remove and replace hosts."),
     "pools": LazyCommand("provisioner.cli.pools:pools", "Manage node pools: sets of identical workers."),
     "images": LazyCommand("provisioner.cli.images:images", "Put container images on the nodes without a registry."),
     "machines": LazyCommand("provisioner.cli.machines:machines", "Power local machines off and on."),

@@ -56,10 +56,13 @@ def _named(folder: str, names: str) -> tuple[str, ...]:
 
 
 _SLOW_INTEGRATION = {
-    "apiserver": _integration(
-        *("apiserver/test_etcd_faults.py", "badinput/test_bodies.py", "etcd/test_client.py"),
-        *_named("", "single_process page_tasks web_page"),
-        covers=(*_API, "cluster/single_process/"),
+    "federation": _integration(
+        *_named("federation/", "chaos charts dashboard federate_command members registration_guide runbooks tunnels"),
+        "federation/test_lost_together.py",
+        covers=("federation/",),
+    ),
+    "provisioner": _integration(
+        *_named("", "aws_commands clouds hetzner libvirt killed_commands packages shared_state"), covers=_PROVISIONER
     ),
     "node": _integration(
         *_named("compare/", "containers node storage"),
@@ -68,13 +71,10 @@ _SLOW_INTEGRATION = {
         "conformance/test_projections.py",
         covers=_NODE,
     ),
-    "federation": _integration(
-        *_named("federation/", "chaos charts dashboard federate_command members registration_guide runbooks tunnels"),
-        "federation/test_lost_together.py",
-        covers=("federation/",),
-    ),
-    "provisioner": _integration(
-        *_named("", "aws_commands clouds hetzner libvirt killed_commands packages shared_state"), covers=_PROVISIONER
+    "apiserver": _integration(
+        *("apiserver/test_etcd_faults.py", "badinput/test_bodies.py", "etcd/test_client.py"),
+        *_named("", "single_process page_tasks web_page"),
+        covers=(*_API, "cluster/single_process/"),
     ),
 }
 """The integration tests that are too slow for `make test`."""

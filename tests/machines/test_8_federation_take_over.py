@@ -90,7 +90,8 @@ def sites(operator, tmp_path_factory):
                 {"name": "home", "address": home.address(), "ssh": home.ssh_settings(), **behind_nat},
                 {"name": "main", "address": main.address(0), "ssh": main.ssh_settings(0)},
                 {"name": "witness", "address": main.address(1), "ssh": main.ssh_settings(1), "roles": ["etcd"]},
-            ]
+            ],
+            "etcd": {"wait_for_all_members": True},
         }
         file = tmp_path_factory.mktemp("two-sites") / "inventory.yaml"
         file.write_text(yaml.safe_dump(inventory))
