@@ -86,6 +86,8 @@ class Generator:
         self._is_calm = asyncio.Event()
         self._outages: list[tuple[Site, str]] = []
         self._members, self._has_federation, self._has_damage = set(NAMES), True, False
+        self._unrecovered: set[str] = set()
+        """A new federation holds its writes to these sites until `federate recover`, so an old copy keeps running."""
         self._has_snapshot = False
 
     async def observe(self) -> None:
@@ -97,7 +99,8 @@ class Generator:
             status = data_summary({"spec": {"data": data, "template": template}}, utc_now()) if data else {}
             if not self._has_federation:
                 self._properties.trouble(*NAMES)
-            self._properties.trouble(*filter(self._properties.was_troubled, set(NAMES) - self._members))
+            unmanaged = (set(NAMES) - self._members) | self._unrecovered
+            self._properties.trouble(*filter(self._properties.was_troubled, unmanaged))
             self._properties.observe(status)
             await asyncio.sleep(1)
 
@@ -258,7 +261,7 @@ class Generator:
         if (with_site or self._chance.choice(("site", "no"))) == "site" or owner.name not in self._reachable():
             await self._outage(owner, "120", "power")
         await self._history.agent.aclose()
-        self._has_snapshot, self._members = False, set()
+        self._has_snapshot, self._members, self._unrecovered = False, set(), set(NAMES)
         await self._restart_federation(self._stack.rebuild())
         await self._join()
         await self._history.deploy()
@@ -365,6 +368,7 @@ class Generator:
                         await self._run("federate recover --adopt", adopt(self._stack.api, surveyed, prefer=NAMES))
                 else:
                     await self._run("federate recover --overwrite", overwrite(self._stack.api, surveyed))
+            self._unrecovered -= reachable.keys()
         self._has_federation = True
 
     async def _follow_advice(self) -> None:
