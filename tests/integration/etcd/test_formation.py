@@ -29,10 +29,8 @@ class Members:
         self.running: dict[str, asyncio.subprocess.Process] = {}
 
     def environment(self) -> dict[str, str]:
-        hosts = [{"name": name, "address": name} for name in NAMES]
+        hosts = [{"name": name, "peer_url": url} for name, url in self._peers.items()]
         text = jinja2.Template(TEMPLATE.read_text()).render(hanse_cluster={"etcd": hosts})
-        for name, url in self._peers.items():
-            text = text.replace(f"https://{name}:2380", url)
         return dict(line.split("=", 1) for line in text.splitlines() if line and not line.startswith("#"))
 
     async def start(self, name: str, extra: Mapping[str, str] | None = None) -> None:
