@@ -1,4 +1,4 @@
-"""Reads an application's claims, Pods and repository in a member. Every function raises ApiError."""
+"""Works with an application's claims, Pods and repository in a member. Every function raises ApiError."""
 
 import asyncio
 import contextlib
@@ -8,10 +8,10 @@ import msgspec
 
 from cluster.api.resources import PODS, Resource
 from cluster.backups.history.contents import contents_of
-from cluster.backups.kinds import CLAIMS, RESTORES
+from cluster.backups.kinds import CLAIMS, RESTORES, RESTORING
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import ApiError, BadRequest, Invalid, NotFound
 from federation.placement.data.claims import matches
 from federation.placement.data.situation import Inspection
@@ -88,3 +88,11 @@ async def inspect_repository(
     is_present = report.backup is not None and bool(present) and present == report.backup.contents
     error = "" if is_answer else status.get("message") or report.reason
     return Inspection(error=error, backup=report.backup, line=report.current_line, is_present=is_present)
+
+
+async def accept_partial_restores(member: ApiClient, namespace: str, patterns: Collection[str]) -> None:
+    """Remove the mark of an unfinished restore from the matching claims, because it prevents their backups."""
+    for claim in await list_all(member, CLAIMS, namespace):
+        if matches(name_of(claim), patterns) and RESTORING in annotations_of(claim):
+            patch = {"metadata": {"uid": claim["metadata"]["uid"], "annotations": {RESTORING: None}}}
+            await member.patch(CLAIMS, name_of(claim), patch, namespace=namespace)

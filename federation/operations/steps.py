@@ -1,4 +1,4 @@
-"""The steps of a failover, a restore and a declaration. They act through orders, and only read the members."""
+"""The steps of a failover, a restore and a declaration. They change workloads and data only through orders."""
 
 import asyncio
 import contextlib
@@ -13,7 +13,7 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.controllers.placement.application_data import ApplicationData
 from federation.membership.member_clients import MemberError
 from federation.operations.context import Context, Refusal, Step
-from federation.operations.members import inspect_repository, why_running
+from federation.operations.members import accept_partial_restores, inspect_repository, why_running
 from federation.operations.restoring import ANSWERS, COMPLETED, FAILED, NO_STANDBY, Decider
 from federation.operations.table import DONE, Event, Outcome
 from federation.placement.data.operation import Stage, Type
@@ -251,6 +251,11 @@ class _Steps:
         await context.switch(status.target)
         if (state := self._decider().state).origin in context.operation.spec.replaces or state.cluster != status.target:
             return Outcome(Event.FAILED, "the federation's store was restored meanwhile")
+        if context.operation.spec.type == Type.DECLARE:
+            try:
+                await accept_partial_restores(context.member(status.target), self._key.namespace, state.claims)
+            except (ApiError, MemberError) as error:  # the schedule's status then names the claim and the remedy
+                log.warning("cannot accept the claims of %s in %s: %s", self._key, status.target, error)
         text = (
             describe_restore(status.restored)
             if status.restored

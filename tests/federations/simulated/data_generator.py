@@ -380,6 +380,8 @@ class Generator:
             options = {word: value for word, value in zip(words, [*words[1:], ""], strict=True) if word[0] == "-"}
             spec = {"type": "Restore" if words[2] == "restore" else "Declare", "force": "--force" in options}
             spec |= {"to": options.get("--cluster"), "backup": options.get("--backup")}
+            if spec["type"] == "Declare":
+                self._properties.accepts_claims()
             self._run(" ".join(words), operate(self._stack.api, Key(NAMESPACE, NAME), spec, lambda _: None))
 
     async def end(self) -> None:

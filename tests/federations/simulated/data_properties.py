@@ -102,6 +102,10 @@ class Properties:
         """Whether the application still runs on the replacement of a lost volume."""
         return self._emptied[self.owner] > self._origin_began
 
+    def accepts_claims(self) -> None:
+        """The operator has chosen to continue on the replacement of a lost volume."""
+        self._origin_began = unix_time()
+
     def destroys(self, site: Site) -> None:
         self._destroyed.update(site.volume)
         self._emptied[site.name] = unix_time()

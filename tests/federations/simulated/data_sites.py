@@ -51,7 +51,7 @@ def returning_member(name: str, behaves: Peculiarities | None = None) -> FakeMem
 
 def numbers_in(content: bytes) -> Volume:
     """A file that was only partly restored has zero bytes in place of numbers."""
-    return tuple(int(word) for word in content.split() if word.isdigit())
+    return tuple(int(word) for word in content.replace(b"\0", b" ").split() if word.isdigit())
 
 
 def numbers_on(folder: Path) -> Volume:
