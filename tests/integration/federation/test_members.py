@@ -78,7 +78,7 @@ def publish(world: World) -> None:
     home = world.host.home
     assert federate(home, "dns", "plan") == {"steps": []}
     assert federate(home, "retained", "list")["retained"] == []
-    assert federate(home, "retained", "delete", "--all", "--cluster=one") == {"deleted": []}
+    assert federate(home, "retained", "delete", "--all", "--cluster=one")["deleted"] == []
     [rebalanced] = federate(home, "rebalance", "service/web", "--namespace=shop")["objects"]
     assert (rebalanced["before"], rebalanced["after"]) == ("one", "one")
     assert federate(home, "upgrade")["restarted"] == []

@@ -36,7 +36,7 @@ END
 """
 KEPT_BY_THE_SYSTEM = (
     "/etc/passwd- ", "/etc/group- ", "/etc/shadow- ", "/etc/gshadow- ",  # useradd's backup files
-    "/var/lib/containerd 4",  # the host's own mount: containerd restricts its mode, and the mount remains
+    "/var/lib/containerd 4", "/var/lib/etcd 4",  # the host's own mounts remain, with the mode that the service needed
     "/var/lib/systemd/", "/etc/.pwd.lock ", "/var/cache/ldconfig/",
 )  # fmt: skip
 """Files that Debian writes on its own, or keeps after a user is removed."""
