@@ -13,6 +13,7 @@ from botocore.credentials import Credentials
 from cluster.clock import utc_now
 from cluster.fencing import bucket
 from cluster.fencing.witness import LEASE, REVOCATION, term_objects
+from tests.long_runs import long_run
 from tests.s3_server import BUCKET, ENVIRONMENT, seaweedfs
 
 
@@ -27,6 +28,7 @@ def endpoint(tmp_path):
         yield url
 
 
+@long_run  # SeaweedFS needs micromamba, which `make test` does not install
 @pytest.mark.timeout(300)
 async def test_a_node_needs_no_keys_and_reaches_only_its_objects(endpoint, monkeypatch):
     repository, now = f"s3:{endpoint}/{BUCKET}/team+a", utc_now()
