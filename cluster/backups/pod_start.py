@@ -22,7 +22,7 @@ from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
 from cluster.machinery.status_errors import BadRequest, Forbidden, Invalid, NotFound
 from cluster.settings import RESTIC_IMAGE
 
-UPSTREAM_IMAGE = "docker.io/restic/restic:0.18.0"
+UPSTREAM_IMAGE = "docker.io/restic/restic:0.19.1"
 _START_SECONDS = 180
 _GROWTH_SECONDS = 900
 """For a Pod that may have to wait for a new node."""

@@ -25,11 +25,18 @@ PACKAGES: dict[str, tuple[str, ...]] = {
         "libstdc++6",
         "nftables",
         "prometheus-node-exporter",
-        "restic",
         "zstd",
     ),
     # Upstream no longer supports the versions of these that Debian 13 has.
-    "forky": ("containerd", "containernetworking-plugins", "etcd-client", "etcd-server", "prometheus", "runc"),
+    "forky": (
+        "containerd",
+        "containernetworking-plugins",
+        "etcd-client",
+        "etcd-server",
+        "prometheus",
+        "restic",
+        "runc",
+    ),
 }
 """Package names by Debian release. The libraries that they depend on are added when the lock file is generated."""
 

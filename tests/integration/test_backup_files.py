@@ -10,10 +10,13 @@ from cluster.backups import catalog
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.copy_pods import REPOSITORY, SCRATCH
 from cluster.backups.errors import BackupError, Reason
+from cluster.backups.pod_start import UPSTREAM_IMAGE
 from cluster.backups.repository import ClaimDirectory, Repository
 from cluster.backups.restic import Restic, Result, _text_of
 from cluster.backups.volumes import Volumes
-from tests.released_restic import released_restic
+from provisioner.bundle.debian.versions import upstream_version
+from provisioner.bundle.versions import minor_of
+from tests.released_restic import LOCKED, released_restic
 
 pytestmark = pytest.mark.timeout(240)
 DATA = "/claims/data-0/data"
@@ -81,3 +84,10 @@ async def test_lost_data_is_found_and_uploaded_again(volumes, tmp_path):
 
     await restore((await volumes.back_up())["data-0"])
     assert (tmp_path / "scratch/files/table").read_bytes() == table.read_bytes()
+
+
+def test_restic_can_write_to_file_systems_that_reject_chmod():
+    """Before 0.19, it could neither write to some SMB and WebDAV mounts nor remove its locks there."""
+    version = upstream_version(LOCKED.version)
+    assert minor_of(version) >= (0, 19)
+    assert UPSTREAM_IMAGE.endswith(f":{version}")
