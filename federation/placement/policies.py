@@ -78,6 +78,12 @@ class Division:
 
 
 @dataclass(frozen=True, slots=True)
+class WarmStandby:
+    interval_seconds: int
+    bytes_per_second: int | None
+
+
+@dataclass(frozen=True, slots=True)
 class Failover:
     """The failover timers and the failback setting."""
 
@@ -93,6 +99,7 @@ class Failover:
     """The BackupSchedule whose data the objects follow. Empty if they fail over without data."""
     max_backup_age_seconds: int | None = None
     fencing: bool = False
+    warm_standby: WarmStandby | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,10 +229,15 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
             (failover.get("data") or {}).get("backupSchedule") or "",
             (failover.get("data") or {}).get("maxAgeSeconds"),
             bool((failover.get("data") or {}).get("fencing")),
+            _warm_standby((failover.get("data") or {}).get("warmStandby")),
         ),
         rights=rights_of(policy),
         fault=fault,
     )
+
+
+def _warm_standby(spec: Object | None) -> WarmStandby | None:
+    return None if spec is None else WarmStandby(spec.get("intervalSeconds", 5), spec.get("bytesPerSecond"))
 
 
 def override_policy_of(policy: Object) -> OverridePolicy:

@@ -281,6 +281,15 @@ spec:
                   backupTime: {type: string, format: date-time, description: 'Its time, or an earlier one if a clock was ahead.'}
                   backupSeen: {type: string, format: date-time, description: When the federation learned of it.}
                   maxAgeSeconds: {type: integer, description: The policy's limit.}
+                  standby:
+                    type: object
+                    description: The warm standby.
+                    required: [origin]
+                    properties:
+                      origin: {type: string, maxLength: 253}
+                      cluster: {type: string, maxLength: 253}
+                      time: {type: string, format: date-time, description: When its last complete copy was taken.}
+                      message: {type: string, description: 'Why it has no copy, or why the last update failed.'}
                   request:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
@@ -355,6 +364,7 @@ spec:
                       lossless: {type: boolean, description: Whether the backup was taken after the application had stopped.}
                       lostSince: {type: string, format: date-time, description: All earlier writes are in the backup.}
                       emptyClaims: {type: array, items: {type: string}, description: The claims that the backup lacked.}
+                      copyTime: {type: string, format: date-time, description: Set if the data began with the warm standby's copy.}
                   dataIn: {type: string, maxLength: 1024, description: The last handled value of the annotation data-in.}
                   restoreIn: {type: string, maxLength: 1024, description: The last handled value of the annotation restore-in.}
                   rejected: {type: string, description: Why the last DataOperation had no effect.}

@@ -502,6 +502,14 @@ spec:
                       maxAgeSeconds: {type: integer, minimum: 1, description: The objects do not start with an older backup.}
                       fencing: {type: boolean, description: The nodes of a cluster that is cut off stop the Pods before they start in
                         another. It needs a repository in S3.}
+                      warmStandby:
+                        type: object
+                        description: One standby keeps a current copy of the claims, and starts from it instead of restoring a backup.
+                          It needs a node, and both clusters need instant copies.
+                        properties:
+                          intervalSeconds: {type: integer, minimum: 1, maximum: 86400, description: The time between two copies. The
+                            default is 5.}
+                          bytesPerSecond: {type: integer, minimum: 1024, description: Limits the bandwidth of the updates.}
                 x-kubernetes-validations:
                 - rule: "!has(self.data) || !(has(self.unreadySeconds) || has(self.gracePeriodSeconds) || self.purge == 'Never')"
                   message: 'data cannot be combined with unreadySeconds, gracePeriodSeconds or purge: Never, because only the loss of a

@@ -281,6 +281,7 @@ class ApplicationData:
             reports={name: report.restore for name, report in reports.items() if report.restore is not None},
             messages={name: report.message for name, report in reports.items()},
             max_age_seconds=policy.failover.max_backup_age_seconds,
+            warm_standby=policy.failover.warm_standby,
             operations=self.operations.on(ref),
             ended=self.operations.ended_on(ref),
             checks=self.checks_of(key),

@@ -126,6 +126,11 @@ def _warnings(state: DataState, situation: Situation) -> Iterator[Hold]:
     yield from (problem for problem in problems if problem and problem not in _of_standbys(state, situation))
     if situation.evidence.warning:
         yield Hold("FencingAtRisk", situation.evidence.warning)
+    if situation.warm_standby and (standby := state.standby) and standby.message:
+        if standby.time:
+            yield Hold("StandbyBehind", f"the warm standby in {standby.cluster} is not updated: {standby.message}")
+        else:
+            yield Hold("StandbyCold", f"no standby is warm, so a failover restores a backup: {standby.message}")
     if spec.get("consistency", "Live") == "Live":
         yield Hold("LiveBackups", "a database may not start from a backup with the consistency Live")
     if source is not None and source.error:

@@ -9,7 +9,8 @@ import msgspec
 from cluster.machinery.objects import Key, Object
 from federation.placement.data.evidence import Evidence
 from federation.placement.data.operation import Operation
-from federation.placement.data.state import DataState, Hold, Line, ReportedBackup, RestoreReport
+from federation.placement.data.state import DataState, Hold, Line, ReportedBackup, RestoreReport, Standby
+from federation.placement.policies import WarmStandby
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,6 +66,7 @@ class Checks:
     standbys: dict[str, Hold | None] = field(default_factory=dict)
     """What is wrong with each standby."""
     kept: dict[str, Kept] = field(default_factory=dict)
+    warm: Standby | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,6 +114,7 @@ class Situation:
     messages: Mapping[str, str] = field(default_factory=dict)
     """What each cluster reports about the schedule or its restore."""
     max_age_seconds: int | None = None
+    warm_standby: WarmStandby | None = None
     operations: Sequence[Operation] = ()
     """The unfinished ones, the oldest first."""
     ended: Sequence[Operation] = ()

@@ -75,6 +75,20 @@ class Restored(Stored, frozen=True):
     """All earlier writes are in the backup, even if the member's clock was ahead."""
     empty_claims: tuple[str, ...] = ()
     """The claims that the backup lacked."""
+    copy_time: str = ""
+    """Set if the data began with the warm standby's copy from this time, which continues the backup."""
+
+
+class Standby(Stored, frozen=True):
+    """The warm standby of an origin."""
+
+    origin: str
+    cluster: str = ""
+    """Empty while no cluster has its claims."""
+    time: str = ""
+    """When its last complete copy was taken, by the federation's clock. Without one, a failover restores a backup."""
+    message: str = ""
+    """Why it has no copy, or why the last update failed."""
 
 
 class Unmerged(Stored, frozen=True):
@@ -142,6 +156,8 @@ class DataState(Stored, frozen=True):
     backup_seen: str = ""
     """When the federation learned of that backup, or began the origin."""
     max_age_seconds: int | None = None
+    standby: Standby | None = None
+    """Set while the policy asks for a warm standby, and until its claims are removed."""
     operation: Holder | None = None
     request: Request | None = None
     stopped: bool = False
@@ -164,6 +180,12 @@ class DataState(Stored, frozen=True):
     """Why no cluster has the data, or that a move has paused the failover."""
     holds: tuple[Hold, ...] = ()
     warnings: tuple[Hold, ...] = ()
+
+    @property
+    def recovery_point(self) -> str:
+        """The time up to which a failover would have all writes. Empty without a backup."""
+        backup = self.backup_time or (self.restored.backup_time if self.restored else "")
+        return max(backup, self.standby.time if self.standby else "")
 
     @property
     def returns(self) -> tuple[str, ...]:

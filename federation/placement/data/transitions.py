@@ -17,7 +17,7 @@ from federation.placement.data.operation import Operation, Result, Type
 from federation.placement.data.orders import Order, Switch
 from federation.placement.data.requests import paused_message, requested, with_requests, without_requests
 from federation.placement.data.situation import Situation
-from federation.placement.data.state import DataState, Holder, Line, ReportedBackup, Restored, Unmerged
+from federation.placement.data.state import DataState, Holder, Line, ReportedBackup, Restored, Standby, Unmerged
 
 _MAX_UNMERGED = 64
 _ORIGIN = re.compile(r"(?P<cluster>.{1,31})-[0-9]+-[0-9]{14}")
@@ -34,7 +34,18 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
     if not state.cluster and state.is_new and not situation.operations:
         state = _first_cluster(state, situation)
     state = _with_requests(_with_forgotten_restore(state, situation), situation)
-    return replace(state, message=paused_message(state.moving) if state.moving else "")
+    message = paused_message(state.moving) if state.moving else ""
+    return replace(state, message=message, standby=_standby(state, situation))
+
+
+def _standby(state: DataState, situation: Situation) -> Standby | None:
+    """A copy of an earlier origin is no recovery point, but its claims have to be removed."""
+    standby = situation.checks.warm or state.standby or Standby(state.origin)
+    if standby.origin != state.origin:
+        standby = Standby(state.origin, standby.cluster)
+    if situation.warm_standby is None:
+        return Standby(state.origin, standby.cluster, message="the policy asks for none") if standby.cluster else None
+    return standby
 
 
 def needs_failover(state: DataState, situation: Situation) -> bool:
@@ -178,7 +189,8 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
     if switch.backup and (not before.cluster or (before.takes_over and switch.backup.origin != before.origin)):
         left |= {_cluster_of(switch.backup.origin)} - {""}  # it need not be a member of a new federation
     if restored is not None:
-        state = replace(state, backup=switch.backup, backup_time=restored.lost_since or restored.backup_time)
+        time = min(restored.lost_since, restored.backup_time) if restored.copy_time else restored.lost_since
+        state = replace(state, backup=switch.backup, backup_time=time or restored.backup_time)
         return _with_unmerged(state, () if restored.lossless else left, restored.lost_since if before.cluster else "")
     is_copy = operation.spec.type == Type.MOVE and not move.get("leaveData")
     if is_copy and not move.get("resumes"):

@@ -7,7 +7,7 @@ import msgspec
 
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
-from federation.placement.data.state import DataState, Hold, Restored, Unmerged
+from federation.placement.data.state import DataState, Hold, Restored, Standby, Unmerged
 
 PROTECTED, AT_RISK, RECOVERING, BLOCKED = "Protected", "AtRisk", "Recovering", "Blocked"
 
@@ -17,7 +17,7 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
     state, template = msgspec.convert(placement["spec"]["data"], DataState), placement["spec"]["template"]
     holder, holds, warnings = state.operation, list(state.holds), list(state.warnings)
     time = state.backup_time or (state.restored.backup_time if state.restored else "")
-    age = max(0, int((now - parse_time(time)).total_seconds())) if time else None
+    age, standby = _age(state.recovery_point, now), state.standby
     if holder is None and age is not None and state.max_age_seconds is not None and age > state.max_age_seconds:
         holds.append(Hold("BackupTooOld", f"the last backup is older than maxAgeSeconds ({state.max_age_seconds})"))
     if not holds and holder is None and (state.backup is None or state.message):  # written by an earlier release
@@ -36,8 +36,9 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
         "cluster": state.cluster,
         "origin": state.origin,
         "state": verdict,
-        "backupAgeSeconds": age,
+        "backupAgeSeconds": _age(time, now),
         "backupTime": time or None,
+        "standby": standby and _standby_fields(standby, now),
         "message": "; ".join(filter(None, told)),
         "operation": operation,
         "holds": [msgspec.structs.asdict(hold) for hold in holds],
@@ -55,10 +56,20 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
     }
 
 
+def _age(time: str, now: dt.datetime) -> int | None:
+    return max(0, int((now - parse_time(time)).total_seconds())) if time else None
+
+
+def _standby_fields(standby: Standby, now: dt.datetime) -> Object:
+    age = _age(standby.time, now)
+    return {"cluster": standby.cluster, "time": standby.time or None, "ageSeconds": age, "message": standby.message}
+
+
 def _restore_fields(restored: Restored) -> Object:
     return {
         "backup": restored.backup,
         "backupTime": restored.backup_time,
+        "copyTime": restored.copy_time or None,
         "lastContact": restored.last_contact or None,
         "switchTime": restored.time,
         "previousCluster": restored.previous_cluster,
@@ -72,6 +83,8 @@ def _restore_fields(restored: Restored) -> Object:
 def data_lines(summary: Object) -> list[str]:
     """Return the lines that explain a summary."""
     lines = [summary["lastRestore"]["message"]] if summary["lastRestore"] else []
+    if (standby := summary.get("standby")) and standby["time"]:
+        lines.append(f"the warm standby in {standby['cluster']} has a copy from {standby['ageSeconds']} s ago")
     for kept in summary["unmergedWrites"]:
         lines.append(
             _unmerged_text(Unmerged(kept["cluster"], kept["since"] or "", kept["until"] or "", kept["claims"]))
@@ -93,11 +106,11 @@ def restored_message(data: Object) -> str:
 
 def describe_restore(restored: Restored) -> str:
     source = restored.previous_cluster
-    text = (
-        f"failed over from {source} with backup {restored.backup}" if source else f"restored backup {restored.backup}"
-    )
+    what = "the warm standby's copy" if restored.copy_time else f"backup {restored.backup}"
+    taken = f"copy at {restored.copy_time}" if restored.copy_time else f"backup at {restored.backup_time}"
+    text = f"failed over from {source} with {what}" if source else f"restored {what}"
     contact = f", last contact at {restored.last_contact}" if restored.last_contact else ""
-    text += f" (backup at {restored.backup_time}{contact}, switch at {restored.time}); "
+    text += f" ({taken}{contact}, switch at {restored.time}); "
     text += (
         "no write was lost"
         if restored.lossless

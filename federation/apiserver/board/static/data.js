@@ -10,8 +10,10 @@ const VERDICTS = {
 /** Summarize `spec.data` of a BackupSchedule's Placement at the time `now`. */
 export function dataNow(data, now) {
   const backupTime = data.backupTime || data.restored?.backupTime || "";
+  const copyTime = data.standby?.time ?? "";
+  const recoveryPoint = copyTime > backupTime ? copyTime : backupTime;
   const holds = [...(data.holds ?? [])];
-  if (!data.operation && backupTime && (now - Date.parse(backupTime)) / 1000 > (data.maxAgeSeconds ?? Infinity)) {
+  if (!data.operation && recoveryPoint && (now - Date.parse(recoveryPoint)) / 1000 > (data.maxAgeSeconds ?? Infinity)) {
     holds.push({ message: `the last backup is older than maxAgeSeconds (${data.maxAgeSeconds})` });
   }
   if (!holds.length && !data.operation && (!data.backup || data.message)) holds.push({ message: data.message || "no backup is known" });
@@ -20,6 +22,8 @@ export function dataNow(data, now) {
     ...VERDICTS[holds.length ? whenHeld : whenFree],
     where: data.cluster ? `in ${data.cluster}` : "in no cluster",
     backupTime,
+    copyTime,
+    startsFrom: [copyTime ? `the warm standby in ${data.standby.cluster}` : "a backup", data.standby?.message].filter(Boolean).join(": "),
     why: holds.map((hold) => hold.message).join("; "),
     command: holds.find((hold) => hold.command)?.command ?? "",
     unmergedIn: (data.unmerged ?? []).map((kept) => kept.cluster).join(", "),

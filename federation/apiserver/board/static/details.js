@@ -60,6 +60,7 @@ export function objectDetails(placement, healthOf, pods, data, { showCluster }) 
       [placement.kind === "Job" ? "Completions" : "Replicas", placement.wanted === null ? "" : `${placement.ready ?? 0} of ${placement.wanted} ${placement.kind === "Job" ? "done" : "ready"}${placement.shortSince ? `; not all Pods are ready ${since(placement.shortSince, now)}` : ""}`],
       ["Data", data ? `${data.where}; ${data.backupTime ? `backed up ${ago(data.backupTime, now)}` : "no backup"}` : ""],
       ["Could fail over", data ? [data.answer, data.why].filter(Boolean).join(": ") : ""],
+      ["Would start from", data ? `${data.startsFrom}${data.copyTime ? `; copied ${ago(data.copyTime, now)}` : ""}` : ""],
       ["Next step", data?.command ?? ""],
       ["Unmerged writes", data?.unmergedIn ? `may be in ${data.unmergedIn}` : ""],
       ["Rollout", placement.rollout ? `${placement.rollout.updated} of ${many(placement.rollout.clusters.length, "cluster")} updated; ${placement.rollout.message}` : ""],
