@@ -8,16 +8,17 @@ not listed. Its tags have all that a listing shows.
 import base64
 import contextlib
 import datetime as dt
+import io
 import secrets
 import zlib
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 
 import msgspec
 
 from cluster import stored_formats
-from cluster.api.resources import NAMESPACES
+from cluster.api.resources import NAMESPACES, SECRETS
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.copy_pods import SCRATCH
 from cluster.backups.errors import BackupError, Reason
@@ -32,10 +33,12 @@ from cluster.backups.volumes import ClaimSnapshot, SnapshotId, Volumes
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
+from cluster.shares.limits import RESTORED_CLAIMS
 
 _RECORD = "backup.json"
 _MAX_CONTENTS_BYTES = 2**20
 _MAX_FORGOTTEN = 200
+_CATALOG_MIB, _MAX_TAGS, _MAX_VOLUME_RECORD_MIB = 32, 1_000_000, 8
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
@@ -134,8 +137,16 @@ def new_name(prefix: str, now: dt.datetime) -> str:
 
 
 async def read_catalog(restic: Restic) -> Catalog:
-    result = await restic.run("snapshots", "--json", "--no-lock")
-    return Catalog(decoded(result.output, list[Snapshot]))
+    return await restic.read(_catalog_in, "snapshots", "--json", "--no-lock", result_mib=_CATALOG_MIB)
+
+
+def _catalog_in(output: bytes) -> Catalog:
+    catalog = Catalog(decoded(output, list[Snapshot]))
+    if sum(len(snapshot.tags) for snapshot in catalog.snapshots) > _MAX_TAGS:
+        raise BackupError(f"the snapshots have more than {_MAX_TAGS} tags", reason=Reason.LIMIT_EXCEEDED)
+    with contextlib.suppress(BackupError):  # whoever needs the backups gets the error; deleting one does not
+        _ = catalog.backups
+    return catalog
 
 
 async def write_record(restic: Restic, backup: Backup, record: Record) -> Backup:
@@ -154,8 +165,33 @@ async def write_record(restic: Restic, backup: Backup, record: Record) -> Backup
     return msgspec.structs.replace(backup, claims=tuple(sorted(record.snapshots)), objects=count, bytes=size)
 
 
+async def read_volume_record(restic: Restic, snapshot: str, secret_names: Collection[str] = ()) -> Record:
+    """Return the record with only the claims and these Secrets among its objects."""
+    parse = partial(_volume_record_in, frozenset(secret_names))
+    return await restic.read(parse, "dump", "--no-lock", snapshot, f"/{_RECORD}", result_mib=_MAX_VOLUME_RECORD_MIB)
+
+
 async def read_record(restic: Restic, snapshot: str) -> Record:
-    content = decoded((await restic.run("dump", "--no-lock", snapshot, f"/{_RECORD}")).output, dict)
+    """This can block the loop for a minute and take gigabytes, so it is for commands and not for controllers."""
+    output = io.BytesIO()
+    await restic.run("dump", "--no-lock", snapshot, f"/{_RECORD}", into=output)
+    return _record_in(output.getvalue())
+
+
+def _volume_record_in(secret_names: Collection[str], output: bytes) -> Record:
+    record = _record_in(output)
+    objects = [
+        obj
+        for obj in record.objects
+        if kind_of(obj) == CLAIMS.kind or (kind_of(obj) == SECRETS.kind and name_of(obj) in secret_names)
+    ]
+    if refusal := RESTORED_CLAIMS.refusal(max(map(len, (objects, record.snapshots, record.groups)))):
+        raise BackupError(refusal, "Restore with provision backup restore.", Reason.LIMIT_EXCEEDED)
+    return msgspec.structs.replace(record, objects=objects, cluster_objects=[])
+
+
+def _record_in(output: bytes) -> Record:
+    content = decoded(output, dict)
     try:
         current = stored_formats.migrate_to_current(stored_formats.APPLICATION_BACKUP, content, "the backup")
         return msgspec.convert(current, Record)

@@ -15,9 +15,13 @@ class Reason(StrEnum):
     MISSING_STORAGE_CLASS = "MissingStorageClass"
     CLAIM_IN_USE = "ClaimInUse"
     EXISTING_DATA = "ExistingData"
+    LIMIT_EXCEEDED = "LimitExceeded"
 
 
 class BackupError(Exception):
     def __init__(self, why: str, next_step: str = "", reason: Reason = Reason.ERROR) -> None:
         super().__init__(f"{why}. {next_step}" if next_step else why)
         self.why, self.next_step, self.reason = why, next_step, reason
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return BackupError, (self.why, self.next_step, self.reason)

@@ -7,10 +7,12 @@ output carry SFTP for a repository on this machine. Standard error has restic's 
 
 import asyncio
 import contextlib
+import io
 import re
-from collections.abc import Collection
+import tempfile
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
-from typing import TypeVar
+from typing import IO, TypeVar
 
 import msgspec
 
@@ -21,12 +23,16 @@ from cluster.backups.sftp import DirectoryServer
 from cluster.client.pod_exec import STDERR, exit_code_of, pod_command
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key
+from cluster.shares.parsing import INLINE_BYTES, TooLarge, parsed
 
 T = TypeVar("T")
 
 INCOMPLETE, NO_REPOSITORY, _LOCKED, _WRONG_PASSWORD = 3, 10, 11, 12
 """restic's exit codes."""
 MAX_OUTPUT = 128 * 2**20
+_MAX_SHORT_OUTPUT = 2**20
+"""The most that is kept in memory. `Restic.read` is for longer output."""
+_READ_SECONDS = 1800
 CA_FILE = f"{SCRATCH}/ca.crt"
 _RUN = f"""\
 while IFS= read -r variable && [ -n "$variable" ]; do export "$variable"; done
@@ -68,6 +74,35 @@ class _Message(msgspec.Struct):
     error: _Error = msgspec.field(default_factory=_Error)
 
 
+class _Printed:
+    """Divides standard error into the messages, of which it keeps the first, and the output."""
+
+    def __init__(self, output: IO[bytes], most: int) -> None:
+        self._output, self._most = output, most
+        self._first, self._last, self._size, self._is_running = b"", b"", 0, True
+
+    def add(self, content: bytes) -> str:
+        """Return the error that restic has been retrying for too long, or an empty string."""
+        self._size += len(content)
+        if self._is_running:
+            messages, end, content = content.partition(b"\0")
+            self._first += messages[: _MESSAGE_BYTES + 1 - len(self._first)]
+            self._last, self._is_running = (self._last + messages)[-4096:], not end
+        self._output.write(content)
+        for size, most in ((self._size, MAX_OUTPUT), (self._output.tell(), self._most)):
+            if size > most:
+                raise BackupError(f"restic printed more than {most // 2**20} MiB", reason=Reason.LIMIT_EXCEEDED)
+        retry = _LONG_RETRY.search(self._last) if self._is_running else None
+        return retry[1].decode(errors="replace") or "no reason given" if retry else ""
+
+    def messages(self) -> list[str]:
+        text = self._first
+        if len(text) > _MESSAGE_BYTES:
+            text = text[:_MESSAGE_BYTES].rpartition(b"\n")[0] + b"\nthere are too many messages"
+        lines = dict.fromkeys(text.decode(errors="replace").splitlines())
+        return list(dict.fromkeys(_text_of(line) for line in lines if line.strip()))
+
+
 @dataclass(frozen=True, slots=True)
 class Restic:
     """Runs one command at a time."""
@@ -77,7 +112,20 @@ class Restic:
     repository: Repository
     is_root: bool
 
-    async def run(self, *arguments: str, accept: Collection[int] = ()) -> Result:
+    async def read(self, parse: Callable[[bytes], T], *arguments: str, result_mib: int) -> T:
+        """Run restic and parse its output. Long output is parsed in a child process, as `parsed` describes."""
+        with tempfile.SpooledTemporaryFile(INLINE_BYTES) as file:
+            try:
+                async with asyncio.timeout(_READ_SECONDS):
+                    await self.run(*arguments, into=file)
+                return await parsed(self.pod.namespace, parse, file, result_mib)
+            except TimeoutError as error:
+                raise BackupError(f"restic {arguments[0]} did not end within {_READ_SECONDS // 60} minutes") from error
+            except TooLarge as error:
+                why = f"cannot use the output of restic {arguments[0]}: {error}"
+                raise BackupError(why, reason=Reason.LIMIT_EXCEEDED) from error
+
+    async def run(self, *arguments: str, accept: Collection[int] = (), into: IO[bytes] | None = None) -> Result:
         """Run restic. With `--no-lock`, it cannot change a directory. `accept` lists exit codes that are no errors."""
         location, variables = self.repository.location, self.repository.variables
         if invalid := [name for name, value in variables.items() if "\n" in value or "\0" in value]:
@@ -95,7 +143,7 @@ class Restic:
                 case ClaimDirectory():
                     options = [f"--repo={REPOSITORY}{location.path}"]
             argv = ["restic", *options, "--quiet", "--retry-lock=30s", *arguments]
-            result = await self._execute(argv, f"{environment}\n".encode(), server)
+            result = await self._execute(argv, f"{environment}\n".encode(), server, into)
         if result.exit_code and result.exit_code not in accept:
             raise self._failure(arguments[0], result)
         return result
@@ -110,8 +158,11 @@ class Restic:
     async def write_file(self, path: str, data: bytes) -> None:
         await self.shell('head -c "$1" <&3 >"$2"; [ "$(wc -c <"$2")" = "$1" ]', str(len(data)), path, data=data)
 
-    async def _execute(self, argv: list[str], data: bytes, server: DirectoryServer | None) -> Result:
-        received, is_running = bytearray(), True
+    async def _execute(
+        self, argv: list[str], data: bytes, server: DirectoryServer | None, into: IO[bytes] | None = None
+    ) -> Result:
+        output = io.BytesIO()
+        printed = _Printed(output, _MAX_SHORT_OUTPUT) if into is None else _Printed(into, MAX_OUTPUT)
         async with pod_command(
             self.client, self.pod, CONTAINER, ["sh", "-c", _RUN, "sh", *argv], stdin=True
         ) as command:
@@ -119,20 +170,12 @@ class Restic:
             while chunk := await command.read():
                 channel, content = chunk
                 if channel == STDERR:
-                    received += content
-                    is_running = is_running and b"\0" not in content
-                    if len(received) > MAX_OUTPUT:
-                        raise BackupError(f"restic printed more than {MAX_OUTPUT // 2**20} MiB")
-                    if is_running and (retry := _LONG_RETRY.search(received[-4096:])):
-                        raise self._unusable(retry[1].decode(errors="replace"))
+                    if failure := printed.add(content):
+                        raise self._unusable(failure)
                 elif server is not None:
                     await command.write(self._serve(server, content))
-                    await asyncio.sleep(0)  # a busy stream must not delay the renewal of the Lease
-        messages, _, output = bytes(received).partition(b"\0")
-        if len(messages) > _MESSAGE_BYTES:
-            messages = messages[:_MESSAGE_BYTES].rpartition(b"\n")[0] + b"\nthere are too many messages"
-        lines = [_text_of(line) for line in messages.decode(errors="replace").splitlines() if line.strip()]
-        return Result(exit_code_of(command.status), output, list(dict.fromkeys(lines)))
+                await asyncio.sleep(0)  # a busy stream must not delay the renewal of the Lease
+        return Result(exit_code_of(command.status), output.getvalue(), printed.messages())
 
     def _serve(self, server: DirectoryServer, requests: bytes) -> bytes:
         try:
@@ -162,10 +205,10 @@ class Restic:
 
 def _text_of(line: str) -> str:
     try:
-        parsed = msgspec.json.decode(line, type=_Message)
+        entry = msgspec.json.decode(line, type=_Message)
     except msgspec.DecodeError:
         return line.strip()
-    return " ".join((parsed.error.message or parsed.message or line).split())
+    return " ".join((entry.error.message or entry.message or line).split())
 
 
 def decoded(output: bytes, kind: type[T]) -> T:

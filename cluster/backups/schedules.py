@@ -1,14 +1,18 @@
 """When a BackupSchedule is due, and whether it needs attention. Pure."""
 
 import datetime as dt
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from zoneinfo import ZoneInfoNotFoundError
 
+from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import ClaimSet
+from cluster.backups.kinds import SCHEDULES
 from cluster.machinery.cron_schedule import Schedule, zone_of
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import parse_time
+from cluster.shares import limits
+from cluster.shares.tables import refusals
 
 READY, CONTINUOUS, CURRENT, INTACT = "Ready", "Continuous", "Current", "RepositoryIntact"
 GRACE = dt.timedelta(hours=1)
@@ -58,6 +62,19 @@ def problem_of(schedule: Object, now: dt.datetime) -> str:
     last = last_backup_time(schedule)
     newest = f"the newest backup is from {last:%Y-%m-%d %H:%M} UTC" if last else "it has no backup"
     return f"is overdue: {newest}" if is_overdue(schedule, now) else ""
+
+
+def is_active(obj: Object) -> bool:
+    """Return whether the controller has work to do for a BackupSchedule or a VolumeRestore."""
+    is_suspended = obj["spec"].get("suspend") and not obj["spec"].get("finalBackup")
+    is_complete = (obj.get("status") or {}).get("phase") == "Completed"
+    return not (obj["metadata"].get("deletionTimestamp") or is_suspended or is_complete)
+
+
+def refused_objects(kind: Resource, objects: Iterable[Object]) -> dict[Key, str]:
+    """Return why each BackupSchedule or VolumeRestore above its namespace's limit is not carried out."""
+    limit = limits.BACKUP_SCHEDULES if kind.kind == SCHEDULES.kind else limits.VOLUME_RESTORES
+    return refusals(filter(is_active, objects), limit)
 
 
 def must_wait_for(restore: Object, schedule: Object, claims: Collection[str]) -> bool:

@@ -1,12 +1,15 @@
 """Read the objects of an application: a namespace, or those that a selector matches and what they need."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+
+import msgspec
 
 from cluster.api.pod_references import references_of
 from cluster.api.resources import NAMESPACES, PODS, Resource, by_kind, named
 from cluster.backups.claim_groups import ClaimGroup, claim_groups
-from cluster.backups.errors import BackupError
+from cluster.backups.errors import BackupError, Reason
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, EXCLUDE, GROUP, kind_of
 from cluster.backups.objects import GENERATED_KINDS, HELM_NAME, HELM_NAMESPACE, is_generated, is_helm_record
 from cluster.backups.workloads import can_stop, pod_of, replica_claims
@@ -16,8 +19,12 @@ from cluster.machinery.labels import Selector
 from cluster.machinery.manifests import MODE_LABEL
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import Forbidden, NotFound
+from cluster.shares.limits import BACKUP_OBJECT_MIB, Limit
 
 _PAGE = 500
+_SMALL_PAGE = 50
+"""For kinds whose objects can have a megabyte each, because a page is parsed on the loop."""
+_MANY_OBJECTS = 1000
 _REFERENCED = (named("secrets"), named("configmaps"), named("serviceaccounts"))
 
 
@@ -45,13 +52,18 @@ class Application:
 
 async def list_all(client: ApiClient, resource: Resource, namespace: str = "", selector: str = "") -> list[Object]:
     """Return the objects with their apiVersion and kind."""
-    objects: list[Object] = []
+    return [obj async for page in _pages(client, resource, namespace, selector, _PAGE) for obj in page]
+
+
+async def _pages(
+    client: ApiClient, resource: Resource, namespace: str, selector: str, size: int
+) -> AsyncIterator[list[Object]]:
     token = ""
     while True:
-        page = await client.list(resource, namespace=namespace, label_selector=selector, limit=_PAGE, continue_=token)
-        objects += [{**obj, "apiVersion": resource.api_version, "kind": resource.kind} for obj in page["items"] or ()]
+        page = await client.list(resource, namespace=namespace, label_selector=selector, limit=size, continue_=token)
+        yield [{**obj, "apiVersion": resource.api_version, "kind": resource.kind} for obj in page["items"] or ()]
         if not (token := page["metadata"].get("continue") or ""):
-            return objects
+            return
 
 
 async def read_application(
@@ -66,7 +78,8 @@ async def read_application(
     """
     Read the objects that the selector matches, and those for which `also` is true.
 
-    Kinds that the client may not list are named in the warnings. Claims and Pods must be readable.
+    Kinds that the client may not list are named in the warnings. Claims and Pods must be readable. Without
+    `cluster_scoped`, as for a schedule, the size of the objects is limited.
     """
     wanted = Selector.parse(selector) if isinstance(selector, str) else selector
     namespace_object = await client.get(NAMESPACES, namespace)
@@ -75,12 +88,18 @@ async def read_application(
         raise BackupError(f"the API {', '.join(failed)} is unavailable, so its objects cannot be read")
     stored = [resource for resource in served if _is_stored(resource)]
     denied: list[str] = []
-    listed = await _list_permitted(client, [resource for resource in stored if resource.namespaced], namespace, denied)
-    objects = [obj for obj in select(listed, wanted, also) if with_excluded or labels_of(obj).get(EXCLUDE) != "true"]
+    namespaced = [resource for resource in stored if resource.namespaced]
+    listed = await _list_permitted(
+        client, namespaced, namespace, denied, limit=None if cluster_scoped else BACKUP_OBJECT_MIB
+    )
+    objects = [
+        obj for obj in await selected(listed, wanted, also) if with_excluded or labels_of(obj).get(EXCLUDE) != "true"
+    ]
     shared = await _cluster_objects(client, stored, namespace, objects, denied) if cluster_scoped else []
     warnings = [f"not included, because you may not list them: {', '.join(sorted(set(denied)))}"] if denied else []
     pods = [obj for obj in listed if kind_of(obj) == "Pod"]
-    excluded = [name_of(obj) for obj in listed if kind_of(obj) == CLAIMS.kind and obj not in objects]
+    included = set(map(id, objects))
+    excluded = [name_of(obj) for obj in listed if kind_of(obj) == CLAIMS.kind and id(obj) not in included]
     return Application(namespace_object, objects, shared, pods, warnings, excluded)
 
 
@@ -91,12 +110,21 @@ def _is_stored(resource: Resource) -> bool:
 
 
 async def _list_permitted(
-    client: ApiClient, resources: Iterable[Resource], namespace: str, denied: list[str], selector: str = ""
+    client: ApiClient,
+    resources: Iterable[Resource],
+    namespace: str,
+    denied: list[str],
+    selector: str = "",
+    limit: Limit | None = None,
 ) -> list[Object]:
-    objects = []
+    objects, size = [], 0
     for resource in resources:
         try:
-            objects += await list_all(client, resource, namespace, selector)
+            async for page in _pages(client, resource, namespace, selector, _SMALL_PAGE):
+                objects += page
+                size += len(msgspec.json.encode(page))
+                if limit and (refusal := limit.refusal(size // 2**20)):
+                    raise BackupError(refusal, reason=Reason.LIMIT_EXCEEDED)
         except Forbidden:
             if resource.qualified in (CLAIMS.qualified, PODS.qualified):
                 raise
@@ -129,6 +157,15 @@ async def _cluster_objects(
             labels_of(definition).pop(MODE_LABEL, None)  # another cluster's addon manager would prune it
             shared.append(definition)
     return list({obj["metadata"]["uid"]: obj for obj in shared}.values())
+
+
+async def selected(
+    listed: Sequence[Object], selector: Selector, also: Callable[[Object], bool] = lambda _: False
+) -> list[Object]:
+    """Like `select`, but without blocking the loop: the time grows with the workloads times the claims."""
+    if len(listed) < _MANY_OBJECTS:
+        return select(listed, selector, also)
+    return await asyncio.to_thread(select, listed, selector, also)
 
 
 def select(

@@ -152,21 +152,29 @@ def _new_holder() -> Object:
     return {"holderIdentity": secrets.token_hex(8), "leaseDurationSeconds": LEASE_SECONDS}
 
 
-async def end_if_abandoned(client: ApiClient, namespace: str, name: str, poll_seconds: float = 1) -> bool:
+async def end_if_abandoned(client: ApiClient, namespace: str, name: str) -> bool:
     """Watch a Lease, and end its session if it expires. Return False if it is renewed. No clocks are compared."""
     try:
         lease, began = await client.get(LEASES, name, namespace=namespace), monotonic()
         while monotonic() - began < LEASE_SECONDS:
-            await asyncio.sleep(poll_seconds)
+            await asyncio.sleep(1)
             if await client.get(LEASES, name, namespace=namespace) != lease:
                 return False
+    except NotFound:
+        return True
+    return await end_abandoned(client, lease)
+
+
+async def end_abandoned(client: ApiClient, lease: Object) -> bool:
+    """End the session of a Lease that has not changed for LEASE_SECONDS. Return False if it has changed after all."""
+    try:
         lease = await client.update(LEASES, {**lease, "spec": _new_holder()})
     except NotFound:
         return True
     except Conflict:
         return False
     async with Session(client, lease).held():
-        log.info("cleaning up after an interrupted operation in namespace %s", namespace)
+        log.info("cleaning up after an interrupted operation in namespace %s", key_of(lease).namespace)
     return True
 
 

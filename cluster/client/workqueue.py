@@ -1,5 +1,5 @@
 """
-A work queue with deduplication and per-key exponential backoff.
+A work queue with deduplication and per-key exponential backoff, in which namespaces take turns.
 
 A key that is added while it is being processed is queued again after `done`, so no key is ever processed concurrently.
 Source of the contract: client-go, util/workqueue.
@@ -11,6 +11,7 @@ from collections.abc import Hashable
 from typing import Generic, TypeVar
 
 from cluster.clock import monotonic
+from cluster.shares.turns import Turns
 
 K = TypeVar("K", bound=Hashable)
 
@@ -22,10 +23,15 @@ class ShutDown(Exception):
     """Raised by `get` once the queue is closed."""
 
 
+def namespace_of(key: object) -> str:
+    """Keys without the attribute `namespace` share one turn."""
+    return getattr(key, "namespace", "")
+
+
 class WorkQueue(Generic[K]):
     def __init__(self, *, base_backoff: float = BASE_BACKOFF, max_backoff: float = MAX_BACKOFF) -> None:
         self._base_backoff, self._max_backoff = base_backoff, max_backoff
-        self._waiting: deque[K] = deque()
+        self._waiting: Turns[K] = Turns()
         self._dirty: set[K] = set()
         self._working: set[K] = set()
         self._failures: dict[K, int] = {}
@@ -102,9 +108,9 @@ class WorkQueue(Generic[K]):
 
     def _pop_next(self) -> K | None:
         """Remove and return the next waiting key."""
-        if not self._waiting:
+        if (taken := self._waiting.take()) is None:
             return None
-        key = self._waiting.popleft()
+        _, key = taken
         self._dirty.discard(key)
         self._waits[key] = monotonic() - self._since.pop(key)
         return key
@@ -128,7 +134,7 @@ class WorkQueue(Generic[K]):
         self.add(key)
 
     def _enqueue(self, key: K) -> None:
-        self._waiting.append(key)
+        self._waiting.add(namespace_of(key), key)
         self._since[key] = monotonic()
         self._wake()
 

@@ -14,7 +14,7 @@ from cluster.api.acme.http_challenges import ACME_PATH
 from cluster.ingress.canaries import with_canaries
 from cluster.ingress.certificates import names_in
 from cluster.ingress.ingresses import TABLE, ParsedIngress, as_regex, read_host
-from cluster.ingress.limits import MAX_PROBLEMS, Budgets, Cost, shortened
+from cluster.ingress.limits import MAX_PROBLEMS, Cost, shortened
 from cluster.ingress.merging import Note
 from cluster.ingress.nginx.passwords import milliseconds_to_check
 from cluster.ingress.options import BasicAuth, ClientAuth
@@ -36,6 +36,7 @@ from cluster.ingress.routes import (
     shadowed,
 )
 from cluster.machinery.objects import Key
+from cluster.shares.tables import Budgets
 
 ADMIN_NAMESPACE = "kube-system"
 """Its default backend may serve the unmatched paths of reserved hosts."""
@@ -158,7 +159,7 @@ def _within_limits(ingresses: Sequence[ParsedIngress], notes: list[Note]) -> tup
         is_new = login is not None and (namespace, login) not in charged
         hashing = sum(milliseconds_to_check(hashed) for _, hashed in login.users) if login and is_new else 0
         more = Cost(ingress.cost.routes * (copies - 1), expressions * copies, hashing=hashing)
-        if problem := budgets.charge(namespace, ingress.cost + more):
+        if problem := budgets.charge(namespace, (ingress.cost + more).amounts):
             if ingress.restricts_access and ingress.canary is None:
                 unprotected.update((namespace, host) for host in chain(ingress.hosts, *names.values()))
                 problem += ". It restricts access, so its hosts return 503"

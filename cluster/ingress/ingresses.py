@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 
 from cluster.api.acme.http_challenges import ACME_PATH, INGRESS_PORT
 from cluster.ingress.annotations import NGINX, OWN, AnnotationSettings, Canary, read_annotations
-from cluster.ingress.limits import BYTES_PER_ROUTE, Cost, excess
+from cluster.ingress.limits import BYTES_PER_ROUTE, Cost
 from cluster.ingress.merging import Note
 from cluster.ingress.options import ClientAuth, Options
 from cluster.ingress.routes import (
@@ -93,7 +93,7 @@ def read_ingress(ingress: Object, secret: Callable[[str], Mapping[str, bytes]] =
         restricts_access=settings.closed or options.restricts_access,
         client_auth=options.client_auth,
     )
-    if excess(parsed.cost):
+    if parsed.cost.is_excessive:
         return parsed
     secure = {host for entry in tls for host in entry.hosts or (ANY_HOST,)}
     make = _RouteBuilder(owner, settings, secure, notes)

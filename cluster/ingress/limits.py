@@ -2,7 +2,10 @@
 Limits on the work that one object or one namespace can cause. docs/applications/ingress-tenancy.md lists them. No I/O.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+
+from cluster.shares import limits
+from cluster.shares.limits import Limit
 
 MAX_PATH_BYTES = 4096
 """The longest path of a route."""
@@ -39,35 +42,18 @@ class Cost:
             self.hashing + other.hashing,
         )
 
+    @property
+    def amounts(self) -> dict[Limit, int]:
+        return {
+            limits.INGRESS_ROUTES: self.routes,
+            limits.INGRESS_EXPRESSIONS: self.expressions,
+            limits.INGRESS_TLS_HOSTS: self.tls_hosts,
+            limits.INGRESS_HASHING: self.hashing,
+        }
 
-NAMESPACE_LIMIT = Cost(routes=20_000, expressions=1000, tls_hosts=5000, hashing=5000)
-
-
-def excess(cost: Cost) -> str:
-    """Return which limit the cost exceeds, or an empty string."""
-    for amount, limit, unit in (
-        (cost.routes, NAMESPACE_LIMIT.routes, "routes"),
-        (cost.expressions, NAMESPACE_LIMIT.expressions, "regular expressions"),
-        (cost.tls_hosts, NAMESPACE_LIMIT.tls_hosts, "TLS hosts"),
-        (cost.hashing, NAMESPACE_LIMIT.hashing, "ms of password hashing"),
-    ):
-        if amount > limit:
-            return f"the namespace would have {amount} {unit}; the limit is {limit}"
-    return ""
-
-
-@dataclass(slots=True)
-class Budgets:
-    """The cost that each namespace has used. Charge objects from oldest to newest."""
-
-    used: dict[str, Cost] = field(default_factory=dict)
-
-    def charge(self, namespace: str, cost: Cost) -> str:
-        """Add the cost and return an empty string, or return why it does not fit."""
-        total = self.used.get(namespace, Cost()) + cost
-        if not (problem := excess(total)):
-            self.used[namespace] = total
-        return problem
+    @property
+    def is_excessive(self) -> bool:
+        return any(limit.refusal(amount) for limit, amount in self.amounts.items())
 
 
 def shortened(message: str) -> str:

@@ -8,6 +8,7 @@ decides only among hosts that are not recorded yet.
 from collections.abc import Iterable, Mapping, Sequence
 
 from cluster.ingress.routes import ANY_HOST, Host, Labels
+from cluster.shares.tables import fair_part
 
 MAX_RECORD_BYTES = 900_000
 """Below the size limit of a ConfigMap."""
@@ -33,18 +34,10 @@ def holder_of(held: Mapping[Host, str], host: Host) -> str | None:
 
 def record_of(held: Mapping[Host, str]) -> dict[str, str]:
     """Return the ConfigMap data. If it is too large, the namespaces with the most hosts are cut short."""
-    by_namespace: dict[str, list[str]] = {}
-    for host, namespace in held.items():
-        by_namespace.setdefault(namespace, []).append(_key(host))
-    data: dict[str, str] = {}
-    size = 0
-    for namespace, keys in sorted(by_namespace.items(), key=lambda entry: (len(entry[1]), entry[0])):
-        for key in sorted(keys):
-            size += len(key) + len(namespace)
-            if size > MAX_RECORD_BYTES:
-                return data
-            data[key] = namespace
-    return data
+    entries = sorted((_key(host), namespace) for host, namespace in held.items())
+    return dict(
+        fair_part(((entry[1], entry) for entry in entries), MAX_RECORD_BYTES, lambda entry: sum(map(len, entry)))
+    )
 
 
 def _key(host: Host) -> str:

@@ -30,7 +30,7 @@ def volumes(tmp_path):
     (tmp_path / "bin/restic").symlink_to(released_restic(tmp_path))
 
     class Local(Restic):
-        async def _execute(self, argv, data, server):
+        async def _execute(self, argv, data, server, into=None):
             for path in (SCRATCH, REPOSITORY, "/claims"):
                 argv = [word.replace(path, f"{tmp_path}{path}") for word in argv]
             environment = {"PATH": str(tmp_path / "bin"), "HOME": str(tmp_path), "RESTIC_PASSWORD": "a"}

@@ -2,37 +2,46 @@
 Run a task for each BackupSchedule, each VolumeRestore and each Lease of a backup.
 
 A copy can take hours, so it does not occupy a worker of a queue. A task is replaced when its object's spec changes.
+Objects above their namespace's limit only get a status that says so.
 """
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Callable, Coroutine, Hashable
 from functools import partial
 
-from cluster.api.resources import LEASES
-from cluster.backups.errors import BackupError
+from cluster.api.resources import LEASES, Resource
+from cluster.backups.errors import BackupError, Reason
 from cluster.backups.kinds import RESTORES, SCHEDULES, SESSION
-from cluster.backups.session import LEASE_SECONDS, end_if_abandoned
+from cluster.backups.schedules import is_active, refused_objects
+from cluster.backups.session import EXCLUSIVE, LEASE_SECONDS, end_abandoned
 from cluster.client.informer import Informer
 from cluster.client.served_kinds import ServedKinds
-from cluster.controller_manager.backups.runs import FIRST_RETRY, LAST_RETRY, RestoreRun
+from cluster.clock import monotonic
+from cluster.controller_manager.backups.runs import FIRST_RETRY, LAST_RETRY, NOT_STARTED, RestoreRun, Shares
 from cluster.controller_manager.backups.schedule_run import ScheduleRun
 from cluster.controller_manager.context import Context
 from cluster.fencing.signing import keep_signed
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
+from cluster.shares import limits
+from cluster.shares.tables import refusals
+from cluster.shares.turns import Slots
 
 log = logging.getLogger(__name__)
 
 _POLL_SECONDS = LEASE_SECONDS / 6
-Work = Callable[[], Awaitable[None]]
+_SECONDS_PER_OBJECT = 1e-4
+"""The pause between two passes over all objects, so that they take a small part of the loop's time."""
+Work = Callable[[], Coroutine[None, None, None]]
 
 
 class BackupController:
     def __init__(self, context: Context) -> None:
         self._client, self._events = context.client, context.events("backup-controller")
         self._changed = asyncio.Event()
-        self._kinds = ServedKinds(self._client, (SCHEDULES, RESTORES), self._notify)
+        self._shares, self._cleanups = Shares(), Slots(limits.BACKUP_CLEANUPS, 32)
+        self._kinds = ServedKinds(self._client, (SCHEDULES, RESTORES), self._notify, statuses=True)
         self._leases = Informer(self._client, LEASES, label_selector=SESSION)
         self._leases.add_handler(self._notify, self._notify_if_replaced, self._notify)
 
@@ -61,23 +70,45 @@ class BackupController:
                     elif not task.cancelling():
                         task.cancel()
                 for name in wanted.keys() - running.keys():
-                    task = tasks.create_task(_until_done(f"{name[0]} {name[1]}", wanted[name][1]))
+                    task = tasks.create_task(wanted[name][1]())
                     task.add_done_callback(self._notify)
                     running[name] = wanted[name][0], task
+                await asyncio.sleep(len(wanted) * _SECONDS_PER_OBJECT)
 
     def _wanted(self) -> dict[tuple[str, Key], tuple[Hashable, Work]]:
         wanted: dict[tuple[str, Key], tuple[Hashable, Work]] = {}
-        for lease in self._leases.list():
-            wanted[LEASES.kind, key_of(lease)] = lease["metadata"]["uid"], partial(self._guard, key_of(lease))
-        for kind, run_type in ((SCHEDULES, ScheduleRun), (RESTORES, RestoreRun)):
-            for obj in self._kinds.list(kind):
-                if not obj["metadata"].get("deletionTimestamp"):
-                    version = obj["metadata"]["uid"], obj["metadata"]["generation"]
-                    wanted[kind.kind, key_of(obj)] = version, run_type(self._client, self._events, kind, obj).run
+        leases = self._leases.list()
+        unwatched = refusals(leases, limits.BACKUP_LEASES, lambda lease: key_of(lease).name != EXCLUSIVE)
+        for lease in leases:
+            if (key := key_of(lease)) not in unwatched:
+                wanted[LEASES.kind, key] = (
+                    lease["metadata"]["uid"],
+                    partial(_until_done, f"Lease {key}", partial(self._guard, key)),
+                )
+        for kind in (SCHEDULES, RESTORES):
+            objects = [obj for obj in self._kinds.list(kind) if is_active(obj)]
+            refused = refused_objects(kind, objects)
+            for obj in objects:
+                refusal = refused.get(key_of(obj), "")
+                version = obj["metadata"]["uid"], obj["metadata"]["generation"], refusal
+                wanted[kind.kind, key_of(obj)] = version, partial(self._carry_out, kind, obj, refusal)
         return wanted
 
-    async def _guard(self, lease: Key) -> None:
-        while not await end_if_abandoned(self._client, *lease, _POLL_SECONDS):  # noqa: ASYNC110 - only time tells
+    async def _carry_out(self, kind: Resource, obj: Object, refusal: str) -> None:
+        run = (ScheduleRun if kind is SCHEDULES else RestoreRun)(self._client, self._events, kind, obj, self._shares)
+        error = BackupError(NOT_STARTED + refusal, reason=Reason.LIMIT_EXCEEDED)
+        await _until_done(f"{kind.kind} {key_of(obj)}", partial(run.refuse, error) if refusal else run.run)
+
+    async def _guard(self, key: Key) -> None:
+        """End the session of a Lease that is no longer renewed. No clocks are compared."""
+        seen, since = None, monotonic()
+        while (lease := self._leases.get(key)) is not None:
+            if lease != seen:
+                seen, since = lease, monotonic()
+            elif monotonic() - since >= LEASE_SECONDS:
+                async with self._cleanups.slot(key.namespace):
+                    if await end_abandoned(self._client, lease):
+                        return
             await asyncio.sleep(_POLL_SECONDS)
 
 

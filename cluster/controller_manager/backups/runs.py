@@ -1,6 +1,7 @@
 """What BackupSchedules and VolumeRestores have in common, and the run of a VolumeRestore."""
 
-from collections.abc import Iterable, Sequence
+import contextlib
+from collections.abc import AsyncIterator, Iterable, Sequence
 
 from cluster.api.resources import SECRETS, Resource
 from cluster.backups.backup import WARNING
@@ -27,13 +28,35 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object, annotations_of, key_of, name_of
 from cluster.machinery.timestamps import format_time, parse_time
+from cluster.shares import limits
+from cluster.shares.turns import Rate, Slots
 
 FIRST_RETRY, LAST_RETRY = 5.0, 120.0  # seconds
 MESSAGE_LENGTH = 2000
+NOT_STARTED = "it waits for older ones, because "
+"""The beginning of the message of an object above its namespace's limit."""
+_RUNNING = 32
+"""The most backups, and the most restores, of all namespaces together."""
+
+
+class Shares:
+    """What the runs of all namespaces share. A restore never waits for another namespace's backups."""
+
+    def __init__(self) -> None:
+        self.statuses = Slots(limits.BACKUP_REFUSALS, _RUNNING)
+        self.restores = Slots(limits.RUNNING_RESTORES, _RUNNING)
+        self._backups, self._rate = Slots(limits.RUNNING_BACKUPS, _RUNNING), Rate(limits.BACKUPS_PER_MINUTE, 60)
+
+    @contextlib.asynccontextmanager
+    async def backup(self, namespace: str) -> AsyncIterator[None]:
+        async with self._backups.slot(namespace):
+            await self._rate.wait(namespace)
+            yield
 
 
 class Run:
-    def __init__(self, client: ApiClient, events: EventRecorder, kind: Resource, obj: Object) -> None:
+    def __init__(self, client: ApiClient, events: EventRecorder, kind: Resource, obj: Object, shares: Shares) -> None:
+        self._shares = shares
         self._client, self._events, self._kind, self._object = client, events, kind, obj
         self._namespace, self._name = key_of(obj)
         self._spec, self._uid = obj["spec"], obj["metadata"]["uid"]
@@ -82,12 +105,21 @@ def _replacing(old: object, new: object) -> object:
 
 
 class RestoreRun(Run):
+    async def refuse(self, error: BackupError) -> None:
+        async with self._shares.statuses.slot(self._namespace):
+            if self._status.get("message") != str(error):
+                await self._set_status(phase="Failed", **self._result(error))
+
     async def run(self) -> None:
+        async with self._shares.restores.slot(self._namespace):
+            await self._run()
+
+    async def _run(self) -> None:
         await self._refresh()
         if self._status.get("phase") == "Completed":
             return
-        if not self._status:
-            await self._set_status(phase="Running")
+        if not self._status or self._status.get("message", "").startswith(NOT_STARTED):
+            await self._set_status(phase="Running", reason=None, message=None)
         try:
             fields = await (self._try_out() if self._spec.get("dryRun") else self._restore())
         except Exception as error:

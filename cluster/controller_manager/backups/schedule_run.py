@@ -1,8 +1,9 @@
 """Carry out one BackupSchedule: its backups, the checks of its repository, and its status."""
 
 import asyncio
+import contextlib
 import datetime as dt
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from cluster.api.resources import NAMESPACES, PODS
 from cluster.backups.backup import BackupRequest, Taken, back_up
@@ -23,7 +24,7 @@ from cluster.backups.schedules import (
     must_wait_for,
     next_time,
 )
-from cluster.backups.selection import list_all, select
+from cluster.backups.selection import list_all, selected
 from cluster.backups.session import open_session
 from cluster.backups.volumes import Volumes
 from cluster.client.metrics import Gauge
@@ -53,7 +54,22 @@ class ScheduleRun(Run):
     _checked: str | None = None
     """Like status.lastCheckTime, which is dropped until an upgrade has updated the CRD."""
 
+    async def refuse(self, error: BackupError) -> None:
+        with self._exported():
+            async with self._shares.statuses.slot(self._namespace):
+                if failure_of(self._object) != str(error):
+                    await self._set_conditions(self._ready(error))
+            await asyncio.Event().wait()
+
     async def run(self) -> None:
+        with self._exported():
+            if self._spec.get("finalBackup"):
+                await self._take_final_backup()
+            elif not self._spec.get("suspend"):
+                await self._follow_schedule()
+
+    @contextlib.contextmanager
+    def _exported(self) -> Iterator[None]:
         labels = self._namespace, self._name
         FAILED.set_function(lambda: float(bool(failure_of(self._object))), *labels)
         OVERDUE.set_function(lambda: float(is_overdue(self._object, utc_now())), *labels)
@@ -61,10 +77,7 @@ class ScheduleRun(Run):
         UNRELATED.set_function(lambda: float(bool(failure_of(self._object, CONTINUOUS))), *labels)
         CHECK_FAILED.set_function(lambda: float(bool(failure_of(self._object, INTACT))), *labels)
         try:
-            if self._spec.get("finalBackup"):
-                await self._take_final_backup()
-            elif not self._spec.get("suspend"):
-                await self._follow_schedule()
+            yield
         finally:
             for gauge in (FAILED, OVERDUE, NEWEST, UNRELATED, CHECK_FAILED):
                 gauge.forget(*labels)
@@ -102,7 +115,8 @@ class ScheduleRun(Run):
     async def _attempt(self) -> None:
         try:
             await self._wait_for_restores()
-            taken = await back_up(self._client, await self._request(), self._report)
+            async with self._shares.backup(self._namespace):
+                taken = await back_up(self._client, await self._request(), self._report)
         except (BackupError, ApiError) as error:
             if _reason_of(error) is Reason.BUSY:
                 await asyncio.sleep(FIRST_RETRY)  # another operation has the lock
@@ -163,7 +177,7 @@ class ScheduleRun(Run):
         try:
             repository = (await self._repository()).of(self._namespace)
             # With this Lease, the next backup removes the lock of a killed prune.
-            async with open_session(self._client, self._namespace) as session:
+            async with self._shares.backup(self._namespace), open_session(self._client, self._namespace) as session:
                 restic = (await Volumes.mount(session, [], repository, self._spec.get("image", ""))).restic
                 await check(restic)
                 if self._spec.get("retention") and _has_passed(_DAY, pruned):
@@ -202,8 +216,8 @@ class ScheduleRun(Run):
             return restores
         named, kinds = ClaimSet.of(self._spec), (CLAIMS, PODS, *WORKLOADS)
         listed = [obj for kind in kinds for obj in await list_all(self._client, kind, self._namespace)]
-        selected = listed if named else select(listed, selector_of(self._spec["selector"]))
-        claims = [name_of(obj) for obj in selected if kind_of(obj) == CLAIMS.kind and named.includes(name_of(obj))]
+        chosen = listed if named else await selected(listed, selector_of(self._spec["selector"]))
+        claims = [name_of(obj) for obj in chosen if kind_of(obj) == CLAIMS.kind and named.includes(name_of(obj))]
         return [entry for entry in restores if must_wait_for(entry, self._object, claims)]
 
     async def _request(self) -> BackupRequest:

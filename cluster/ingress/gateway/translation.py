@@ -19,7 +19,7 @@ from cluster.ingress.gateway.listeners import GatewayListener, listeners_of
 from cluster.ingress.gateway.rules import Rule
 from cluster.ingress.gateway.snapshot import ServiceBinding, Snapshot
 from cluster.ingress.gateway.stream_routes import stream_rules
-from cluster.ingress.limits import BYTES_PER_ROUTE, Budgets, Cost
+from cluster.ingress.limits import BYTES_PER_ROUTE, Cost
 from cluster.ingress.routes import (
     Filter,
     Host,
@@ -32,6 +32,7 @@ from cluster.ingress.routes import (
     in_order,
 )
 from cluster.machinery.objects import Key, Object, key_of
+from cluster.shares.tables import Budgets
 
 log = logging.getLogger(__name__)
 
@@ -142,7 +143,7 @@ def _translated_routes(
             continue
         try:
             translated = TranslatedRoute(route, attached, tuple(RULES[route["kind"]](route, snapshot)))
-            message = budgets.charge(route["metadata"]["namespace"], _cost(translated))
+            message = budgets.charge(route["metadata"]["namespace"], _cost(translated).amounts)
         except Exception as error:  # one route must not stop the others
             log.exception("cannot translate %s", _owner(route))
             message = f"{type(error).__name__} while translating the route"

@@ -18,7 +18,7 @@ BOUNDED_OTHERWISE = {
         CertificateManager._warned_at QosCgroups._applied NodeApi._next_report _LOGINS Channel._blocks
     """,
     "it lives for one request, computation or Pod, or is emptied in each round": """
-        SchemaTypes._named PodReferences.by_resource Ports._tried Tally.awaiting Budgets.used Rules.elements
+        SchemaTypes._named PodReferences.by_resource Ports._tried Tally.awaiting Budgets._used Rules.elements
         ProbeCounts.results PodProbes._started PodProbes.counts PodView._sandboxes Replacements._old _Builder._anchors
         Search._left Cacher._applied_keys MergedWatch._named Pods.by_node Shortages._counts Shipper._lost
         PolicyRules._new PullRecords._recently_used Generation._written _Page.samples Versions.contents
@@ -37,6 +37,9 @@ BOUNDED_OTHERWISE = {
     """,
     "both the number and the size of its entries are limited": """
         Answer._shortened HeaderDecoder._known RateLimit._counts UnauthenticatedConnections._sources
+    """,
+    "an entry ends with its period or its loop": """
+        Rate._times _slots
     """,
 }
 """The tables that look like a cache in the source but need no `Memo`, by the reason."""

@@ -1,0 +1,36 @@
+"""What one namespace may use of each shared table, queue and rate. docs/reference/namespace-limits.md lists them."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Limit:
+    amount: int
+    unit: str
+    """What is counted, in the plural."""
+
+    def refusal(self, wanted: int) -> str:
+        """Return why a namespace cannot have this many, or an empty string."""
+        if wanted <= self.amount:
+            return ""
+        return f"the namespace would have {wanted} {self.unit}; the limit is {self.amount}"
+
+
+REASON = "LimitExceeded"
+"""The reason of a condition or an Event that reports a refusal."""
+
+BACKUP_SCHEDULES = Limit(100, "BackupSchedules that are not suspended")
+VOLUME_RESTORES = Limit(100, "incomplete VolumeRestores")
+BACKUP_LEASES = Limit(100, "watched Leases of backups")
+RUNNING_BACKUPS = Limit(2, "running backups and checks")
+RUNNING_RESTORES = Limit(4, "running restores")
+BACKUP_CLEANUPS = Limit(2, "running cleanups of interrupted operations")
+BACKUP_REFUSALS = Limit(1, "running status updates of refused objects")
+BACKUPS_PER_MINUTE = Limit(30, "backups and checks per minute")
+BACKUP_OBJECT_MIB = Limit(256, "MiB of objects for a scheduled backup to read")
+RESTORED_CLAIMS = Limit(2000, "claims and Secrets in the backup of one VolumeRestore")
+
+INGRESS_ROUTES = Limit(20_000, "routes")
+INGRESS_EXPRESSIONS = Limit(1000, "regular expressions")
+INGRESS_TLS_HOSTS = Limit(5000, "TLS hosts")
+INGRESS_HASHING = Limit(5000, "ms of password hashing")

@@ -1,0 +1,104 @@
+"""Tables, queues, slots and rates that namespaces share."""
+
+import asyncio
+import contextlib
+import json
+import time
+
+import pytest
+
+from cluster.client.workqueue import WorkQueue
+from cluster.machinery.objects import Key
+from cluster.shares import parsing
+from cluster.shares.limits import Limit
+from cluster.shares.tables import Budgets, fair_part, refusals
+from cluster.shares.turns import Rate, Slots
+
+TWO = Limit(2, "things")
+
+
+def test_the_newest_objects_of_a_full_namespace_are_refused():
+    objects = [
+        {"metadata": {"namespace": namespace, "name": name, "creationTimestamp": created}}
+        for namespace, name, created in (("a", "new", "3"), ("a", "x", "1"), ("a", "y", "2"), ("b", "z", "4"))
+    ]
+    assert refusals(objects, TWO) == {Key("a", "new"): "the namespace would have 3 things; the limit is 2"}
+
+
+def test_a_refused_charge_uses_nothing():
+    budgets, other = Budgets(), Limit(1, "others")
+    assert budgets.charge("a", {TWO: 2, other: 2})
+    assert not budgets.charge("a", {TWO: 2, other: 1})
+
+
+def test_a_full_table_cuts_only_the_largest_namespaces():
+    entries = [("a", f"a{number}") for number in range(100)] + [("b", "b0"), ("b", "b1"), ("c", "c0")]
+    assert sorted(fair_part(entries, 6)) == ["a0", "a1", "a2", "b0", "b1", "c0"]
+    assert len(fair_part(entries, 1000)) == len(entries)
+    assert fair_part(entries, 7, len) == ["a0", "b0", "c0"]
+
+
+async def test_namespaces_take_turns_in_a_work_queue():
+    queue = WorkQueue()
+    for key in [*(Key("a", str(number)) for number in range(100)), Key("b", "0")]:
+        queue.add(key)
+    assert [str(await queue.get()) for _ in range(3)] == ["a/0", "b/0", "a/1"]
+
+
+async def test_slots_are_limited_and_go_to_namespaces_in_turn():
+    slots, started = Slots(TWO, 3), []
+
+    async def hold(namespace):
+        async with slots.slot(namespace):
+            started.append(namespace)
+            await asyncio.Event().wait()
+
+    async def cancel(*chosen):
+        for task in chosen:
+            task.cancel()
+        await asyncio.wait(chosen)
+        await asyncio.sleep(0)
+
+    tasks = [asyncio.create_task(hold(namespace)) for namespace in "aaaaabbbc"]
+    await asyncio.sleep(0)
+    assert started == [*"aab"]
+    await cancel(tasks[0], tasks[1], tasks[2], tasks[5])
+    assert sorted(started[3:]) == [*"abc"]
+    await cancel(*tasks)
+    async with contextlib.AsyncExitStack() as held:
+        for namespace in "aab":
+            await held.enter_async_context(slots.slot(namespace))
+
+
+def test_a_rate_applies_to_each_namespace_and_forgets_idle_ones(monkeypatch):
+    rate, now = Rate(TWO, 60), 0
+    monkeypatch.setattr(time, "monotonic", lambda: now)
+    assert [rate.take(namespace) for namespace in "aaab"] == [0, 0, 60, 0]
+    now = 60
+    assert rate.take("a") == 0
+    assert list(rate._times) == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("text", "parse", "outcome"),
+    [
+        (b"[1]", json.loads, contextlib.nullcontext()),
+        (b"[1", json.loads, pytest.raises(json.JSONDecodeError)),
+        (b"x" * 2**21, bytes, pytest.raises(parsing.TooLarge, match="limit of 1 MiB")),
+    ],
+    ids=["valid", "invalid", "large result"],
+)
+async def test_large_input_is_parsed_in_a_child(tmp_path, text, parse, outcome):
+    (tmp_path / "input").write_bytes(text + b" " * parsing.INLINE_BYTES)
+    with (tmp_path / "input").open("rb") as file, outcome:
+        assert await parsing.parsed("a", parse, file, 1) == [1]
+
+
+def expand(data):
+    return len(data * 2**14)
+
+
+async def test_the_child_has_limited_memory(tmp_path):
+    (tmp_path / "input").write_bytes(b" " * (parsing.INLINE_BYTES + 1))
+    with (tmp_path / "input").open("rb") as file, pytest.raises(parsing.TooLarge, match="limit of 1024 MiB"):
+        await parsing.parsed("a", expand, file, 1)
