@@ -7,9 +7,10 @@ from dataclasses import dataclass, field
 from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import DEFINITIONS, SOURCE_UID, kind_of, title_of
-from cluster.backups.objects import cleaned, in_creation_order
+from cluster.backups.objects import LIMITING_KINDS, cleaned, in_creation_order
 from cluster.backups.waiting import wait_until
 from cluster.client.discovery import served_resources
+from cluster.client.impersonation import Author
 from cluster.client.rest import ApiClient
 from cluster.machinery.names import path_segment
 from cluster.machinery.objects import Object, annotations_of, key_of, name_of
@@ -48,9 +49,17 @@ class _Kinds:
 
 
 async def create_objects(
-    client: ApiClient, objects: Iterable[Object], namespace: str, storage_classes: Mapping[str, str] | None = None
+    client: ApiClient,
+    objects: Iterable[Object],
+    namespace: str,
+    storage_classes: Mapping[str, str] | None = None,
+    author: Author | None = None,
 ) -> Created:
-    """Create the objects that do not exist. Raises BackupError for those that were rejected, after trying all."""
+    """
+    Create the objects that do not exist, as `author` if there is one.
+
+    Raises BackupError for those that were rejected, after trying all.
+    """
     kinds, result, failures = _Kinds(client), Created(), []
     copies: list[tuple[Resource, Object, Object]] = []
     for source in in_creation_order(objects):
@@ -58,7 +67,8 @@ async def create_objects(
             resource = await kinds.resource_of(source)
             wanted = cleaned(source, namespace, storage_classes)
             wanted["metadata"].setdefault("annotations", {})[SOURCE_UID] = _uid(source)
-            copy, is_new = await _ensure(client, resource, wanted)
+            writer = Author(client) if author is None or kind_of(source) in LIMITING_KINDS else author
+            copy, is_new = await _ensure(writer, resource, wanted)
         except (ApiError, BackupError) as error:
             failures.append(f"{title_of(source)}: {error}")
             continue
@@ -91,20 +101,20 @@ def _uid(obj: Object) -> str:
     return str(obj["metadata"].get("uid", ""))
 
 
-async def _ensure(client: ApiClient, resource: Resource, wanted: Object) -> tuple[Object, bool]:
-    namespace, name = key_of(wanted)
+async def _ensure(author: Author, resource: Resource, wanted: Object) -> tuple[Object, bool]:
+    client, (namespace, name) = author.client, key_of(wanted)
     # Read first, because quotas and allocators reject a duplicate before the store does.
     try:
         existing = await client.get(resource, name, namespace=namespace)
     except NotFound:
         with contextlib.suppress(AlreadyExists):
-            return await client.create(resource, wanted), True
+            return await author.create(resource, wanted), True
         existing = await client.get(resource, name, namespace=namespace)
     if existing["metadata"].get("deletionTimestamp"):
         raise BackupError("an object with this name is being deleted")
     is_default_account = (resource.qualified, name) == ("serviceaccounts", "default")
     if is_default_account and existing.keys() <= {"apiVersion", "kind", "metadata"} and not annotations_of(existing):
-        return await client.patch(resource, name, wanted, namespace=namespace), False  # each namespace gets a blank one
+        return await author.patch(resource, wanted), False  # each namespace gets a blank one
     return existing, False
 
 

@@ -26,6 +26,8 @@ GENERATED_KINDS = frozenset({
     "ManagedCertificate.ingress.hanse.io",
 })  # fmt: skip
 """Kinds whose objects have a meaning only in the cluster that has them."""
+LIMITING_KINDS = ("LimitRange", "ResourceQuota")
+"""The role `admin` cannot create these, but a new one takes rights away instead of granting them."""
 _GENERATED_IF_OWNED = ("Pod", "ReplicaSet.apps", "Job.batch", "EndpointSlice.discovery.k8s.io")
 _CLUSTER_ANNOTATIONS = (
     "pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/storage-provisioner",

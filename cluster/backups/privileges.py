@@ -1,32 +1,149 @@
-"""Find the objects of a backup that reach beyond the rights of a namespace's administrator. Pure."""
+"""
+Limits objects from a backup or another cluster to the rights of a namespace's administrator.
 
-import itertools
-from collections.abc import Sequence
+The API server decides what these rights are: the objects are written as a user who has only the role `admin`.
+"""
 
+import contextlib
+import datetime as dt
+from collections.abc import AsyncIterator, Collection, Sequence
+
+from cluster.api.resources import NAMESPACES, named
 from cluster.api.validation.pods.security_standards import violations
-from cluster.backups.kinds import kind_of
-from cluster.backups.objects import RBAC, cleaned
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import DEFINITIONS, SESSION, kind_of
+from cluster.backups.objects import LIMITING_KINDS, RBAC, cleaned
+from cluster.backups.selection import list_all
+from cluster.backups.waiting import wait_until
 from cluster.backups.workloads import pod_of
-from cluster.machinery.objects import Object, key_of, labels_of
+from cluster.client.discovery import served_resources
+from cluster.client.impersonation import Author
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object, key_of, labels_of, name_of
+from cluster.machinery.status_errors import AlreadyExists, Forbidden, Invalid, NotFound
 
-_RULE_FIELDS = ("apiGroups", "resources", "verbs")
+USER = "system:hanse:restore"
+"""It has no credentials, and a RoleBinding only while objects are checked or written."""
+_BINDING = "hanse-restore"
+_BINDINGS = named(f"rolebindings.{RBAC}")
+_BINDING_SECONDS = 30
+_ABANDONED_AFTER = dt.timedelta(hours=1)
 _LEVEL_LABELS = tuple(f"pod-security.kubernetes.io/{mode}" for mode in ("enforce", "audit", "warn"))
 
 
-def is_privileged(obj: Object, admin_rules: Sequence[Object]) -> bool:
-    """`admin_rules` are those of the ClusterRole `admin`."""
+class CannotLimit(BackupError):
+    """The client has more rights than the namespace's administrator, and cannot act with fewer."""
+
+
+async def is_tenant(client: ApiClient, namespace: str) -> bool:
+    """Return whether the client's own rights are the limit. Raises CannotLimit or ApiError."""
+    if await Author(client).may("impersonate", "", "users", name=USER):
+        return False
+    if await Author(client).may("escalate", RBAC, "roles", namespace=namespace):
+        raise CannotLimit(f"you have more rights than the role admin, but cannot impersonate the user {USER}")
+    return True
+
+
+@contextlib.asynccontextmanager
+async def namespace_administrator(client: ApiClient, namespace: str) -> AsyncIterator[Author]:
+    """Yield an author with at most the role `admin`. Raises BackupError or ApiError."""
+    if await is_tenant(client, namespace):
+        yield Author(client)
+        return
+    limited = Author(client, USER)
+    if not await limited.is_impersonated():
+        raise CannotLimit("the cluster's proxy or agent does not pass on impersonation", "Upgrade it.")
+    binding = await client.create(_BINDINGS, _binding(namespace))
+
+    async def obstacle() -> str:
+        is_bound = await limited.may("create", RBAC, _BINDINGS.plural, namespace=namespace)
+        return "" if is_bound else f"the role admin gives no rights in namespace {namespace}"
+
+    try:
+        await wait_until(obstacle, _BINDING_SECONDS)
+        yield limited
+    finally:
+        for entry in await list_all(client, _BINDINGS, namespace, f"{SESSION}={_BINDING}"):
+            if name_of(entry) == name_of(binding) or _created(binding) - _created(entry) > _ABANDONED_AFTER:
+                with contextlib.suppress(NotFound):
+                    await client.delete(_BINDINGS, name_of(entry), namespace=namespace)
+
+
+def _binding(namespace: str) -> Object:
+    """The label keeps it out of backups and moves."""
+    return {
+        "apiVersion": _BINDINGS.api_version,
+        "kind": _BINDINGS.kind,
+        "metadata": {"generateName": f"{_BINDING}-", "namespace": namespace, "labels": {SESSION: _BINDING}},
+        "roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": "admin"},
+        "subjects": [{"apiGroup": RBAC, "kind": "User", "name": USER}],
+    }
+
+
+def _created(obj: Object) -> dt.datetime:
+    return dt.datetime.fromisoformat(obj["metadata"]["creationTimestamp"])
+
+
+async def find_privileged(client: ApiClient, objects: Sequence[Object], namespace: str) -> list[Object]:
+    """
+    Return those of the objects to be created that the namespace's administrator must not create.
+
+    If the namespace does not exist, `default` stands in for it. Raises BackupError or ApiError.
+    """
+    asked = [obj for obj in objects if key_of(obj).namespace and kind_of(obj) not in LIMITING_KINDS]
+    refused: list[Object] = []
+    if asked:
+        try:
+            place = name_of(await client.get(NAMESPACES, namespace))
+        except NotFound:
+            place = ""
+        async with namespace_administrator(client, place or "default") as author:
+            refused = await _refused(author, asked, place, _defined_kinds(objects))
+    return [obj for obj in objects if obj in refused or reaches_beyond_namespace(obj)]
+
+
+def _defined_kinds(objects: Sequence[Object]) -> set[str]:
+    specs = [obj["spec"] for obj in objects if obj["kind"] == DEFINITIONS.kind]
+    return {f"{spec['names']['kind']}.{spec['group']}" for spec in specs}
+
+
+async def _refused(author: Author, objects: Sequence[Object], namespace: str, defined: Collection[str]) -> list[Object]:
+    """`namespace` is empty if it does not exist. `defined` are the kinds whose CRDs would be created too."""
+    served = {(entry.api_version, entry.kind): entry for entry in (await served_resources(author.client))[0]}
+    roles = {name_of(obj): obj for obj in objects if kind_of(obj) == f"Role.{RBAC}"}
+    place = namespace or "default"
+    creatable = {
+        kind: await author.may("create", served[kind].group, served[kind].plural, namespace=place)
+        for kind in {(obj["apiVersion"], obj["kind"]) for obj in objects} & served.keys()
+    }
+
+    async def is_refused(obj: Object) -> bool:
+        if (kind := (obj["apiVersion"], obj["kind"])) not in served:
+            return kind_of(obj) in defined
+        if not creatable[kind] or served[kind].group != RBAC:
+            return not creatable[kind]
+        role = obj.get("roleRef") or {}
+        if obj["kind"] == _BINDINGS.kind and role.get("kind") == "Role":
+            if role.get("name") in roles:  # a dry run does not create it
+                return await is_refused(roles[role["name"]])
+            if not namespace:
+                return True
+        try:
+            with contextlib.suppress(AlreadyExists, Invalid):  # its creation reports that
+                await author.create(served[kind], cleaned(obj, place), dry_run=True)
+        except (Forbidden, NotFound):
+            return True
+        return False
+
+    return [obj for obj in objects if await is_refused(obj)]
+
+
+def reaches_beyond_namespace(obj: Object) -> bool:
+    """RBAC allows an administrator every Pod, and a backup can leave out the Pod Security level. Pure."""
     if kind_of(obj) == "Namespace":
         return labels_of(obj).get("pod-security.kubernetes.io/enforce") == "privileged"
     if not key_of(obj).namespace:
         return True
-    if kind_of(obj) == f"RoleBinding.{RBAC}":
-        return obj["roleRef"]["kind"] != "Role" and obj["roleRef"]["name"] not in ("view", "edit", "admin")
-    if kind_of(obj) == f"Role.{RBAC}":
-        return not all(
-            any(_allows(admin_rule, permission) for admin_rule in admin_rules)
-            for rule in obj.get("rules") or ()
-            for permission in itertools.product(*(rule.get(name) or () for name in _RULE_FIELDS))
-        )
     pod = obj.get("template") if kind_of(obj) == "PodTemplate" else pod_of(cleaned(obj, key_of(obj).namespace))
     return pod is not None and violates_baseline(pod)
 
@@ -42,8 +159,3 @@ def untrusted_labels(namespace: Object) -> dict[str, str]:
         for key, value in labels_of(cleaned(namespace, "")).items()
         if key not in _LEVEL_LABELS or value not in ("baseline", "restricted")
     }
-
-
-def _allows(rule: Object, permission: Sequence[str]) -> bool:
-    pairs = zip(_RULE_FIELDS, permission, strict=True)
-    return not rule.get("resourceNames") and all({value, "*"} & set(rule.get(name) or ()) for name, value in pairs)

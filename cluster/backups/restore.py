@@ -26,7 +26,15 @@ from cluster.backups.history.contents import contents_of, copy_of, is_lost, is_r
 from cluster.backups.history.lines import Backup, Consistency
 from cluster.backups.kinds import CLAIMS, CONTENTS, GROUP, MANAGED, RESTORED, RESTORING, SCHEDULES, kind_of, title_of
 from cluster.backups.objects import cleaned
-from cluster.backups.privileges import is_privileged, untrusted_labels, violates_baseline
+from cluster.backups.privileges import (
+    CannotLimit,
+    find_privileged,
+    is_tenant,
+    namespace_administrator,
+    reaches_beyond_namespace,
+    untrusted_labels,
+    violates_baseline,
+)
 from cluster.backups.repository import Repository
 from cluster.backups.selection import list_all
 from cluster.backups.session import Session, open_session
@@ -45,7 +53,7 @@ _NEW = "new-"
 """Precedes the value of RESTORING while a claim has taken another one's name, and nothing was written to it yet."""
 _SET_ASIDE_SECONDS = 120
 _CLASSES = named("storageclasses.storage.k8s.io")
-_CLUSTER_ROLES = named("clusterroles.rbac.authorization.k8s.io")
+_TO_TRUST = "If you trust everyone who can write to the repository, use --privileged."
 
 
 class ExistingData(StrEnum):
@@ -135,7 +143,8 @@ async def restore_application(
         created = await _provide_claims(session, request, found, claims, backup.name, report)
         previous = await _restore_files(session, request, found, claims, backup.name, report)
         try:
-            objects = await create_objects(client, wanted, namespace, request.storage_classes)
+            async with contextlib.nullcontext() if privileged else namespace_administrator(client, namespace) as author:
+                objects = await create_objects(client, wanted, namespace, request.storage_classes, author)
         finally:
             await resume_workloads(client, await stopped_workloads(client, namespace, record.snapshots))
     for title in objects.created:
@@ -255,17 +264,18 @@ async def _reject_privileged(
 ) -> list[Object]:
     """Return the privileged objects that exist. They must not be created even if they are deleted meanwhile."""
     try:
-        rules = (await client.get(_CLUSTER_ROLES, "admin")).get("rules") or []
-    except Forbidden:  # not a cluster administrator, so the API server sets the limits
-        return []
-    privileged = [obj for obj in objects if is_privileged(obj, rules)]
-    titles = list(map(title_of, await missing_objects(client, privileged, namespace)))
+        if await is_tenant(client, namespace):  # the API server rejects single objects, and the rest is restored
+            return []
+        missing = await missing_objects(client, objects, namespace)
+        titles = list(map(title_of, await find_privileged(client, missing, namespace)))
+    except CannotLimit as error:
+        raise BackupError(error.why, f"Restore with --as USER. {_TO_TRUST}") from error
     if any(violates_baseline({"spec": {"securityContext": {"seLinuxOptions": group.selinux}}}) for group in groups):
         titles.append("the SELinux options of its claims")
     if titles:
         why = f"the backup exceeds the role admin or the Pod Security level baseline: {', '.join(titles)}"
-        raise BackupError(why, "If you trust everyone who can write to the repository, use --privileged.")
-    return privileged
+        raise BackupError(why, _TO_TRUST)
+    return list(filter(reaches_beyond_namespace, objects))
 
 
 async def _claims(session: Session) -> dict[str, Object]:

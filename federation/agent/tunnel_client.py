@@ -16,11 +16,13 @@ from yarl import URL
 
 from cluster.apiserver.proxy import headers as proxied
 from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward, new_session
+from cluster.backups import privileges
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, ServiceUnavailable
 from cluster.net.proxy_connections import connector_through, http_proxy
 from federation.agent.login import USER_AGENT
 from federation.api.resources import CLUSTERS
+from federation.membership.member_clients import MEMBER_USER_HEADER
 from federation.tunnel.frames import MAX_FRAME, FrameError
 from federation.tunnel.tunnel import HEARTBEAT, Tunnel
 
@@ -132,6 +134,8 @@ async def _forward_request(
     )
     headers = proxied.onward(request.headers, "")
     headers.update(member.credentials())
+    if headers.popall(MEMBER_USER_HEADER, None) == [privileges.USER]:  # a tenant can send it with a request for logs
+        headers[member.config.user_header] = privileges.USER
     return await forward(request, target, headers, ProxyOptions(_unreachable, session=onward))
 
 

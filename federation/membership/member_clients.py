@@ -19,6 +19,8 @@ from federation.membership.agents import is_pull
 
 KUBECONFIG, TOKEN, CA = "kubeconfig", "token", "ca.crt"
 """Keys of the Secret."""
+MEMBER_USER_HEADER = "Hanse-Member-User"
+"""Names the user that an agent impersonates in its member. Impersonate-User would apply to the federation."""
 
 
 class MemberError(Exception):
@@ -95,7 +97,8 @@ def _decode_secret_value(name: str, data: Mapping[str, Any], key: str) -> bytes:
 def tunnel_config(cluster: Object, federation: ClientConfig) -> ClientConfig:
     """Return the configuration that reaches a pull-mode member through its tunnel on any federation API server."""
     path = CLUSTERS.path("", cluster["metadata"]["name"], "proxy")
-    return replace(federation, servers=tuple(server.rstrip("/") + path for server in federation.servers))
+    servers = tuple(server.rstrip("/") + path for server in federation.servers)
+    return replace(federation, servers=servers, user_header=MEMBER_USER_HEADER)
 
 
 class MemberClients:

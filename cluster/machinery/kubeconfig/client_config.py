@@ -55,6 +55,8 @@ class ClientConfig:
     """The exec credential plugin, used if no other credentials are set."""
     impersonate: tuple[tuple[str, str], ...] = ()
     """The impersonation headers."""
+    user_header: str = "Impersonate-User"
+    """The header with which a single request names the user to impersonate."""
     namespace: str = "default"
     provisioned: bool = False
     """Whether Hanse generated the kubeconfig, in which case proxy environment variables are ignored."""

@@ -6,17 +6,19 @@ that the target now uses.
 """
 
 from collections.abc import Iterable, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 
 from cluster.api.resources import ALL, by_kind, named
 from cluster.backups.creation import create_objects
 from cluster.backups.kinds import CLAIMS, SCHEDULES
+from cluster.backups.privileges import namespace_administrator
 from cluster.backups.selection import list_all, read_application
 from cluster.machinery.objects import Object, labels_of, name_of
 from federation.api.refs import Ref, ref_of
 from federation.membership.retention.marks import is_managed, is_retained
 from federation.membership.retention.protect import protect_data
-from federation.migration.moves.record import Request
+from federation.migration.moves.record import MoveRecord, Request
 from federation.migration.moves.site import Site
 from federation.migration.promote import Refused
 from federation.multicluster.kinds import IMPORTED
@@ -146,10 +148,13 @@ async def create_prerequisites(target: Site, namespace: Object, objects: MemberO
     await create_objects(target.client, [namespace, *early], target.namespace)
 
 
-async def create_all(target: Site, objects: MemberObjects, request: Request) -> None:
+async def create_all(target: Site, objects: MemberObjects, record: MoveRecord) -> None:
     """Webhooks come last, because they reject requests until their Pods are ready."""
-    for batch in ([*objects.shared, *objects.namespaced], objects.callers):
-        await create_objects(target.client, batch, target.namespace, request.storage_classes)
+    request = record.request
+    is_limited = objects.all and not request.privileged and record.privileged is not None
+    async with namespace_administrator(target.client, target.namespace) if is_limited else nullcontext() as author:
+        for batch in ([*objects.shared, *objects.namespaced], objects.callers):
+            await create_objects(target.client, batch, target.namespace, request.storage_classes, author)
 
 
 async def leave_behind(site: Site, objects: Sequence[Object], request: Request) -> None:

@@ -1,17 +1,18 @@
 """
-Keeps a move from giving its source rights in the target, because the federation creates objects as an administrator.
+Keeps a move from giving its source rights in the target, where the federation is the cluster's administrator.
 
 Every function raises Refused, BackupError or ApiError.
 """
 
 import hashlib
+from collections.abc import Sequence
 
 import msgspec
 
-from cluster.api.resources import NAMESPACES, named
+from cluster.api.resources import NAMESPACES
 from cluster.backups.creation import missing_objects
 from cluster.backups.objects import RBAC
-from cluster.backups.privileges import is_privileged, untrusted_labels
+from cluster.backups.privileges import CannotLimit, find_privileged, reaches_beyond_namespace, untrusted_labels
 from cluster.backups.workloads import pod_of
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, labels_of
@@ -34,7 +35,7 @@ async def check(
     if await target.find_namespace() is None and (dropped := labels_of(namespace).keys() - labels_of(trusted).keys()):
         advice = "" if request.objects else ", unless you use --privileged"
         findings.warn(f"the namespace is created without the labels {', '.join(sorted(dropped))}{advice}")
-    privileged = await _privileged(target, objects)
+    privileged = await _privileged(target, request, objects.all)
     if titles := ", ".join(map(_title, privileged)):
         if request.privileged:
             findings.warn(f"{target.name} gets these privileged objects: {titles}")
@@ -48,13 +49,16 @@ async def check(
 
 async def require_planned(target: Site, record: MoveRecord, objects: MemberObjects) -> None:
     """The objects are read again after the stop, and the source could have added some."""
-    for obj in await _privileged(target, objects):
-        if (
-            ref_of(obj) not in record.objects
-            if record.privileged is None
-            else _description(obj) not in record.privileged
-        ):
-            raise Refused(f"{_title(obj)} is privileged, and was created or changed during the move")
+
+    def is_planned(obj: Object) -> bool:
+        return ref_of(obj) in record.objects if record.privileged is None else _description(obj) in record.privileged
+
+    # With --privileged, an operator may create its custom resources until the stop.
+    checked = [obj for obj in objects.all if not record.request.privileged or _can_grant(obj)]
+    if not all(map(is_planned, checked)):
+        for obj in await _privileged(target, record.request, checked):
+            if not is_planned(obj):
+                raise Refused(f"{_title(obj)} is privileged, and was created or changed during the move")
 
 
 async def namespace_to_create(federation: ApiClient, source: Site, request: Request) -> Object:
@@ -70,14 +74,29 @@ async def namespace_to_create(federation: ApiClient, source: Site, request: Requ
     }
 
 
-async def _privileged(target: Site, objects: MemberObjects) -> list[Object]:
-    if not objects.all:
+async def _privileged(target: Site, request: Request, objects: Sequence[Object]) -> list[Object]:
+    if not objects:
         return []
-    rules = (await target.client.get(named(f"clusterroles.{RBAC}"), "admin")).get("rules") or []
-    privileged = [obj for obj in objects.all if is_privileged(obj, rules)]
-    missing = await missing_objects(target.client, privileged, target.namespace)
-    # What an earlier move has left is replaced.
-    return [obj for obj in privileged if obj in missing or is_left_behind(await target.find(obj) or obj)]
+    # Only the answer for a binding depends on which objects exist. Reading all would extend the downtime.
+    roles = await _to_create(target, [obj for obj in objects if ref_of(obj).group == RBAC])
+    asked = [obj for obj in objects if ref_of(obj).group != RBAC or obj in roles]
+    try:
+        privileged = await find_privileged(target.client, asked, target.namespace)
+    except CannotLimit as error:
+        if not request.privileged:
+            raise Refused(f"in {target.name}, {error.why}: upgrade the agent, or use --privileged") from error
+        privileged = list(filter(_can_grant, asked))
+    return await _to_create(target, privileged)
+
+
+async def _to_create(target: Site, objects: Sequence[Object]) -> list[Object]:
+    """What an earlier move has left is replaced."""
+    missing = await missing_objects(target.client, objects, target.namespace)
+    return [obj for obj in objects if obj in missing or is_left_behind(await target.find(obj) or obj)]
+
+
+def _can_grant(obj: Object) -> bool:
+    return ref_of(obj).group == RBAC or reaches_beyond_namespace(obj)
 
 
 def _title(obj: Object) -> str:

@@ -302,7 +302,7 @@ class _Move:
         await claims.mark(target, self._record, claims.INCOMPLETE, present=False)
         federated, awaited = self._federated, self._record.awaited
         await federated.hand_over()
-        await member_objects.create_all(target, self._objects or await self._read_objects(), request)
+        await member_objects.create_all(target, self._objects or await self._read_objects(), self._record)
 
         async def obstacle() -> str:
             why = (await self._observe(target)).why_unready(awaited)

@@ -117,7 +117,6 @@ async def backup_sites(home: Path, *names: str) -> AsyncIterator[tuple]:
             site.nodes.add_node()
             await site.create(NAMESPACES, NAMESPACE)
             await site.create(named("storageclasses.storage.k8s.io"), "local", provisioner="local.hanse.io")
-            await site.create(named("clusterroles.rbac.authorization.k8s.io"), "admin")
             await site.create(SECRETS, "repository", data=KEYS)
             await exits.enter_async_context(site.running())
             await exits.enter_async_context(background(site.keep_ticking()))

@@ -179,7 +179,9 @@ class Commands:
             await self._has_leader.wait()
             response = await client.request(method, path, **arguments)
             is_renewal = b"/spec/renewTime" in (arguments.get("body") or b"")
-            if method != "GET" and "dryRun" not in (arguments.get("params") or {}) and not is_renewal:
+            is_question = "dryRun" in (arguments.get("params") or {}) or path.endswith("reviews")
+            is_temporary = "/rolebindings" in path and b"hanse-restore-" in (arguments.get("body") or path.encode())
+            if method != "GET" and not (is_question or is_renewal or is_temporary):
                 self._writes_left -= 1
                 if self._writes_left <= 0:
                     self._kill()

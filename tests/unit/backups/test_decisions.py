@@ -12,7 +12,7 @@ from cluster.backups.errors import BackupError
 from cluster.backups.history.choice import Choice
 from cluster.backups.history.contents import ClaimSet
 from cluster.backups.hooks import annotation, pods_with_hooks, require_same_processes
-from cluster.backups.privileges import is_privileged
+from cluster.backups.privileges import reaches_beyond_namespace
 from cluster.backups.repository import ClaimDirectory, Repository, declared_repository, parse_location
 from cluster.backups.schedules import must_wait_for, problem_of
 from cluster.machinery.labels import Selector
@@ -122,21 +122,6 @@ def test_tenant_gets_neither_the_masters_files_nor_the_nodes_keys():
         REPOSITORY.of("../other")
 
 
-@pytest.mark.parametrize(
-    ("kind", "fields", "expected"),
-    [
-        ("RoleBinding", {"roleRef": {"kind": "ClusterRole", "name": "edit"}}, False),
-        ("RoleBinding", {"roleRef": {"kind": "ClusterRole", "name": "cluster-admin"}}, True),
-        ("Role", {"rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]}, False),
-        ("Role", {"rules": [{"apiGroups": [""], "resources": ["*"], "verbs": ["get"]}]}, True),
-        ("ClusterRole", {"metadata": {"name": "a"}}, True),
-    ],
-)
-def test_rights_beyond_admin_are_privileged(kind, fields, expected):
-    obj = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": kind, "metadata": {"name": "a", "namespace": "b"}}
-    assert is_privileged(obj | fields, [{"apiGroups": [""], "resources": ["pods"], "verbs": ["*"]}]) is expected
-
-
 def test_backup_is_overdue_an_hour_after_its_time():
     schedule = {"spec": {"schedule": "0 2 * * *"}, "status": {"lastBackup": {"time": "2026-02-01T02:00:05Z"}}}
     assert not problem_of(schedule, dt.datetime(2026, 2, 2, 2, 59, tzinfo=dt.UTC))
@@ -185,7 +170,7 @@ def test_pods_beyond_baseline_are_privileged(host_pid):
         ("batch/v1", "CronJob", {"spec": {"jobTemplate": {"spec": {"template": pod}}}}),
     ):
         obj = {"apiVersion": version, "kind": kind, "metadata": {"name": "a", "namespace": "b"}, **fields}
-        assert is_privileged(obj, []) is host_pid
+        assert reaches_beyond_namespace(obj) is host_pid
 
 
 @pytest.mark.parametrize(

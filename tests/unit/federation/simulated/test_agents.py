@@ -8,7 +8,9 @@ import logging
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, LEASES, NAMESPACES, SECRETS
+from cluster.backups.privileges import USER
 from cluster.client.certificate_requests import REQUESTS
+from cluster.client.impersonation import Author
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
 from federation.agent.credentials import load
@@ -17,6 +19,7 @@ from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.controllers.member_sync.deletion_brake import CONFIRM
 from federation.host import members
 from federation.membership.health import UNREACHABLE_AFTER
+from federation.membership.member_clients import tunnel_config
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.federations.simulated.installed import agent
@@ -179,6 +182,9 @@ async def test_pull_mode_member_leaves_and_rejoins_under_another_name(installed,
         member, invited = Objects(client, SYSTEM_NAMESPACE), await installed.invite("one")
         async with agent(client.config, invited.arguments) as running:
             await installed.wait_phase("one")
+            async with ApiClient(tunnel_config(await federation.get(CLUSTERS, "one"), installed.config)) as tunnel:
+                await until(Author(tunnel, USER).is_impersonated, "the tunnel to open")
+                assert not await Author(tunnel, "jane").is_impersonated()
             assert (await members.leave(installed.home, "one", force=False)).remains == []
             assert not invited.token.exists()
             await until(running.done, "the agent to exit")

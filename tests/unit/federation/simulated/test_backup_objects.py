@@ -4,6 +4,7 @@ import asyncio
 import base64
 import gzip
 import json
+from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import pytest
@@ -16,11 +17,13 @@ from cluster.backups.catalog import Backup, Consistency, Record
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.creation import create_objects
 from cluster.backups.errors import BackupError
+from cluster.backups.privileges import CannotLimit, find_privileged
 from cluster.backups.repository import ClaimDirectory, Repository
 from cluster.backups.selection import list_all, read_application
 from cluster.backups.session import LEASE_SECONDS, Session, open_session
 from cluster.backups.stopping import can_stop, start_workloads, stop_workloads, wait_until_unused, workloads_using
 from cluster.backups.volumes import ClaimSnapshot, Volumes
+from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import labels_of
 from tests.federations.simulated.stack import real_member, running_apiserver
@@ -250,3 +253,60 @@ async def test_restore_takes_no_privileges_from_a_backup(client, monkeypatch):
     labels = labels_of(await client.get(resources.NAMESPACES, "edited"))
     assert labels == {**level, "kubernetes.io/metadata.name": "edited"}
     assert "team" in lines[-1]
+
+
+RBAC = "rbac.authorization.k8s.io"
+BINDINGS = resources.named(f"rolebindings.{RBAC}")
+
+
+def saved(kind, name, version=f"{RBAC}/v1", **fields):
+    return {"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": "shop"}, **fields}
+
+
+def role(name, resource):
+    return saved("Role", name, rules=[{"apiGroups": [""], "resources": [resource], "verbs": ["get"]}])
+
+
+def binding(kind, name):
+    subjects = [{"kind": "User", "name": "tenant"}]
+    return saved("RoleBinding", name, roleRef={"apiGroup": RBAC, "kind": kind, "name": name}, subjects=subjects)
+
+
+@pytest.mark.parametrize("namespace", ["shop", "missing"])
+async def test_the_api_server_decides_what_exceeds_the_role_admin(client, namespace):
+    await create_objects(client, [role("platform", "*"), role("present", "pods")], "shop")
+    allowed = [role("reader", "pods"), binding("Role", "reader"), binding("ClusterRole", "edit")]
+    allowed += [saved("ConfigMap", "a", "v1"), saved("ResourceQuota", "a", "v1")]
+    refused = [role("all", "*"), binding("Role", "all"), binding("Role", "platform"), binding("Role", "neither")]
+    refused += [binding("ClusterRole", "cluster-admin"), saved("EndpointSlice", "a", "discovery.k8s.io/v1")]
+    (allowed if namespace == "shop" else refused).append(binding("Role", "present"))
+
+    assert await find_privileged(client, [*allowed, *refused], namespace) == refused
+    assert not await list_all(client, BINDINGS, "", kinds.SESSION)
+
+
+async def test_a_binding_that_passed_the_check_is_still_written_with_limited_rights(client, monkeypatch):
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "late"}}
+    objects = [role("late", "pods"), binding("Role", "late"), saved("ResourceQuota", "a", "v1")]
+    record = Record(namespace=namespace, objects=objects, groups=[], snapshots={}, as_root=True)
+    backup = Backup(name="a", time=utc_now(), consistency=Consistency.LIVE, origin="a")
+    monkeypatch.setattr(restore, "find_backup", AsyncMock(return_value=restore.Found(backup, record)))
+    monkeypatch.setattr(restore, "_stop_users", lambda *_: create_objects(client, [role("late", "*")], "late"))
+
+    with pytest.raises(BackupError, match=r"RoleBinding late: .*system:hanse:restore.* not currently held"):
+        await restore.restore_application(client, restore_request("late"), print)
+
+    assert not await list_all(client, BINDINGS, "late")
+    assert await client.get(resources.named("resourcequotas"), "a", namespace="late")
+    restored = await restore.restore_application(client, restore_request("late"), print, privileged=True)
+    assert restored.objects.created == ["RoleBinding late"]
+
+
+async def test_nothing_is_written_if_rights_cannot_be_limited(client):
+    powerful = binding("ClusterRole", "cluster-admin")
+    await create_objects(client, [powerful], "shop")
+    for changes in ({"user_header": "Dropped-By-A-Proxy"}, {"impersonate": (("Impersonate-User", "tenant"),)}):
+        async with ApiClient(replace(client.config, **changes)) as other:
+            with pytest.raises(CannotLimit):
+                await find_privileged(other, [role("reader", "pods")], "shop")
+    await client.delete(BINDINGS, "cluster-admin", namespace="shop")
