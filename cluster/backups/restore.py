@@ -14,6 +14,7 @@ from cluster.backups.catalog import (
     open_repository,
     read_catalog,
     read_record,
+    read_volume_record,
     with_contents,
     write_record,
 )
@@ -107,7 +108,10 @@ async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
         records = (await read_catalog(restic)).backups
         try:
             chosen = choose(list(records), request.choice, own_origin)
-            record = await read_record(restic, records[chosen])
+            if request.choice.only_files:
+                record = await read_volume_record(restic, records[chosen], request.secrets)
+            else:
+                record = await read_record(restic, records[chosen])
         except BackupError as error:
             located = BackupError(f"in {repository.location}, {error.why}", error.next_step, error.reason)
             raise UnusableBackup(located, list(records), chosen) from error
