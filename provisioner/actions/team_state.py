@@ -17,7 +17,7 @@ from provisioner.sharing import archive
 from provisioner.sharing.archive import Archive, StateKey
 from provisioner.sharing.bucket import BucketError, Lock, StateObject, Stored
 from provisioner.sharing.link import Link, read_link, write_link
-from provisioner.sharing.session import SharedState, locked_error
+from provisioner.sharing.session import SharedState, locked_error, verified_files
 from provisioner.state import CLUSTER, FEDERATION, ClusterHome, LockedError
 
 LOCK_TIMEOUT = "HANSE_LOCK_TIMEOUT"
@@ -106,8 +106,9 @@ def share_state(home: ClusterHome, url: str, endpoint: str, passphrase: Passphra
     stored, files = None, archive.read_files(home)
     if existing is None or not existing.archive:
         key = StateKey.derive(passphrase())
-        data = archive.encrypt(Archive(home.kind, home.name, files), key)
-        stored = target.write(Stored(existing.revision + 1 if existing else 1, None, data), existing)
+        revision = existing.revision + 1 if existing else 1
+        data = archive.encrypt(Archive(home.kind, home.name, files, revision), key)
+        stored = target.write(Stored(revision, None, data), existing)
     if stored is None:
         raise InventoryError(
             f"{target} already exists",
@@ -135,7 +136,7 @@ def attach_state(home: ClusterHome, url: str, endpoint: str, passphrase: Passphr
         )
     salt = archive.salt_of(stored.archive, str(source))
     key = StateKey.derive(passphrase(), salt)
-    files = archive.decrypt(stored.archive, key, str(source)).files
+    files = verified_files(home, stored, key, str(source))
     with home.lock():
         _require_replaceable(home, files, replace=replace)
         archive.write_files(home, files)

@@ -28,6 +28,7 @@ from provisioner.cli.frame import (
 from provisioner.errors import InventoryError
 from provisioner.phases.offsite.send import upload_now
 from provisioner.run import Run
+from provisioner.snapshots.check import download_snapshot
 from provisioner.snapshots.s3 import S3Folder
 
 NAME = click.argument("name", default="dev")
@@ -221,7 +222,7 @@ def chosen_snapshot(work: CommandContext, wanted: str, s3_url: str, s3_endpoint:
         [candidate.name for candidate in bucket.snapshots(cluster) if name in ("", candidate.name)] if bucket else []
     )
     if bucket and stored:
-        return bucket.fetch(stored[-1], folder)
+        return download_snapshot(work.home, bucket, stored[-1])
     raise InventoryError(
         f"there is no snapshot {wanted}" if wanted else f"{work.home.kind} {cluster} has no snapshot",
         why="it was not found on this machine, on a reachable host, or in the given S3 bucket, if any",

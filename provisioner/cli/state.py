@@ -115,9 +115,12 @@ def attach(name: str, url: str, endpoint: str, replace: bool, as_json: bool) -> 
     help="File that `provision etcd recovery-key` wrote.",
 )
 @click.option("--snapshot", default="", metavar="NAME", help="Snapshot to download. Defaults to the newest.")
+@click.option("--trust-release", is_flag=True, help="Use the bucket's release even if the state has no checksum of it.")
 @ENDPOINT
 @JSON
-def recover(name: str, url: str, key_file: Path, snapshot: str, endpoint: str, as_json: bool) -> None:
+def recover(
+    name: str, url: str, key_file: Path, snapshot: str, trust_release: bool, endpoint: str, as_json: bool
+) -> None:
     """
     Download a lost state from the off-site copy.
 
@@ -125,7 +128,8 @@ def recover(name: str, url: str, key_file: Path, snapshot: str, endpoint: str, a
     """
     with reported(as_json) as progress:
         home = home_of(name)
-        file = recover_state(home, url, endpoint, read_recovery_key(key_file), snapshot, progress.line)
+        key = read_recovery_key(key_file)
+        file = recover_state(home, url, endpoint, key, snapshot, progress.line, trusts_release=trust_release)
         restore = f"{home.command('etcd restore-on-new-hosts')} {file.name}"
         text = f"Recovered the state of {home.kind} {name}. If its masters are lost, run `{restore}`."
         _print_result(home, progress, as_json, text, snapshot=str(file))

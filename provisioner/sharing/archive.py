@@ -11,7 +11,7 @@ import json
 import os
 import zlib
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from cryptography.exceptions import InvalidTag
@@ -55,6 +55,8 @@ class Archive:
     kind: str
     name: str
     files: Files = field(repr=False)
+    revision: int = 0
+    """That of a shared state. It is 0 in other archives, and in those of earlier versions."""
 
 
 def is_portable(name: str) -> bool:
@@ -107,7 +109,7 @@ def digest(files: Files) -> str:
 
 def encrypt(archive: Archive, key: StateKey) -> bytes:
     files = {name: base64.b64encode(content).decode() for name, content in archive.files.items()}
-    content = with_version_header(STATE_ARCHIVE, {"kind": archive.kind, "name": archive.name, "files": files})
+    content = with_version_header(STATE_ARCHIVE, {**asdict(replace(archive, files={})), "files": files})
     nonce, header = os.urandom(_NONCE_BYTES), _MAGIC + key.salt
     return header + nonce + AESGCM(key.secret).encrypt(nonce, zlib.compress(json.dumps(content).encode()), header)
 
@@ -144,7 +146,7 @@ def decrypt(data: bytes, key: StateKey, source: str) -> Archive:
             next_step="Export the state again.",
         )
     files = {name: base64.b64decode(encoded) for name, encoded in content["files"].items()}
-    return Archive(content["kind"], content["name"], files)
+    return Archive(content["kind"], content["name"], files, content.get("revision", 0))
 
 
 def _names(root: Path) -> list[str]:

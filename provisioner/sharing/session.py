@@ -6,6 +6,7 @@ The caller holds the local lock. Everything here blocks.
 
 import contextlib
 import getpass
+import json
 import os
 import secrets
 import socket
@@ -71,8 +72,7 @@ class SharedState:
     def download(self, stored: Stored) -> None:
         """Replace the local files. Changes that a killed run did not upload are saved first."""
         home, link = self._home, self._link
-        files = archive.decrypt(stored.archive, link.key, str(self)).files
-        local = archive.read_files(home)
+        files, local = verified_files(home, stored, link.key, str(self), link.revision), archive.read_files(home)
         if link.lock_id and archive.digest(local) != link.digest:
             saved = home.path / archive.UNSENT / link.lock_id
             for name, content in local.items():
@@ -113,9 +113,8 @@ class SharedState:
             return
         new = replace(held, lock=None) if unlock else held
         if digest != self._link.digest:
-            data = b"" if is_destroyed else archive.encrypt(Archive(home.kind, home.name, files), self._link.key)
-            new = replace(new, revision=held.revision + 1, archive=data)
-        self._held = self._replace_own(new, held)
+            new = self._with_files(new, files, held.revision + 1)
+        self._held = self._replace_own(new, held, files)
         if not is_destroyed:
             self._save(revision=self._held.revision, digest=digest, lock_id="" if unlock else self._link.lock_id)
 
@@ -123,11 +122,16 @@ class SharedState:
         """Remove another run's lock. Return False if the object has changed since it was read."""
         return self._object.write(replace(stored, lock=None), stored) is not None
 
-    def _replace_own(self, new: Stored, held: Stored) -> Stored:
+    def _with_files(self, stored: Stored, files: archive.Files, revision: int) -> Stored:
+        state = Archive(self._home.kind, self._home.name, files, revision)
+        data = archive.encrypt(state, self._link.key) if archive.RECORD in files else b""
+        return replace(stored, revision=revision, archive=data)
+
+    def _replace_own(self, new: Stored, held: Stored, files: archive.Files) -> Stored:
         written = self._object.write(new, held)
         # An earlier upload may have succeeded although it was reported as failed.
         if written is None and (stored := self._object.read()) and self._is_own(stored.lock):
-            written = self._object.write(replace(new, revision=stored.revision + 1), stored)
+            written = self._object.write(self._with_files(new, files, stored.revision + 1), stored)
         if written is None:
             raise LockedError(
                 f"this run lost its lock on {self}",
@@ -169,6 +173,27 @@ class SharedState:
         self._link = replace(self._link, **changes)  # type: ignore[arg-type]
         if self._home.path.exists():  # a destroy may have removed it
             write_link(self._home, self._link)
+
+
+def verified_files(
+    home: ClusterHome, stored: Stored, key: archive.StateKey, source: str, known: int = 0
+) -> archive.Files:
+    """Decrypt a shared state, and check that it is this cluster's and not older than the revision `known`."""
+    state, own = archive.decrypt(stored.archive, key, source), home.path / archive.RECORD
+    # Earlier versions store no revision. They cannot have continued from a record that has a newer format.
+    is_outdated = own.exists() and _format_of(own.read_bytes()) > _format_of(state.files[archive.RECORD])
+    is_replayed = state.revision < known if state.revision else known and is_outdated
+    if is_replayed or (state.kind, state.name) != (home.kind, home.name):
+        raise ProvisionError(
+            f"the shared state {source} was replaced",
+            why="it contains an older state than this machine has" if is_replayed else f"it is that of {state.name}",
+            next_step="Find out who can write to the bucket, and restore the object from the bucket's versions.",
+        )
+    return state.files
+
+
+def _format_of(record: bytes) -> int:
+    return int(json.loads(record).get("format", 1))
 
 
 def locked_error(home: ClusterHome, lock: Lock) -> LockedError:

@@ -18,11 +18,11 @@ import pytest
 
 from cluster.snapshots.programs import EtcdPrograms, checked
 from cluster.snapshots.seal import label_of, opened
-from provisioner.actions.etcd.restore import check_snapshot
 from provisioner.execution.ledger import read_entries
 from provisioner.journal import Journal
 from provisioner.phases.configure_hosts import read_recorded
 from provisioner.releases import read_release_state
+from provisioner.snapshots.check import check_snapshot
 from provisioner.snapshots.keys import private_key
 from provisioner.state import ClusterHome, cluster_names
 from tests.integration.conftest import etcd_program

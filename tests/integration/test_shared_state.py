@@ -216,6 +216,18 @@ def test_run_whose_lock_was_removed_cannot_overwrite_the_state(
     assert (first.path / "owner").read_text() == "second"
 
 
+def test_an_old_state_under_a_higher_revision_is_rejected(first, second, location):
+    shared = StateObject(first, location[0], location[1].partition("=")[2])
+    old = shared.read()
+    with locked_state(first, PlainProgress()):
+        (first.path / "owner").write_text("first")
+    shared.write(dataclasses.replace(old, revision=99), shared.read())
+
+    with pytest.raises(ProvisionError, match="older state"):
+        refresh_state(first, PlainProgress())
+    assert (first.path / "owner").exists()
+
+
 def test_destroy_reaches_colleagues_and_frees_the_name(
     first: ClusterHome, second: ClusterHome, location: tuple[str, str], server: str
 ) -> None:

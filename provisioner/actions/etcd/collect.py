@@ -11,7 +11,7 @@ from pathlib import Path
 
 from cluster import settings
 from cluster.snapshots.keep import Snapshot, in_order, snapshots_in, surplus
-from cluster.snapshots.seal import SealError, label_of, opened
+from cluster.snapshots.seal import SealError
 from inventory.model import Role
 from provisioner.actions.etcd.snapshot import prune_local_snapshots
 from provisioner.errors import ProvisionError
@@ -19,6 +19,7 @@ from provisioner.execution.fan_out import for_each
 from provisioner.operations.host_snapshots import HostSnapshots, read_host_snapshots
 from provisioner.phases.connect import connect_reachable_hosts
 from provisioner.run import Run
+from provisioner.snapshots.check import verified_label
 from provisioner.snapshots.fetch import fetch_file
 from provisioner.snapshots.keys import private_key
 from provisioner.snapshots.s3 import S3Folder
@@ -114,13 +115,11 @@ async def fetch_from_host(run: Run, on_hosts: Mapping[str, HostSnapshots], name:
     def check(file: Path) -> None:
         try:
             with known_format():
-                label = label_of(file, key)
-                for _ in opened(file, key):
-                    continue
+                label = verified_label(file, key, name)
         except SealError as error:
             raise _unusable(host, name, str(error)) from error
-        if (label.cluster, label.revision) != (snapshot.cluster, snapshot.revision):
-            raise _unusable(host, name, f"it belongs to cluster {label.cluster}, revision {label.revision}")
+        if label.cluster != snapshot.cluster:
+            raise _unusable(host, name, f"it belongs to cluster {label.cluster}")
 
     target = run.home.snapshots / name
     await fetch_file(run.transports[host], str(snapshot.path), target, size, check=check)

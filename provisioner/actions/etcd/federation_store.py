@@ -10,7 +10,7 @@ from cluster.clock import utc_now
 from cluster.snapshots import store_file
 from cluster.snapshots.keep import Snapshot, file_name
 from cluster.snapshots.seal import PIECE, SnapshotLabel, opened, sealed
-from provisioner.actions.etcd.restore import check_snapshot, highest_revision
+from provisioner.actions.etcd.restore import highest_revision
 from provisioner.errors import ProvisionError
 from provisioner.facts.host_facts import FEDERATION_UNITS
 from provisioner.operations.units import stop_units
@@ -18,6 +18,7 @@ from provisioner.phases.connect import connect_hosts, locked_hosts, require_matc
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.run import Run
+from provisioner.snapshots.check import check_snapshot
 from provisioner.snapshots.fetch import fetch_file
 from provisioner.snapshots.keys import ensure_keys, private_key
 from provisioner.transports.base import CommandResult, Transport

@@ -16,7 +16,6 @@ from cluster.snapshots.seal import SealError, label_of, opened
 from inventory.model import ClusterSpec
 from inventory.settings.host_file import stored_name
 from inventory.settings.offsite import STORED_CREDENTIALS, url_for
-from provisioner.actions.etcd.restore import check_snapshot
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.archive import repack
 from provisioner.errors import InventoryError, ProvisionError
@@ -24,6 +23,7 @@ from provisioner.operation_record import Move, Restore, end_operation
 from provisioner.phases.offsite.state import decrypt_state, directory_of, read_value, write_value
 from provisioner.releases import read_release_state, recorded_contents, scratch_files, store_copy, with_architectures
 from provisioner.sharing import archive
+from provisioner.snapshots.check import download_snapshot
 from provisioner.snapshots.keys import PRIVATE_FILE, private_key
 from provisioner.snapshots.recovery_key import format_recovery_key, id_of
 from provisioner.snapshots.s3 import S3Folder, split_url
@@ -33,6 +33,7 @@ from provisioner.state_files import known_format
 Report = Callable[[str], None]
 _RECOVERING = ".recovering"
 """Marks a state directory whose files an interrupted recovery wrote."""
+_USE_PREVIOUS = "Move that object elsewhere to use the previous state, which may lack the newest keys."
 
 
 def offsite_folder(home: ClusterHome, spec: ClusterSpec) -> S3Folder | None:
@@ -58,7 +59,7 @@ def fetch_newer(home: ClusterHome, spec: ClusterSpec, local: Snapshot | None, wa
             or (local and local.revision >= stored[-1].revision and local.taken >= stored[-1].taken)
         ):
             return None
-        return replace(stored[-1], path=bucket.fetch(stored[-1].name, home.snapshots))
+        return replace(stored[-1], path=download_snapshot(home, bucket, stored[-1].name))
     except ProvisionError as error:
         instead = f" To restore without the bucket, specify the snapshot {local.name}." if local else ""
         fix = error.next_step if isinstance(error, InventoryError) else "Check this machine's access to the bucket."
@@ -98,7 +99,16 @@ def choose_snapshot(names: Iterable[str], cluster: str, key: str, wanted: str, s
     return matching[-1]
 
 
-def recover_state(home: ClusterHome, url: str, endpoint: str, private: bytes, wanted: str, report: Report) -> Path:
+def recover_state(
+    home: ClusterHome,
+    url: str,
+    endpoint: str,
+    private: bytes,
+    wanted: str,
+    report: Report,
+    *,
+    trusts_release: bool = False,
+) -> Path:
     """
     Download the state, a snapshot and the release, and return the snapshot. Contacts no host. Raises ProvisionError.
 
@@ -120,13 +130,8 @@ def recover_state(home: ClusterHome, url: str, endpoint: str, private: bytes, wa
         write_value(home, "saved-key", id_of(private))
         end_operation(home, Move, Restore)  # their snapshots were lost with the state
         report(f"downloading {chosen.name}")
-        snapshot = bucket.fetch(chosen.name, home.snapshots)
-        try:
-            check_snapshot(home, snapshot)
-        except InventoryError:
-            snapshot.unlink()
-            raise
-        _fetch_release(home, bucket, report)
+        snapshot = download_snapshot(home, bucket, chosen.name)
+        _fetch_release(home, bucket, report, trusts_bucket=trusts_release)
         write_atomically(home.path / archive.RECORD, record, mode=0o600)
         (home.path / _RECOVERING).unlink()
     return snapshot
@@ -154,10 +159,14 @@ def _newest_state(bucket: S3Folder, private: bytes) -> archive.Files:
     with tempfile.TemporaryDirectory() as scratch:
         data = bucket.fetch(states[-1].name, Path(scratch)).read_bytes()
     try:
-        return decrypt_state(data, private, source).files
+        files = decrypt_state(data, private, source).files
     except InventoryError as error:
-        next_step = "Move that object elsewhere to use the previous state, which may lack the newest keys."
-        raise InventoryError(f"cannot decrypt {source}", why="it is damaged", next_step=next_step) from error
+        raise InventoryError(f"cannot decrypt {source}", why="it is damaged", next_step=_USE_PREVIOUS) from error
+    serial, series = (files.get(f"offsite/{value}", b"").decode() for value in ("serial", "series"))
+    if serial != str(states[-1].serial) or not str(bucket).rstrip("/").endswith(f"-{series}"):
+        why = f"it was renamed: it is state {serial} of the series {series}"
+        raise InventoryError(f"cannot use {source}", why=why, next_step=_USE_PREVIOUS)
+    return files
 
 
 def fetch_missing_release(home: ClusterHome, spec: ClusterSpec, report: Report) -> None:
@@ -170,21 +179,23 @@ def fetch_missing_release(home: ClusterHome, spec: ClusterSpec, report: Report) 
         report(f"warning: cannot get the release from the bucket: {error.why}")
 
 
-def _fetch_release(home: ClusterHome, bucket: S3Folder, report: Report) -> None:
+def _fetch_release(home: ClusterHome, bucket: S3Folder, report: Report, *, trusts_bucket: bool = False) -> None:
     """Download the cluster's release unless this machine has it. Other sources remain, so a failure only warns."""
 
     def copy(digest: str, architecture: Architecture) -> None:
         name, key = release_name(digest, architecture.machine), private_key(home.pki)
+        if not (expected := recorded_contents(home, digest, architecture)) and not trusts_bucket:
+            raise SealError(
+                f"the state has no checksum of {name}, which any etcd host could have written. Import the release from "
+                f"a file, or run `{home.command('state recover')}` with --trust-release in an empty HANSE_HOME"
+            )
         report(f"downloading release {digest} for {architecture}")
         with scratch_files(home, name, f"received-{os.getpid()}", f"copy-{os.getpid()}") as (sealed, packed, result):
             bucket.fetch(name, sealed.parent)
             with known_format(), packed.open("wb") as file:
                 file.writelines(opened(sealed, key))
             actual = repack(packed, result)
-            if label_of(sealed, key).cluster != name or recorded_contents(home, digest, architecture) not in (
-                "",
-                actual,
-            ):
+            if label_of(sealed, key).cluster != name or expected not in ("", actual):
                 raise SealError(f"{name} differs from the release that was installed")
             store_copy(home, digest, architecture, result)
 

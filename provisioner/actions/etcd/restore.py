@@ -15,7 +15,7 @@ from pathlib import Path
 from cluster.clock import utc_now
 from cluster.process.atomic_file import write_atomically
 from cluster.snapshots.keep import snapshots_in
-from cluster.snapshots.seal import SealError, label_of, opened
+from cluster.snapshots.seal import opened
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import run_plan
 from provisioner.actions.describe import describe_record
@@ -40,9 +40,9 @@ from provisioner.phases.start_etcd import has_guard
 from provisioner.plan import units_to_start
 from provisioner.releases import keep_release
 from provisioner.run import Run
+from provisioner.snapshots.check import check_snapshot
 from provisioner.snapshots.keys import private_key
 from provisioner.state import ClusterHome
-from provisioner.state_files import known_format
 
 BUMP = 1_000_000_000
 """Revisions added on restore; more than a cluster produces between two snapshots."""
@@ -141,26 +141,6 @@ async def _with_live_revision_floor(run: Run, restore: Restore) -> Restore:
     if read_operation(run.home, Restore) == restore:
         return restore  # the members may already run with the restored data
     return dataclasses.replace(restore, floor=max([restore.floor, *known]))
-
-
-def check_snapshot(home: ClusterHome, snapshot: Path) -> None:
-    """Verify the entire snapshot before anything is stopped. Raises InventoryError."""
-    key = private_key(home.pki)
-    try:
-        with known_format():
-            label = label_of(snapshot, key)
-            for _ in opened(snapshot, key):
-                continue
-    except SealError as error:
-        raise InventoryError(
-            "the snapshot cannot be used", why=str(error), next_step="Use another snapshot; nothing was changed."
-        ) from error
-    if label.cluster != home.name:
-        raise InventoryError(
-            f"{snapshot.name} belongs to another cluster",
-            why=f"it was taken from {label.cluster}, not {home.name}",
-            next_step=f"`{home.command('etcd snapshots')}` lists this {home.kind}'s snapshots; nothing was changed.",
-        )
 
 
 class _RestoreSteps:

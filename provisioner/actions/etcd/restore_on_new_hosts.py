@@ -19,7 +19,7 @@ from provisioner.actions.cluster.apply import apply_cluster, check_hosts, instal
 from provisioner.actions.cluster.cloud import record_with_endpoints
 from provisioner.actions.describe import describe_record, free_subnet, with_inventory
 from provisioner.actions.etcd.plan_restore import plan_restore
-from provisioner.actions.etcd.restore import check_snapshot, restore_etcd, resume_or_start_restore
+from provisioner.actions.etcd.restore import restore_etcd, resume_or_start_restore
 from provisioner.actions.etcd.restored_nodes import reconcile_on_new_hosts
 from provisioner.actions.immutable_fields import reject_immutable_changes
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
@@ -41,6 +41,7 @@ from provisioner.phases.require_dead import login_responses
 from provisioner.progress import Progress
 from provisioner.releases import end_upgrade, read_release_state
 from provisioner.run import Run
+from provisioner.snapshots.check import check_snapshot
 from provisioner.state import ClusterHome, ClusterRecord
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from cluster.snapshots.keep import Snapshot
 from cluster.snapshots.programs import EtcdPrograms
-from cluster.snapshots.seal import SealError, SnapshotLabel, label_of, opened
+from cluster.snapshots.seal import SealError, SnapshotLabel, opened
 from cluster.stored_formats import NewerFormatError
 from cluster.wording import pluralize
 from provisioner.actions.etcd.snapshot import healthy_member
@@ -17,6 +17,7 @@ from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
 from provisioner.operations.scratch_etcd import PEERS, scratch_etcd
 from provisioner.run import Run
+from provisioner.snapshots.check import verified_label
 from provisioner.snapshots.keys import private_key
 from provisioner.transports.base import Transport
 
@@ -52,10 +53,9 @@ async def verify_snapshots(run: Run, snapshots: Sequence[Snapshot]) -> list[Veri
 
 async def _verify(run: Run, transport: Transport, snapshot: Snapshot, key: bytes) -> Verified:
     try:
-        label = await asyncio.to_thread(label_of, snapshot.path, key)
+        label = await asyncio.to_thread(verified_label, snapshot.path, key, snapshot.name)
         if label.cluster != run.spec.name:
             return Verified(snapshot.name, label, f"it belongs to cluster {label.cluster}")
-        await asyncio.to_thread(_read_through, snapshot, key)
         objects = await _objects(run, transport, snapshot, key)
     except (SealError, NewerFormatError) as error:
         return Verified(snapshot.name, None, str(error))
@@ -64,12 +64,6 @@ async def _verify(run: Run, transport: Transport, snapshot: Snapshot, key: bytes
     if objects != label.objects:
         return Verified(snapshot.name, label, f"it contains {pluralize(objects, 'object')}, expected {label.objects}")
     return Verified(snapshot.name, label)
-
-
-def _read_through(snapshot: Snapshot, key: bytes) -> None:
-    """Decrypt the entire snapshot before uploading it. Raises SealError."""
-    for _ in opened(snapshot.path, key):
-        continue
 
 
 async def _objects(run: Run, transport: Transport, snapshot: Snapshot, key: bytes) -> int:

@@ -14,9 +14,10 @@ from provisioner.operations import host_offsite
 from provisioner.operations.host_offsite import HostCopy
 from provisioner.phases.connect import connect_reachable_hosts, disconnect
 from provisioner.phases.offsite import state as stored
-from provisioner.releases import read_release_state
+from provisioner.releases import read_release_state, record_contents
 from provisioner.run import Run
 from provisioner.sharing.archive import read_files
+from provisioner.state import ClusterHome
 
 
 async def send_new_keys(run: Run) -> None:
@@ -28,12 +29,18 @@ async def send_new_keys(run: Run) -> None:
 
 async def send_changed_state(run: Run) -> None:
     """Call this at the end of a command."""
-    if _can_send(run) and stored.read_value(run.home, "sent") != stored.state_digest(read_files(run.home)):
+    if _can_send(run) and await asyncio.to_thread(_has_changed, run.home):
         with run.progress.phase("Update the off-site copy"):
             await _upload_or_warn(run)
         if not stored.is_key_saved(run.home):
             command = f"{run.home.command('etcd recovery-key')} FILE"
             run.progress.line(f"warning: the off-site copy is useless without the recovery key; run `{command}`")
+
+
+def _has_changed(home: ClusterHome) -> bool:
+    record_contents(home)
+    files, sent = read_files(home), (stored.read_value(home, "sent"), stored.read_value(home, "sent-keys"))
+    return sent != (stored.state_digest(files), stored.keys_digest(files))
 
 
 def _can_send(run: Run) -> bool:
@@ -88,6 +95,7 @@ async def _send_state(run: Run, copies: Mapping[str, HostCopy]) -> None:
     ]
     serial = max(serials) + 1
     stored.write_value(home, "serial", str(serial))
+    await asyncio.to_thread(record_contents, home)
     files = read_files(home)
     state = StateFile(serial, stored.directory_of(home), releases.current.digest, stored.state_digest(files))
     content = stored.encrypt_state(home, files)

@@ -3,7 +3,7 @@ The state as a part of the off-site copy. `clusters/NAME/offsite/` has one value
 
     series      the random part of the directory's name in the bucket
     serial      the number of the last state that was sent
-    sent-keys   a hash of the keys in that state
+    sent-keys   a hash of the keys and the releases' checksums in that state
     sent        the digest of the last state that all etcd hosts received
     saved-key   the ID of the recovery key, once an operator has saved it
 """
@@ -51,7 +51,9 @@ def is_key_saved(home: ClusterHome) -> bool:
 
 
 def keys_digest(files: Files) -> str:
-    return archive.digest({name: files[name] for name in files if _is_key(name) and name.endswith((".key", ".yaml"))})
+    keys = [name for name in files if _is_key(name) and name.endswith((".key", ".yaml"))]
+    checksums = [name for name in files if name.startswith("release-contents/")]
+    return archive.digest({name: files[name] for name in (*keys, *checksums)})
 
 
 def state_digest(files: Files) -> str:
