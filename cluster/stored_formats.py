@@ -102,10 +102,10 @@ def _as_operation(key: str) -> Migration:
 
 
 HOME = Format("the layout of $HANSE_HOME")
-CLUSTER = Format("a cluster's inventory", (_fields_added, _options_as_edits, _fields_added, _fields_added))
+CLUSTER = Format("a cluster's inventory", (_fields_added, _options_as_edits, *[_fields_added] * 3))
 OPERATIONS = Format(
     "the operation record",
-    (_fields_added, _records_with_edits, _as_operation("master_change"), _fields_added, _fields_added),
+    (_fields_added, _records_with_edits, _as_operation("master_change"), *[_fields_added] * 3),
 )
 OPERATION_FILES = {
     "moving.json": Format("a restore on new hosts", (_fields_added, _records_with_edits, _as_operation("move"))),
@@ -126,7 +126,7 @@ INSTALLED_FILES = Format("the record of files installed on hosts", (_by_host,))
 SHOWN_CERTIFICATES = Format("the certificates that a host renewed", (_by_path,))
 SNAPSHOT_LABEL = Format("a snapshot's label")
 USER_KUBECONFIGS = Format("the list of kubeconfigs that refer to a cluster")
-STATE_ARCHIVE = Format("a state archive")
+STATE_ARCHIVE = Format("a state archive", (_fields_added,))
 SHARED_STATE = Format("a shared state")
 SHARED_STATE_LINK = Format("the link to a shared state")
 AUTOSCALER_STATE = Format("the node autoscaler's state on a master")

@@ -26,6 +26,10 @@ class Defaults:
     """For `kubelet.imagePullCredentialsVerificationPolicy`."""
     addon_subdirectories: bool = False
     certificate_renewal: str = "operator"
+    cis_pod_security: str = ""
+    """For `control_plane.pod_security` with the hardening profile `cis`."""
+    overlay_sources: str = "any"
+    """For `network.overlay_sources`."""
 
 
 OLDEST: Final = Defaults()
@@ -36,5 +40,7 @@ CURRENT: Final = Defaults(
     image_verification="NeverVerifyPreloadedImages",
     addon_subdirectories=True,
     certificate_renewal="cluster",
+    cis_pod_security="baseline",
+    overlay_sources="nodes",
 )
 """The values for new clusters."""

@@ -132,8 +132,9 @@ def _host_files(host: HostSpec) -> list[HostFile]:
 
 def _defaults_file(spec: ClusterSpec) -> HostFile:
     values = asdict(spec.defaults)
-    if spec.defaults.certificate_renewal == defaults.OLDEST.certificate_renewal:
-        del values["certificate_renewal"]  # the file of an older cluster stays as it is
+    for name in ("certificate_renewal", "cis_pod_security", "overlay_sources"):
+        if values[name] == getattr(defaults.OLDEST, name):
+            del values[name]  # the file of an older cluster stays as it is
     return HostFile(defaults.ON_MASTERS, json.dumps(values, indent=1) + "\n")
 
 

@@ -57,7 +57,7 @@ CLAIMED_VOLUMES:
   - .volumes.*.claim str
   - .volumes.*.is_kept bool
 CLUSTER:
-  format: 5
+  format: 6
   fields:
   - .absent[] str
   - .cloud.address_of_host.* str
@@ -105,9 +105,11 @@ CLUSTER:
   - .defaults.addon_subdirectories bool
   - .defaults.audit bool
   - .defaults.certificate_renewal str
+  - .defaults.cis_pod_security str
   - .defaults.feature_gates bool
   - .defaults.hardening str
   - .defaults.image_verification str
+  - .defaults.overlay_sources str
   - .destroying bool
   - .dns_zone str
   - .earlier_issuers[] str
@@ -310,7 +312,7 @@ MOVE:
   - .workloads[][2] str
   - .workloads[][3] str
 OPERATIONS:
-  format: 6
+  format: 7
   fields:
   - .adoption.command str
   - .adoption.stage start|trust|sign|drop|retire
@@ -365,9 +367,11 @@ OPERATIONS:
   - .master_change.after.defaults.addon_subdirectories bool
   - .master_change.after.defaults.audit bool
   - .master_change.after.defaults.certificate_renewal str
+  - .master_change.after.defaults.cis_pod_security str
   - .master_change.after.defaults.feature_gates bool
   - .master_change.after.defaults.hardening str
   - .master_change.after.defaults.image_verification str
+  - .master_change.after.defaults.overlay_sources str
   - .master_change.after.destroying bool
   - .master_change.after.dns_zone str
   - .master_change.after.earlier_issuers[] str
@@ -477,9 +481,11 @@ OPERATIONS:
   - .move.after.defaults.addon_subdirectories bool
   - .move.after.defaults.audit bool
   - .move.after.defaults.certificate_renewal str
+  - .move.after.defaults.cis_pod_security str
   - .move.after.defaults.feature_gates bool
   - .move.after.defaults.hardening str
   - .move.after.defaults.image_verification str
+  - .move.after.defaults.overlay_sources str
   - .move.after.destroying bool
   - .move.after.dns_zone str
   - .move.after.earlier_issuers[] str
@@ -585,9 +591,11 @@ OPERATIONS:
   - .move.before.defaults.addon_subdirectories bool
   - .move.before.defaults.audit bool
   - .move.before.defaults.certificate_renewal str
+  - .move.before.defaults.cis_pod_security str
   - .move.before.defaults.feature_gates bool
   - .move.before.defaults.hardening str
   - .move.before.defaults.image_verification str
+  - .move.before.defaults.overlay_sources str
   - .move.before.destroying bool
   - .move.before.dns_zone str
   - .move.before.earlier_issuers[] str
@@ -733,11 +741,12 @@ SNAPSHOT_LABEL:
   - .revision int
   - .taken str
 STATE_ARCHIVE:
-  format: 1
+  format: 2
   fields:
   - .files.* str
   - .kind str
   - .name str
+  - .revision int
 USER_KUBECONFIGS:
   format: 1
   fields:

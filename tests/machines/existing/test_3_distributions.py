@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from tests.machines.cdi_plugin import RESOURCE, SPECIFICATION, cdi_plugin
 from tests.machines.conftest import WEB, run
 from tests.machines.existing.story import MASTER, MINIMAL, OLD
@@ -66,6 +68,9 @@ def test_pod_runs_with_strict_groups_and_a_recursively_read_only_mount(kubectl):
         "securityContext": {"supplementalGroups": [4000], "supplementalGroupsPolicy": "Strict"},
     }
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "strict"}, "spec": spec}
+    with pytest.raises(AssertionError, match='violates PodSecurity "baseline'):
+        kubectl("create", "-f", "-", stdin=json.dumps(pod))
+    kubectl("label", "namespace", "default", "pod-security.kubernetes.io/enforce=privileged")
     kubectl("create", "-f", "-", stdin=json.dumps(pod))
     kubectl("wait", "--for=condition=Ready", "pod/strict", "--timeout=120s")
 

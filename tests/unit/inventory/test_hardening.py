@@ -55,6 +55,23 @@ def test_old_release_gets_no_flags_and_no_directives() -> None:
     assert hardening_variable(spec.hosts[0], old)["units"] == {}
 
 
+@pytest.mark.parametrize(
+    ("text", "version", "level"),
+    [
+        ("hardening: cis", defaults.CURRENT, "baseline"),
+        ("hardening: cis", defaults.OLDEST, None),
+        ("hardening: standard", defaults.CURRENT, None),
+        ("hardening: cis\ncontrol_plane: {pod_security: privileged}", defaults.CURRENT, "privileged"),
+        ("hardening: cis\ncontrol_plane: {admission: {disable: [PodSecurity]}}", defaults.CURRENT, None),
+    ],
+)
+def test_cis_enforces_a_pod_security_level_in_new_clusters(text, version, level):
+    spec = cluster(text, version)
+    levels = hardened_cluster(spec, policy(spec)).settings.pod_security
+
+    assert (levels and levels.enforce) == level
+
+
 def test_operators_settings_are_kept() -> None:
     spec = cluster(
         "hardening: cis\nkubelet: {podPidsLimit: 100}\n"
