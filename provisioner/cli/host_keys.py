@@ -1,10 +1,12 @@
-"""The `provision nodes accept-key` command, which pins a host's changed SSH key after the operator has verified it."""
+"""The commands for SSH keys: `provision nodes accept-key` and `provision nodes rotate-key`."""
 
 import dataclasses
 
 import click
 
+from provisioner.actions.secrets.rotate_login_key import plan_rotation, rotate_login_key
 from provisioner.cli.frame import JSON, ConnectionOptions, working_on
+from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.errors import InventoryError
 from provisioner.phases.connect import connect_hosts
 from provisioner.run import Run
@@ -32,6 +34,23 @@ def accept_key(name: str, host: str, fingerprint: str, as_json: bool) -> None:
             f"Pinned the host key of {host}." if changed else f"The host key of {host} already matches the pinned key."
         )
         work.print_result(message, cluster=name, host=host, pinned=changed)
+
+
+@click.command("rotate-key")
+@click.argument("name")
+@DRY_RUN_PLAN
+@JSON
+def rotate_key(name: str, dry_run: bool, digest: str, as_json: bool) -> None:
+    """
+    Replace the SSH key of the machines that Hanse created.
+
+    Also replaces the node autoscaler's key. All hosts must be reachable. The same command resumes an interrupted run.
+    """
+    with working_on(name, as_json, ConnectionOptions()) as work:
+        run = work.run()
+        if should_execute_plan(plan := plan_rotation(run), digest, dry_run=dry_run, as_json=as_json):
+            work.finish(run, rotate_login_key(run, plan))
+            work.print_result(f"The hosts accept the new key {work.home.ssh_key}, and reject the old one.")
 
 
 async def _log_in(run: Run, name: str) -> None:

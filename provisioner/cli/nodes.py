@@ -38,7 +38,7 @@ from provisioner.cli.frame import (
     sudo_password,
     working_on,
 )
-from provisioner.cli.host_keys import accept_key
+from provisioner.cli.host_keys import accept_key, rotate_key
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.execution.actions import ActionPlan
 from provisioner.operation_record import Joining, MasterChange, end_operation, read_operation
@@ -76,6 +76,7 @@ def nodes() -> None:
 
 
 nodes.add_command(accept_key)
+nodes.add_command(rotate_key)
 
 
 @nodes.command()

@@ -15,6 +15,12 @@ def ensure_operator_key(path: Path) -> str:
     return ensure_key(path)
 
 
+def login_keys(path: Path) -> list[str]:
+    """Return the public keys that new machines accept: that of the login key at `path`, and those beside it."""
+    ensure_operator_key(path)
+    return [public.read_text().strip() for public in sorted(path.parent.glob("*.pub"))]
+
+
 def ensure_key(path: Path) -> str:
     """Create an Ed25519 key pair in OpenSSH format if needed, and return the public key."""
     public = path.with_name(f"{path.name}.pub")

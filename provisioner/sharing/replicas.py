@@ -13,6 +13,7 @@ import json
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -22,9 +23,9 @@ from provisioner.errors import ProvisionError
 from provisioner.facts.ownership import require_own_host
 from provisioner.state import ClusterHome
 from provisioner.state_files import known_format
-from provisioner.transports.base import Transport
+from provisioner.transports.base import CommandResult, Transport
 from provisioner.transports.login import SshAccess
-from provisioner.transports.ssh import connect
+from provisioner.transports.ssh import connect, run_forced_command
 
 DIRECTORY = Path("/var/lib/hanse-autoscaler")
 FILE, BUSY = "state", "busy"
@@ -33,16 +34,21 @@ TIMEOUT = 60.0  # seconds for one master
 
 ResultT = TypeVar("ResultT")
 
-_READ = f"""
-if [ ! -e "$1/{BUSY}" ] || flock -sn "$1/{BUSY}" true; then echo idle; else echo busy; fi
-[ ! -e "$1/{FILE}" ] || cat "$1/{FILE}"
-"""
-_WRITE = f"""
-set -eu; umask 077; mkdir -p "$1"; cd "$1"; exec 9> write.lock; flock 9
-cat > {FILE}.new; [ "$(wc -c < {FILE}.new)" -eq "$3" ]
-[ "$(head -n 1 {FILE} 2> /dev/null)" = "$2" ] || {{ echo another run has taken over >&2; exit 1; }}
+SERVE = f"""
+set -eu; umask 077; read -r verb
+if [ "$verb" = read ]; then
+    if [ ! -e "$1/{BUSY}" ] || flock -sn "$1/{BUSY}" true; then echo idle; else echo busy; fi
+    [ ! -e "$1/{FILE}" ] || cat "$1/{FILE}"
+    exit
+fi
+[ "$verb" = write ] || {{ echo this key can only read and write the state >&2; exit 1; }}
+IFS= read -r seen; read -r size
+mkdir -p "$1"; cd "$1"; exec 9> write.lock; flock 9
+cat > {FILE}.new; [ "$(wc -c < {FILE}.new)" -eq "$size" ]
+[ "$(head -n 1 {FILE} 2> /dev/null)" = "$seen" ] || {{ echo another run has taken over >&2; exit 1; }}
 sync {FILE}.new; mv {FILE}.new {FILE}; sync .
 """
+"""Takes its request from standard input, because it is the forced command of the autoscaler's SSH key."""
 
 
 class NoMajorityError(ProvisionError):
@@ -90,6 +96,8 @@ class Replicas:
         self._seen: dict[str, str] = {}
         """The first line of each copy as it is stored."""
         self.transports: dict[str, Transport] = {}
+        self._forced: dict[str, Callable[[bytes], Awaitable[CommandResult]]] = {}
+        """What the autoscaler has instead of `transports`."""
         self.failures: dict[str, str] = {}
         """Master name -> why it was left out."""
         self.newest = Copy()
@@ -103,17 +111,24 @@ class Replicas:
         """Masters whose keys `home` does not know are left out, so an outdated state is never handed over."""
 
         async def open_connection(host: HostSpec) -> None:
-            self.transports[host.name] = await connect(host, SshAccess(known_hosts=home.known_hosts))
+            access = SshAccess(known_hosts=home.known_hosts)
+            if home.path.is_relative_to(DIRECTORY):
+                self._forced[host.name] = partial(run_forced_command, host, access)
+                return
+            self.transports[host.name] = await connect(host, access)
             await require_own_host(self.transports[host.name], home)
 
         self._on_each(open_connection)
+
+    def reached(self) -> list[tuple[HostSpec, Transport]]:
+        return [(host, self.transports[host.name]) for host in self._masters if host.name not in self.failures]
 
     def read(self) -> None:
         """Set `newest` and `is_busy`, also if only a minority responds."""
         self.newest, self.is_busy = Copy(), False
 
         async def read_copy(host: HostSpec) -> None:
-            activity, _, text = (await self._run(host, _READ)).partition("\n")
+            activity, _, text = (await self._request(host, b"read\n")).partition("\n")
             self._seen[host.name] = text.partition("\n")[0]
             self._copies[host.name] = parse_copy(text, f"{DIRECTORY / FILE} on {host.name}")
             self.newest = max(self.newest, self._copies[host.name])
@@ -141,16 +156,18 @@ class Replicas:
         async def write_copy(host: HostSpec) -> None:
             line = header_line(copies[host.name].header)
             data = f"{line}\n".encode() + base64.b64encode(copies[host.name].content)
-            await self._run(host, _WRITE, self._seen[host.name], str(len(data)), stdin=data)
+            await self._request(host, f"write\n{self._seen[host.name]}\n{len(data)}\n".encode() + data)
             self._seen[host.name], self._copies[host.name] = line, copies[host.name]
 
         self._require_majority()
         self._on_each(write_copy)
         self._require_majority()
 
-    async def _run(self, host: HostSpec, script: str, *arguments: str, stdin: bytes = b"") -> str:
-        argv = ["sh", "-c", script, "sh", str(DIRECTORY), *arguments]
-        result = await self.transports[host.name].run(argv, stdin=stdin)
+    async def _request(self, host: HostSpec, request: bytes) -> str:
+        if forced := self._forced.get(host.name):
+            result = await forced(request)
+        else:
+            result = await self.transports[host.name].run(["sh", "-c", SERVE, "sh", str(DIRECTORY)], stdin=request)
         if result.exit_code:
             raise OSError(result.stderr.strip()[-300:] or f"exit code {result.exit_code}")
         return result.stdout

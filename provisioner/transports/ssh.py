@@ -345,6 +345,28 @@ async def connect(spec: HostSpec, access: SshAccess) -> SshTransport:
     return transport
 
 
+async def run_forced_command(spec: HostSpec, access: SshAccess, stdin: bytes) -> CommandResult:
+    """Log in with a key for which the host runs a fixed command. Raises the errors of `log_in`, or OSError."""
+
+    def exchange() -> CommandResult:
+        connection = log_in(spec, access)
+        try:
+            channel = connection.transport.open_session(timeout=OPEN_TIMEOUT)
+            channel.settimeout(OPEN_TIMEOUT)
+            channel.exec_command("false")
+            for start in range(0, len(stdin), CHUNK_SIZE):
+                channel.sendall(stdin[start : start + CHUNK_SIZE])
+            channel.shutdown_write()
+            out, err = channel.makefile("rb").read(), channel.makefile_stderr("rb").read()
+            return CommandResult(_exit_code(channel), out.decode(errors="replace"), err.decode(errors="replace"))
+        except (EOFError, paramiko.SSHException) as error:
+            raise OSError(str(error) or "the connection ended") from error
+        finally:
+            hang_up(connection)
+
+    return await _in_thread(exchange)
+
+
 def remote_command(argv: Sequence[str], runtime: HostRuntime | None) -> list[str]:
     """Put the runtime on the PATH and set the umask. A login's may be 077, but services must read what is created."""
     path = f'PATH={shlex.quote(runtime.programs)}:"$PATH"; ' if runtime else ""

@@ -31,6 +31,7 @@ from provisioner.pools.scaling import Scaling, fingerprint, with_scaling
 from provisioner.pools.steps import with_members
 from provisioner.progress import PlainProgress
 from provisioner.sharing import replicas
+from provisioner.sharing.archive import read_files
 from provisioner.state import ClusterHome, LockedError
 from provisioner.transports.base import CommandResult
 from tests.clouds.commands import Commands
@@ -60,7 +61,13 @@ def down(tmp_path, monkeypatch):
             raise HostUnreachableError("cannot connect", why="it is off", next_step="")
         return Master(tmp_path / "masters" / host.name)
 
+    async def run_forced_command(host, access, stdin):
+        master = await connect(host, access)
+        return await master.run(["sh", "-c", replicas.SERVE, "sh", str(master.folder)], stdin=stdin)
+
     monkeypatch.setattr(replicas, "connect", connect)
+    monkeypatch.setattr(replicas, "run_forced_command", run_forced_command)
+    monkeypatch.setattr(master_service, "accept_key", mock.AsyncMock())
     monkeypatch.setattr(replicas, "require_own_host", mock.AsyncMock())
     monkeypatch.setattr(master_service, "install", mock.AsyncMock())
     return names
@@ -137,6 +144,7 @@ def test_machines_are_accounted_for_across_failovers_and_the_loss_of_all_masters
     with as_autoscaler(masters / "prod-1") as own:
         add_machine(own)
         assert sorted(path.name for path in own.pki.glob("*.key")) == ["admin.key", "ca.key"]
+        assert home.ssh_key.read_bytes() not in read_files(own).values()
         with pytest.raises(ClientError, match="UnauthorizedOperation"):
             boto3.Session().client("ec2").terminate_instances(InstanceIds=[commands.existing()["machine/prod-2"].id])
     down.symmetric_difference_update({"prod-1", "prod-3"})

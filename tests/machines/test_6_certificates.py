@@ -51,6 +51,16 @@ def test_rotate_renews_all_certificates_without_restarts(cluster: Operator) -> N
     cluster.kubectl("get", "nodes")
 
 
+def test_hosts_reject_the_old_ssh_key_after_its_rotation(cluster: Operator) -> None:
+    public = cluster.home / "clusters" / NAME / "ssh/id_ed25519.pub"
+    old = public.read_text()
+
+    done = cluster.provision("nodes", "rotate-key", NAME)
+
+    assert done.code == 0, done.err
+    assert on_host(cluster, 2, "cat /root/.ssh/authorized_keys").split() == public.read_text().split() != old.split()
+
+
 def test_ca_rotation_plan_and_secret_key_status(cluster: Operator) -> None:
     planned = cluster.provision("certs", "rotate-ca", NAME, "--dry-run")
     assert planned.code == 0, planned.err

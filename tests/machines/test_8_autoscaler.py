@@ -3,6 +3,7 @@
 import contextlib
 import pathlib
 import shlex
+import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -10,6 +11,7 @@ from collections.abc import Callable, Iterator
 import boto3
 import pytest
 
+from provisioner.actions.autoscaler.delegation import SSH_KEY
 from provisioner.actions.autoscaler.local_service import log_file, running_process
 from provisioner.actions.describe import describe_record
 from provisioner.journal import Journal
@@ -113,10 +115,17 @@ def grow_repair_and_shrink(
     assert [entry for entry in Journal(site.state.journal).entries() if "-web-" in entry.name] == []
 
 
-def ssh(site: Site, address: str, script: str) -> list[str]:
+def ssh(site: Site, address: str, script: str, key: pathlib.Path | None = None) -> list[str]:
     cloud, home = site.state.read_record().cloud, site.state
     user, script = cloud.user if cloud else "root", shlex.join(["sh", "-c", script])
-    login = ["-Fnone", "-i", str(home.ssh_key), f"-oUserKnownHostsFile={home.known_hosts}", f"{user}@{address}"]
+    login = [
+        "-Fnone",
+        "-oBatchMode=yes",
+        "-i",
+        str(key or home.ssh_key),
+        f"-oUserKnownHostsFile={home.known_hosts}",
+        f"{user}@{address}",
+    ]
     return ["ssh", *login, script if user == "root" else f"sudo {script}"]
 
 
@@ -146,6 +155,10 @@ def requests_to(site: Site, master: str) -> Iterator[list[str]]:
         yield lost
         answered, *lost[:] = client.communicate()[0].splitlines()
     print(f"{answered} requests were answered")
+
+
+def keys_of(site: Site) -> list[pathlib.Path]:
+    return [site.state.ssh_key, site.state.path / SSH_KEY]
 
 
 def reached_at(site: Site) -> str:
@@ -182,12 +195,16 @@ def test_a_pool_of_local_machines_grows_is_repaired_and_shrinks(operator, invent
         site.must("destroy", NAME, "--purge")
 
 
-def test_the_masters_of_a_cloud_cluster_grow_repair_and_shrink_a_pool(person, cloud, inventory, monkeypatch):
+def test_the_masters_of_a_cloud_cluster_grow_repair_and_shrink_a_pool(person, cloud, inventory, monkeypatch, tmp_path):
     monkeypatch.setenv("HCLOUD_AUTOSCALER_TOKEN", "for-the-autoscaler")
     before, site, hosts = cloud.left(), Site(person.home, NAME), instances_of(person, NAME, cloud)
 
     def on_master(script: str) -> str:
         return subprocess.run(ssh(site, reached_at(site), script), capture_output=True, text=True, check=True).stdout
+
+    def log_in(key: pathlib.Path) -> str:
+        argv = ssh(site, reached_at(site), "id", key)
+        return subprocess.run(argv, input="id\n", capture_output=True, text=True, check=False).stderr
 
     with booted(hosts):
         site.must(
@@ -201,6 +218,10 @@ def test_the_masters_of_a_cloud_cluster_grow_repair_and_shrink_a_pool(person, cl
             "--no-merge",
         )
         masters = cloud.running()
+        stolen = [shutil.copy(key, tmp_path / str(number)) for number, key in enumerate(keys_of(site))]
+        assert "can only read and write the state" in log_in(stolen[1])
+        site.must("nodes", "rotate-key", NAME)
+        assert all("Permission denied" in log_in(key) for key in stolen)
         try:
             grow_repair_and_shrink(
                 site,

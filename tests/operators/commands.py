@@ -46,7 +46,7 @@ COMMANDS: dict[str, Command] = {}
 FOR_FEDERATIONS = (
     *("reconcile", "upgrade", "rotate_certificates", "rotate_authorities", "restore", "share_state"),
     *("add_masters", "remove_masters", "replace_host", "lose_host", "lose_etcd_data", "take_over"),
-    *("enable_offsite", "lose_everything"),
+    *("enable_offsite", "lose_everything", "rotate_login_key"),
 )
 
 
@@ -267,6 +267,11 @@ def rotate_authorities(team: Team) -> Sequence[str]:
 @command(failpoints=80, weight=1.5)
 def rotate_secret_key(team: Team) -> Sequence[str]:
     return ["secrets", "rotate-key", team.cluster]
+
+
+@command(Ability.MACHINES, failpoints=25, weight=1.5)
+def rotate_login_key(team: Team) -> Sequence[str]:
+    return ["nodes", "rotate-key", team.cluster]
 
 
 @command(failpoints=70, weight=1.5)

@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 from inventory.model import ClusterSpec
 from provisioner.actions.autoscaler import credentials
 from provisioner.errors import ProvisionError
+from provisioner.machines.ssh_keys import ensure_operator_key
 from provisioner.sharing import archive, replicas
 from provisioner.sharing.archive import Files
 from provisioner.state import ClusterHome
@@ -16,6 +17,8 @@ from provisioner.transports.host_keys import pins_of
 
 PROGRAM = "autoscaler/program"
 """The digest of the program that may act on this state."""
+SSH_KEY = "autoscaler/ssh/id_ed25519"
+"""The autoscaler's key in an operator's state. It opens the machines that it creates, and its state on the masters."""
 
 _DELEGATED = (
     *(archive.RECORD, "changing.json", "journal", "known_hosts", "laid_down.json", "release.json"),
@@ -35,8 +38,12 @@ def delegated_files(home: ClusterHome) -> dict[str, bytes]:
     }
 
 
-def for_masters(files: Files, spec: ClusterSpec) -> dict[str, bytes]:
-    """Adapt an operator's files: masters have no AWS profile, and reach each other at their private addresses."""
+def for_masters(home: ClusterHome, spec: ClusterSpec) -> dict[str, bytes]:
+    """Adapt an operator's files: masters have their own SSH key and no AWS profile, and use private addresses."""
+    files = {name: content for name, content in delegated_files(home).items() if not name.startswith("ssh/")}
+    files["ssh/id_ed25519.pub"] = f"{ensure_operator_key(home.path / SSH_KEY)}\n".encode()
+    files["ssh/id_ed25519"] = (home.path / SSH_KEY).read_bytes()
+    files["ssh/operator.pub"] = f"{ensure_operator_key(home.ssh_key)}\n".encode()
     record, known = json.loads(files[archive.RECORD]), files["known_hosts"].decode()
     record["cloud"]["profile"] = ""
     public = [host for host in spec.hosts if host.reached_at != host.address]

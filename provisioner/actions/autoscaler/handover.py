@@ -15,6 +15,7 @@ import click
 
 from cluster.clock import monotonic, utc_now
 from cluster.process.atomic_file import write_atomically
+from inventory.model import HostSpec
 from provisioner.actions.autoscaler import credentials, delegation, local_service, master_service, merge, strays
 from provisioner.actions.autoscaler.inputs import with_future_hosts
 from provisioner.actions.autoscaler.location import Location, location_of
@@ -23,6 +24,7 @@ from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.autoscaler import program_digest
 from provisioner.errors import ProvisionError
 from provisioner.execution.failpoints import reach
+from provisioner.machines.ssh_keys import ensure_operator_key
 from provisioner.phases.distribution.from_hosts import ReleaseCopier
 from provisioner.phases.operator_files import store_new_files
 from provisioner.progress import Progress
@@ -133,6 +135,9 @@ def _resume(home: ClusterHome, progress: Progress, *, install: bool, check_crede
         try:
             if install and (check_credentials or not credentials.stored(home)):
                 credentials.ensure(home, record, progress.line)
+            key = ensure_operator_key(home.path / delegation.SSH_KEY)
+            for master, transport in replicas.reached():
+                replicas.wait_for(master_service.accept_key(transport, master, key))
             if install:
                 _install(home, replicas, progress)
         finally:
@@ -180,7 +185,7 @@ def _merge(home: ClusterHome, replicas: Replicas) -> None:
 
 def _hand_over(home: ClusterHome, replicas: Replicas) -> None:
     home.write_record(record := strays.with_leaving_strays(home, _record(home)))
-    content = delegation.pack(delegation.for_masters(delegation.delegated_files(home), describe_record(home, record)))
+    content = delegation.pack(delegation.for_masters(home, describe_record(home, record)))
     # The autoscaler stays paused until the base is stored, or its next changes could not be told from the operator's.
     replicas.write(content, replicas.newest.header.paused_by)
     reach("sent the state to the autoscaler")
@@ -200,25 +205,25 @@ def _install(home: ClusterHome, replicas: Replicas, progress: Progress) -> None:
         needed: partial(with_architectures, home, releases.current, [needed], spec.components, progress.line, copy)
         for needed in sorted({Architecture(pool.machine.architecture) for pool in record.pools.autoscaled})
     }
-    for transport in _reached(replicas, progress):
+    for _, transport in _reached(replicas, progress):
         replicas.wait_for(master_service.install(transport, home, releases.current.digest, archives, progress))
     write_atomically(home.path / delegation.PROGRAM, program_digest().encode())
 
 
 def _uninstall(home: ClusterHome, replicas: Replicas, progress: Progress) -> None:
     """While a master is down, the others stay paused instead. Without their copies, it would act on its old one."""
-    transports = _reached(replicas, progress)
-    for transport in () if replicas.failures else transports:
-        replicas.wait_for(master_service.remove(transport, progress))
+    masters, key = _reached(replicas, progress), ensure_operator_key(home.path / delegation.SSH_KEY)
+    for master, transport in () if replicas.failures else masters:
+        replicas.wait_for(master_service.remove(transport, master, key, progress))
     credentials.revoke(home, _record(home), progress.line)
     if not replicas.failures:
         (home.path / merge.BASE).unlink()
 
 
-def _reached(replicas: Replicas, progress: Progress) -> list[Transport]:
+def _reached(replicas: Replicas, progress: Progress) -> list[tuple[HostSpec, Transport]]:
     for name, why in replicas.failures.items():
         progress.line(f"warning: cannot update the node autoscaler: {why}", name)
-    return [transport for name, transport in replicas.transports.items() if name not in replicas.failures]
+    return replicas.reached()
 
 
 def _replicas(home: ClusterHome) -> contextlib.AbstractContextManager[Replicas]:

@@ -5,11 +5,13 @@ import tempfile
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
+from inventory.model import HostSpec
 from provisioner.bundle import runtime
 from provisioner.bundle.architectures import Architecture, architecture_of
 from provisioner.bundle.autoscaler import program_digest, write_program
 from provisioner.bundle.model import Bundle, archive_name
 from provisioner.errors import ProvisionError
+from provisioner.operations.login_keys import set_keys
 from provisioner.progress import Progress
 from provisioner.sharing import replicas
 from provisioner.state import ClusterHome
@@ -95,8 +97,16 @@ async def install(
         await _run(transport, _START, program, content=[unit.encode()])
 
 
-async def remove(transport: Transport, progress: Progress) -> None:
+async def accept_key(transport: Transport, master: HostSpec, key: str) -> None:
+    """Let the autoscaler's key read and write its state on this master, and nothing else."""
+    await _run(transport, "\ncat > serve.new; sync serve.new; mv serve.new serve", content=[replicas.SERVE.encode()])
+    command = f"{'sudo -n ' if master.ssh.become else ''}sh {replicas.DIRECTORY}/serve {replicas.DIRECTORY}"
+    await set_keys(transport, master, [f'restrict,command="{command}" {key}'], ())
+
+
+async def remove(transport: Transport, master: HostSpec, key: str, progress: Progress) -> None:
     progress.line("remove the node autoscaler", transport.host)
+    await set_keys(transport, master, (), [key])
     await _run(transport, _REMOVE)
 
 

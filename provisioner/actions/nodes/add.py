@@ -11,6 +11,7 @@ from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec
 from provisioner import operation_record
 from provisioner.actions.action_log import admin_client, run_plan
+from provisioner.actions.autoscaler.location import is_on_master
 from provisioner.actions.hooks import with_hooks
 from provisioner.actions.nodes.master_taints import master_taint_steps
 from provisioner.actions.nodes.plan import plan_addition
@@ -85,6 +86,8 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord, co
 
 async def require_clock_of_a_master(run: Run) -> None:
     """Check this machine's clock before it dates the certificates of machines that do not exist yet."""
+    if is_on_master(run.home):
+        return
     for master in run.spec.masters:
         await connect_reachable_hosts(run, [master])
         if master.name in run.transports:

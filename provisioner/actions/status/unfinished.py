@@ -23,7 +23,16 @@ from provisioner.pools.record import unfinished_pools
 from provisioner.report.runs import RecordedRun, open_runs, runs_in
 from provisioner.state import ClusterHome
 
-_BY_LEDGER = ("converge", "nodes remove", "os-update", "etcd replace", "etcd repair", "rotate-key", "certs rotate")
+_BY_LEDGER = (
+    "converge",
+    "nodes remove",
+    "os-update",
+    "etcd replace",
+    "etcd repair",
+    "rotate-key",
+    "certs rotate",
+    "nodes rotate-key",
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,10 +34,11 @@ from provisioner.machines.cloud.driver import (
     UncertainError,
     Volume,
 )
+from provisioner.machines.cloud.first_boot import with_login_keys
 from provisioner.machines.cloud.host_identities import first_identities, forget_identity
 from provisioner.machines.cloud.retries import Backoff
 from provisioner.machines.programs import require_ssh
-from provisioner.machines.ssh_keys import ensure_operator_key
+from provisioner.machines.ssh_keys import ensure_operator_key, login_keys
 from provisioner.state import ClusterHome
 
 MACHINE = "machine"
@@ -213,7 +214,12 @@ class CloudMachines:
             host.name for host in hosts if self._state(existing.get(f"{MACHINE}/{host.name}")) is MachineState.ABSENT
         }
         identities = first_identities(self._home, hosts, new=new)
-        machines = [resource for host in hosts for resource in self._machine(host, identities.get(host.name, ""))]
+        keys = login_keys(self._home.ssh_key)
+        machines = [
+            with_login_keys(resource, keys)
+            for host in hosts
+            for resource in self._machine(host, identities.get(host.name, ""))
+        ]
         created = await self._make([*self._network, *machines], existing, report)
         await self._wait_running([host.name for host in hosts], created)
 

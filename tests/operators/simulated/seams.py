@@ -1,6 +1,7 @@
 """The provisioner's ways to the outside, each replaced by a way into the simulated world."""
 
 import asyncio
+import base64
 import contextlib
 import datetime as dt
 import functools
@@ -26,12 +27,16 @@ from inventory.model import HostSpec
 from provisioner.bundle.model import Bundle
 from provisioner.errors import ConnectionLostError, HostUnreachableError
 from provisioner.machines.base import MachineState
+from provisioner.machines.ssh_keys import ensure_operator_key
+from provisioner.state import ClusterHome
 from provisioner.transports.base import CommandResult
+from provisioner.transports.key_file import public_key
+from provisioner.transports.login import AuthenticationFailedError
 from tests.fakes.virtual_time import VirtualTimeLoop
 from tests.operators.simulated import api, shell
 from tests.operators.simulated.playbooks import SimulatedAnsible
 from tests.operators.simulated.trust import ClientTls
-from tests.operators.simulated.world import Host, World
+from tests.operators.simulated.world import AUTHORIZED_KEYS, Host, World
 
 SUBNETS = [f"127.9.{number}.0/24" for number in range(10)]
 
@@ -120,6 +125,8 @@ async def _connect(world: World, spec: HostSpec, access: object) -> _Connection:
     if host is None or not host.is_on:
         await asyncio.sleep(3)
         raise HostUnreachableError("cannot connect", why="no route to host", next_step="Check it.", host=spec.name)
+    if AUTHORIZED_KEYS in host.files and base64.b64encode(public_key(spec.ssh.key)) not in host.files[AUTHORIZED_KEYS]:
+        raise AuthenticationFailedError("the host rejected the login", why="wrong key", next_step="", host=spec.name)
     return _Connection(world, host, spec.name)
 
 
@@ -128,8 +135,8 @@ class _Machines:
 
     shared_releases = None
 
-    def __init__(self, world: World, *_: object, **__: object) -> None:
-        self._world = world
+    def __init__(self, world: World, home: ClusterHome, *_: object, **__: object) -> None:
+        self._world, self._home = world, home
         self.provider_ids: dict[str, str] = {}
 
     def observe(self, hosts: Sequence[HostSpec]) -> dict[str, MachineState]:
@@ -142,7 +149,8 @@ class _Machines:
     async def create(self, hosts: Sequence[HostSpec], report: object) -> None:
         for host in hosts:
             if host.address not in self._changing():
-                self._world.add_host(host.name, host.address)
+                key = ensure_operator_key(self._home.ssh_key)
+                self._world.add_host(host.name, host.address).files[AUTHORIZED_KEYS] = f"{key}\n".encode()
             self.start(host.name)
 
     def start(self, name: str) -> None:

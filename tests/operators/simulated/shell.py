@@ -22,6 +22,7 @@ from tests.operators.simulated.etcd import SCRATCH_UNIT, etcdctl, etcdutl
 from tests.operators.simulated.offsite import snapshot_and_upload
 from tests.operators.simulated.trust import has_matching_key
 from tests.operators.simulated.world import (
+    AUTHORIZED_KEYS,
     CURRENT,
     ETCD_DATA,
     MEMBER_FILE,
@@ -111,6 +112,12 @@ async def _read_offsite(call: Call) -> Output:
 @_handles(_SCRIPTS, "cat > received")
 async def _store_state(call: Call) -> Output:
     call.host.files["/".join(call.arguments[:2])] = call.stdin
+
+
+@_handles(_SCRIPTS, "/.ssh/authorized_keys")
+async def _login_keys(call: Call) -> Output:
+    call.host.files[AUTHORIZED_KEYS] = call.stdin or call.host.files[AUTHORIZED_KEYS]
+    return call.host.files[AUTHORIZED_KEYS]
 
 
 @_handles(_SCRIPTS, "kubernetes.io~projected")

@@ -9,6 +9,7 @@ from typing import Any
 
 from tests.operators.simulated.trust import Identity, is_accepted
 
+AUTHORIZED_KEYS = "/root/.ssh/authorized_keys"
 PKI = "/etc/kubernetes/pki"
 UNITS = "/etc/systemd/system"
 RELEASES = "/opt/hanse/releases"

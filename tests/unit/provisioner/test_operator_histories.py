@@ -2,14 +2,19 @@
 
 import asyncio
 import datetime as dt
+import re
 from unittest import mock
 
 import pytest
 
 from cluster.clock import utc_now
+from cluster.snapshots.seal import SnapshotLabel, sealed
+from provisioner.bundle.architectures import Architecture
 from provisioner.errors import InventoryError
+from provisioner.snapshots.keys import PUBLIC_FILE
+from provisioner.snapshots.s3 import S3Folder
 from tests.machines.short_lived import renewed
-from tests.operators.commands import COMMANDS, take_snapshot
+from tests.operators.commands import COMMANDS, OFFSITE_URL, take_snapshot
 from tests.operators.history import Fault, Step, run_history, run_simulated
 from tests.operators.properties import (
     BadAdviceError,
@@ -21,10 +26,10 @@ from tests.operators.properties import (
     pinned_to_plan,
     run_checked,
 )
-from tests.operators.simulated import shell
+from tests.operators.simulated import releases, shell
 from tests.operators.simulated.seams import replaced
 from tests.operators.simulated.site import simulated_site
-from tests.operators.simulated.world import NODES, NotSimulatedError, World
+from tests.operators.simulated.world import AUTHORIZED_KEYS, NODES, NotSimulatedError, World
 from tests.operators.site import KILLED
 
 
@@ -200,6 +205,51 @@ def test_an_inventory_that_shrinks_a_pool_asks_first(tmp_path):
             assert run_checked(team, ["cluster", "sim", team.inventory_option(inventory)]).exit_code == 2
 
     assert team.workers()[0] in confirm.call_args.args[1]
+
+
+@pytest.mark.parametrize("failpoint", ["did sim-2/accept", "did key/switch"])
+def test_no_host_accepts_the_old_ssh_key_after_an_interrupted_rotation(failpoint, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=True) as site:
+        team = run_history(site, 1, [], size=(1, 1))
+        public = site.state(0) / "ssh/id_ed25519.pub"
+        old = public.read_text()
+
+        assert team.run(["nodes", "rotate-key", "sim"], failpoint).exit_code == KILLED
+        follow_advice(team, 0)
+
+        assert {host.text(AUTHORIZED_KEYS) for host in site._world.hosts.values()} == {public.read_text()} != {old}
+        assert sorted(path.name for path in public.parent.iterdir()) == ["id_ed25519", "id_ed25519.pub"]
+
+
+def test_a_recovery_uses_nothing_that_was_renamed_or_replaced_in_the_bucket(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [Step("upgrade"), Step("enable_offsite")], size=(1, 0))
+        [key], bucket = site.folder.glob("*.key"), S3Folder(team.status["offsite"]["location"])
+        newest = {name.rpartition(".")[2]: name for name in sorted(bucket.objects())}
+
+        def recover_with(file, *options):
+            bucket.put(file)
+            team.operator = next(team.numbers)
+            result = team.run(["state", "recover", "sim", OFFSITE_URL, f"--recovery-key={key}", *options])
+            bucket.delete(file.name)
+            return str(result) + str(result.events), list(site.state(team.operator).glob("bundle/*.zst"))
+
+        for kind, number, higher in (("snapshot", r"\d+\.snapshot", "999999.snapshot"), ("state", r"\.\d+\.", ".99.")):
+            file = bucket.fetch(newest[kind], tmp_path).rename(tmp_path / re.sub(number, higher, newest[kind], count=1))
+            assert "was renamed" in recover_with(file)[0]
+
+        genuine = bucket.fetch(newest["release"], tmp_path / "genuine")
+        assert recover_with(genuine)[1]
+        other = releases.write_release(releases.INSTALLED, tmp_path).archive(Architecture.AMD64).read_bytes()
+        public, forged = (site.state(0) / "pki" / PUBLIC_FILE).read_bytes(), tmp_path / genuine.name
+        forged.write_bytes(b"".join(sealed([other], public, SnapshotLabel(genuine.name, 0, 0, ""))))
+        output, archives = recover_with(forged)
+        assert ("differs from the release" in output, archives) == (True, [])
+
+        with replaced("provisioner.releases:recorded_contents", lambda *_: ""):  # as in the copies of 0.2.0
+            output, archives = recover_with(forged)
+            assert ("has no checksum" in output, archives) == (True, [])
+            assert recover_with(genuine, "--trust-release")[1]
 
 
 SAFEGUARDS = {
