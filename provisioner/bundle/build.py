@@ -142,7 +142,7 @@ def _add_archive(
     release = release_metadata(digest, layers.architecture, layers.replaced)
     bundle = bundle or Bundle(digest, index.parent, versions=versions_in(release, packages))
     index.parent.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=index.parents[1], prefix=_SCRATCH) as scratch:
+    with tempfile.TemporaryDirectory(dir=index.parents[1], prefix=_SCRATCH, ignore_cleanup_errors=True) as scratch:
         tree, metadata, archive = (Path(scratch, name) for name in ("tree", "metadata", "archive"))
         tree.mkdir()
         (tree / "release.json").write_text(json.dumps(release) + "\n")

@@ -198,7 +198,8 @@ class Layers:
             return layer
         self._report(f"{title} ({self.architecture})")
         directory.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=directory, prefix=f".{prefix}") as scratch:
+        # After an interrupt, a thread or a child process may still write there. The next build deletes what remains.
+        with tempfile.TemporaryDirectory(dir=directory, prefix=f".{prefix}", ignore_cleanup_errors=True) as scratch:
             partial = Layer(Path(scratch) / "layer")
             partial.tree.mkdir(parents=True)
             build(partial.tree)

@@ -1,10 +1,14 @@
 """Concurrent commands with different releases share one cache."""
 
 import contextlib
+import os
 import subprocess
 import sys
 
 import pytest
+
+from provisioner.bundle.architectures import Architecture
+from provisioner.bundle.layers import Layers
 
 COMMAND = """
 import sys
@@ -56,3 +60,22 @@ def test_a_build_deletes_only_releases_that_no_command_uses(tmp_path, already_bu
     with running_command(tmp_path, "c"):
         assert archives(tmp_path) == {"c.tar.zst", "c.tar.gz"}
         assert len(list(tmp_path.glob("bundles/*.json"))) == 1
+
+
+def test_an_interrupted_build_ends_with_the_interrupt_while_a_child_process_still_writes(tmp_path, monkeypatch):
+    layers, remove_directory = Layers(tmp_path, Architecture.AMD64, print), os.rmdir
+
+    def interrupted(tree):
+        def after_another_write(*arguments, **options):
+            (tree / "late.pyc").touch()
+            remove_directory(*arguments, **options)
+
+        monkeypatch.setattr(os, "rmdir", after_another_write)
+        raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        layers.layer("services", 1, interrupted, "Building", packed=False)
+    monkeypatch.undo()
+
+    built = layers.layer("services", 1, lambda _: None, "Building", packed=False)
+    assert list((tmp_path / "layers").iterdir()) == [built.path]
