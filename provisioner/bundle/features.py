@@ -45,6 +45,8 @@ class ReleaseFeature(StrEnum):
     """It has restic's image, and the controllers of BackupSchedules and VolumeRestores."""
     ETCD_GUARD = "etcd-guard"
     """Hosts that a restore has excluded stop serving and rejoin. The name server accepts `--address-record`."""
+    STORED_SOCKETS = "stored-sockets"
+    """Cluster DNS takes its sockets back from systemd. An older one could not listen while systemd holds them."""
 
 
 def features_missing_from(declared: Collection[str] | None, versions: ReleaseVersions) -> frozenset[ReleaseFeature]:

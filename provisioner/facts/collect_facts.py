@@ -301,6 +301,14 @@ def has_apparmor_drop_ins(root: str = "") -> bool:
     return is_enabled and "<abstractions/base.d>" in read_text(f"{root}/etc/apparmor.d/abstractions/base")
 
 
+def has_own_kernel() -> bool:
+    try:
+        done = subprocess.run(["systemd-detect-virt", "--container"], capture_output=True, text=True, check=False)
+    except OSError:
+        return False
+    return done.stdout.strip() == "none"
+
+
 def main() -> None:
     request = json.loads(sys.argv[1])
     search_path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
@@ -318,6 +326,7 @@ def main() -> None:
         "resolv_conf": pod_resolv_conf(),
         "network_manager": os.path.isdir("/etc/NetworkManager/conf.d"),
         "apparmor": has_apparmor_drop_ins(),
+        "own_kernel": has_systemd and has_own_kernel(),
         "systemd": has_systemd,
         "memory": total,
         "swap": swap,

@@ -108,6 +108,8 @@ class HostFacts:
     """NetworkManager is installed."""
     apparmor: bool = False
     """AppArmor is enabled, and its profiles include the files in abstractions/base.d."""
+    own_kernel: bool = False
+    """The host is known not to be a container, so its kernel parameters affect no other machine."""
     systemd: bool = False
     memory: int = 0
     """Total memory in bytes."""
@@ -209,6 +211,7 @@ def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFac
         resolv_conf=data.get("resolv_conf", FRESH.resolv_conf),
         network_manager=data.get("network_manager", False),
         apparmor=data.get("apparmor", False),
+        own_kernel=data.get("own_kernel", False),
         systemd=data["systemd"],
         memory=data["memory"],
         free=data["free"],

@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import re
 from pathlib import Path
 
 from cluster.clock import utc_now
@@ -11,6 +12,7 @@ from provisioner.ansible_runs import PLAYBOOKS, start_ansible
 from provisioner.facts.host_facts import HostFacts
 from provisioner.phases.configure_hosts import export_inventory
 from provisioner.phases.issue_certificates import issue_certificates
+from tests.compare.node.isolation import TUNABLES
 from tests.unit.provisioner.counted_work import run_of
 
 RECORDER = """#!/bin/sh
@@ -18,16 +20,22 @@ tail -n 1 > "$0.json"
 echo '{"changed": false}'
 """
 """Takes the place of a host's Python, so that nothing is installed on this machine."""
+OOM_SCORES = {
+    **dict.fromkeys(("containerd", "kubelet", "kube-proxy"), -999),
+    **dict.fromkeys(("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "cluster-dns"), -997),
+}
 
 
 async def test_each_host_gets_the_files_of_its_roles(tmp_path: Path) -> None:
     federation = local_federation("fed", 1, "10.89.4.0/24", "/key", FederationSettings(zone="fed.example.com"))
     runs = [run_of(tmp_path / "dev", 1), dataclasses.replace(run_of(tmp_path / "fed", 1), spec=federation)]
+    runs.append(run_of(tmp_path / "metal", 2))
     hosts = {}
     for run in runs:
         issue_certificates(run.spec, run.home.pki, utc_now())
-        run.facts[run.spec.hosts[0].name] = HostFacts(apparmor=True)
-        exported, name = export_inventory(run, run.spec.hosts, "r1")["all"], run.spec.hosts[0].name
+        name = run.spec.hosts[-1].name
+        run.facts[name] = HostFacts(apparmor=True, own_kernel=run is not runs[0])
+        exported = export_inventory(run, run.spec.hosts, "r1")["all"]
         (python := tmp_path / name).write_text(RECORDER)
         python.chmod(0o755)
         connection = {"ansible_connection": "local", "ansible_python_interpreter": str(python)}
@@ -36,9 +44,9 @@ async def test_each_host_gets_the_files_of_its_roles(tmp_path: Path) -> None:
     async with start_ansible("site.yml", check=True) as ansible:
         results = await ansible.run({"all": {"hosts": hosts}})
 
-    assert [result.failed for result in results.values()] == ["", ""]
+    assert [result.failed for result in results.values()] == ["", "", ""]
     requests = {name: json.loads((tmp_path / f"{name}.json").read_text()) for name in hosts}
-    master, member = ({role["role"]: role for role in requests[name]["roles"]} for name in hosts)
+    master, member, worker = ({role["role"]: role for role in requests[name]["roles"]} for name in hosts)
     assert set(master) == {role.name for role in (PLAYBOOKS / "roles").iterdir()} - {"federation"}
     assert list(member) == ["host_baseline", "host_settings", "certificates", "federation"]
     files = {Path(file["path"]).name: file["content"] for file in master["monitoring"]["files"]}
@@ -48,3 +56,14 @@ async def test_each_host_gets_the_files_of_its_roles(tmp_path: Path) -> None:
     assert "\nsignal peer=" in runtime_files["/etc/apparmor.d/abstractions/base.d/hanse"]
     assert "federation-apiserver.service" in [unit["name"] for unit in member["federation"]["units"]]
     assert all(request["check"] and request["contents"] for request in requests.values())
+
+    # Only a node with a kernel of its own gets the parameters of upstream's kubelet.
+    for untouched in (master, member):
+        assert (untouched["host_settings"]["sysctls"], untouched["host_settings"]["files"]) == ({}, [])
+    (at_boot,) = worker["host_settings"]["files"]
+    assert worker["host_settings"]["sysctls"] == dict(re.findall(r"^(\S+) = (.*)$", at_boot["content"], re.MULTILINE))
+    assert {name.replace(".", "/") for name in worker["host_settings"]["sysctls"]} == set(TUNABLES)
+
+    units = {unit["name"]: unit["content"] for role in master.values() for unit in role.get("units", ())}
+    scores = {name: re.findall(r"^OOMScoreAdjust=(.*)$", content, re.MULTILINE) for name, content in units.items()}
+    assert {name.removesuffix(".service"): int(*score) for name, score in scores.items() if score} == OOM_SCORES

@@ -66,6 +66,8 @@ node_ingress_units:
     content: "{{ lookup('hanse_template', 'cluster-ingress.service.j2') }}"
   - name: ingress-haproxy.service
     content: "{{ lookup('hanse_template', 'ingress-haproxy.service.j2') }}"
+    # A restart would close all connections. The restarted controller reloads HAProxy, which then runs the new program.
+    release: ""
 node_bgp_files:
   - path: /etc/kubernetes/bird.conf
     content: "{{ lookup('hanse_template', 'bird.conf.j2') }}"
