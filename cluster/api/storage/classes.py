@@ -11,6 +11,8 @@ LOCAL_PROVISIONER = "local.hanse.io"
 """Hanse's provisioner, whose volumes are directories on Nodes. A CSIDriver of this name informs the scheduler."""
 LOCAL_IMAGE = "disk.img"
 """The name of the disk image file in the directory of a disk-backed local volume."""
+LOCAL_SUBVOLUME = "subvolume"
+"""The name of the link to the files in the directory of a local volume on Btrfs."""
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 """The provisioner of classes whose volumes are created manually."""
 

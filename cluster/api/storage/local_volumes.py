@@ -1,0 +1,44 @@
+"""What the PersistentVolumes and the classes of Hanse's own provisioner say about their files. Pure."""
+
+from enum import StrEnum
+
+from cluster.api.storage import annotations
+from cluster.api.storage.claims import annotation
+from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, LOCAL_SUBVOLUME
+from cluster.machinery.objects import Object
+
+HOSTNAME = "kubernetes.io/hostname"
+BACKING = "backing"
+"""The StorageClass parameter whose value is a `Backing`."""
+MOUNT_COPY = f"{LOCAL_PROVISIONER}/mount-copy"
+"""Annotation of a Pod, CLAIM,CLAIM/COPY: it gets this instant copy of these claims, read-only, instead of the files."""
+
+
+class Backing(StrEnum):
+    DIRECTORY = "directory"
+    """On a Btrfs disk, the kubelet creates a subvolume instead."""
+    IMAGE = "image"
+    BTRFS = "btrfs"
+
+
+def requested_backing(storage_class: Object) -> str:
+    return str((storage_class.get("parameters") or {}).get(BACKING) or Backing.DIRECTORY)
+
+
+def backing_at(path: str) -> Backing:
+    """Return the backing of a provisioned volume or of a snapshot with this path."""
+    return {LOCAL_IMAGE: Backing.IMAGE, LOCAL_SUBVOLUME: Backing.BTRFS}.get(path.rpartition("/")[2], Backing.DIRECTORY)
+
+
+def is_local(volume: Object) -> bool:
+    return annotation(volume, annotations.PROVISIONED_BY) == LOCAL_PROVISIONER
+
+
+def host_of_volume(volume: Object) -> str:
+    """Return the hostname in a local volume's node affinity, or "" if the affinity was modified."""
+    required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
+    for term in required.get("nodeSelectorTerms") or ():
+        for expression in term.get("matchExpressions") or ():
+            if expression["key"] == HOSTNAME and expression["operator"] == "In" and len(expression["values"]) == 1:
+                return str(expression["values"][0])
+    return ""

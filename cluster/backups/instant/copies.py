@@ -1,0 +1,241 @@
+"""
+Instant copies of local volumes, which their kubelet takes, sends and receives. No Pod is needed.
+
+A copy belongs to its volume: it survives a renaming of the claim, and is deleted with the volume. The caller chooses
+its name, and never uses it for other files. Every method can be repeated, and raises BackupError or ApiError.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, AsyncIterable, Collection, Iterable, Sequence
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import TypeVar
+
+import msgspec
+
+from cluster.api.resources import NODES
+from cluster.api.storage.claims import is_bound_to
+from cluster.api.storage.classes import LOCAL_PROVISIONER, STORAGE_CLASSES
+from cluster.api.storage.local_volumes import HOSTNAME, Backing, backing_at, host_of_volume, is_local, requested_backing
+from cluster.backups.claims import volume_of
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.history.contents import Files, is_lost
+from cluster.backups.history.lines import Time
+from cluster.backups.instant import streams
+from cluster.backups.kinds import CLAIMS
+from cluster.backups.waiting import for_each
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import name_of
+from cluster.machinery.status_errors import ApiError, Forbidden, NotFound, ServiceUnavailable
+
+T = TypeVar("T")
+USE_BTRFS = "a StorageClass of local.hanse.io with the parameter backing: btrfs"
+_REQUEST_SECONDS = 120
+_REASONS = {HTTPStatus.LOCKED: Reason.CLAIM_IN_USE, HTTPStatus.PRECONDITION_FAILED: Reason.EXISTING_DATA}
+
+
+class Copy(msgspec.Struct, frozen=True):
+    name: str
+    id: str
+    """The same wherever the copy has been sent or shared."""
+    time: Time
+    """When it was taken, on the clock of that node. It has all that was written before."""
+
+
+class Taken(msgspec.Struct, frozen=True):
+    time: Time
+    """That of the earliest node."""
+    pause: float = 0.0
+    """The seconds for which the Pods were frozen."""
+    files: dict[str, Files] = {}
+    """By claim. Of a volume with thousands of files, only a part is counted."""
+
+
+class _Copies(msgspec.Struct):
+    copies: list[Copy]
+
+
+class _Disk(msgspec.Struct):
+    btrfs: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class _Volume:
+    node: str
+    name: str
+
+    def path(self, *parts: str) -> str:
+        return _path(self.node, "volumes", self.name, "copies", *parts)
+
+
+class Unavailable(BackupError):
+    """A claim cannot have instant copies."""
+
+
+def common_base(source: Sequence[str], target: Collection[str]) -> str:
+    """Return the newest of the source's copies that the target has too, or "". The names are oldest first."""
+    return next((name for name in reversed(source) if name in target), "")
+
+
+class InstantCopies:
+    def __init__(self, client: ApiClient, namespace: str) -> None:
+        self._client, self._namespace = client, namespace
+        self._nodes: dict[str, str] = {}
+
+    async def why_unavailable(self, claims: Iterable[str]) -> str:
+        """Return why one of the claims cannot have instant copies, or "". A node that is down is an error."""
+        try:
+            await for_each(claims, self.copies)
+        except Unavailable as error:
+            return error.why
+        except Forbidden as error:
+            return f"instant copies need access to PersistentVolumes, Nodes and nodes/proxy: {error}"
+        return ""
+
+    async def why_class_unavailable(self, name: str) -> str:
+        """Return why a new claim of this StorageClass may be unable to have instant copies, or ""."""
+        try:
+            storage_class = await self._client.get(STORAGE_CLASSES, name)
+        except NotFound:
+            return f"the StorageClass {name} does not exist"
+        if storage_class["provisioner"] == LOCAL_PROVISIONER:
+            backing = requested_backing(storage_class)
+            if backing == Backing.BTRFS or (backing == Backing.DIRECTORY and await self._has_only_btrfs()):
+                return ""
+        return f"the StorageClass {name} has no instant copies, which need {USE_BTRFS}"
+
+    async def node_of(self, claim: str) -> str:
+        return (await self._volume(claim)).node
+
+    async def take(self, claims: Iterable[str], name: str) -> Taken:
+        """Copy the claims of each node at one instant, while all Pods that use them are frozen."""
+        by_node: dict[str, dict[str, str]] = {}
+        claims = list(claims)
+        for claim, volume in zip(claims, await for_each(claims, self._volume), strict=True):
+            by_node.setdefault(volume.node, {})[volume.name] = claim
+
+        async def on_node(node: str) -> Taken:
+            return await self._request("PUT", _path(node, "copies", name), Taken, volumes=",".join(by_node[node]))
+
+        results = dict(zip(by_node, await for_each(by_node, on_node), strict=True))
+        if not results:
+            raise BackupError("there is no claim to copy")
+        return Taken(
+            min(result.time for result in results.values()),
+            max(result.pause for result in results.values()),
+            {
+                claim: results[node].files.get(volume, Files())
+                for node in results
+                for volume, claim in by_node[node].items()
+            },
+        )
+
+    async def copies(self, claim: str) -> list[Copy]:
+        """Return the complete copies, in the order in which the volume got them."""
+        volume = await self._volume(claim)
+        return (await self._request("GET", volume.path(), _Copies)).copies
+
+    async def names(self, claim: str) -> list[str]:
+        return [copy.name for copy in await self.copies(claim)]
+
+    async def complete(self, claims: Iterable[str]) -> list[Copy]:
+        """Return the copies that all claims have, oldest first. An interrupted update leaves others."""
+        first, *others = await for_each(claims, self.copies) or [[]]
+        names = [{copy.name for copy in copies} for copies in others]
+        return [copy for copy in first if all(copy.name in each for each in names)]
+
+    async def send(self, claim: str, name: str, base: str = "", *, key: bytes) -> AsyncGenerator[bytes, None]:
+        """
+        Yield the difference from the copy `base`, or all files. It raises an error rather than end early.
+
+        `key` is new for each transfer, and the same for `receive`. It authenticates the stream's names and order.
+        """
+        path = (await self._volume(claim)).path(name, "send")
+        async with contextlib.aclosing(streams.download(self._client, path, base, key)) as chunks:
+            async for chunk in chunks:
+                yield chunk
+
+    async def receive(self, claim: str, name: str, base: str, chunks: AsyncIterable[bytes], *, key: bytes) -> None:
+        """Add a copy from an untrusted stream. A failure changes nothing, and the claim's files are never touched."""
+        await streams.upload(self._client, (await self._volume(claim)).path(name, "receive"), base, key, chunks)
+
+    async def activate(self, claim: str, name: str, *, replace: bool = False) -> None:
+        """
+        Give an unused claim the files of one of its copies, atomically. The copy stays.
+
+        With `replace`, the files that the claim has are deleted. Otherwise it must be empty, or come from this copy.
+        """
+        path = (await self._volume(claim)).path(name, "activate")
+        await self._request("PUT", path, dict, replace="yes" if replace else "no")
+
+    async def share(self, claim: str, name: str, to_claim: str, to_namespace: str = "") -> None:
+        """Give another volume on the same node the same copy. No data is copied."""
+        source, target = await self._volume(claim), await self._volume(to_claim, to_namespace)
+        if source.node != target.node:
+            raise BackupError(f"claim {claim} is on node {source.node}, and claim {to_claim} on node {target.node}")
+        await self._request("PUT", target.path(name), dict, source=source.name)
+
+    async def drop(self, claim: str, name: str) -> None:
+        await self._request("DELETE", (await self._volume(claim)).path(name), dict)
+
+    async def prune(self, claims: Iterable[str], prefix: str, keep: Collection[str] = ()) -> None:
+        """Delete the copies whose names begin with `prefix`, except for those in `keep`."""
+
+        async def prune_claim(claim: str) -> None:
+            volume = await self._volume(claim)
+            for copy in (await self._request("GET", volume.path(), _Copies)).copies:
+                if copy.name.startswith(prefix) and copy.name not in keep:
+                    await self._request("DELETE", volume.path(copy.name), dict)
+
+        await for_each(claims, prune_claim)
+
+    async def _volume(self, name: str, namespace: str = "") -> _Volume:
+        claim = await self._client.get(CLAIMS, name, namespace=namespace or self._namespace)
+        volume = await volume_of(self._client, claim)
+        # Anyone who can create a claim can name any volume in it.
+        if volume is None or not is_bound_to(volume, claim) or is_lost(claim):
+            raise Unavailable(f"claim {name} has no volume")
+        if not is_local(volume) or backing_at(volume["spec"]["local"]["path"]) is not Backing.BTRFS:
+            raise Unavailable(f"claim {name} has no instant copies, which need {USE_BTRFS}")
+        if (host := host_of_volume(volume)) not in self._nodes:
+            nodes = (await self._client.list(NODES, label_selector=f"{HOSTNAME}={host}"))["items"]
+            if not nodes:
+                raise BackupError(f"claim {name} is on node {host}, which is no longer in the cluster")
+            self._nodes[host] = name_of(nodes[0])
+        return _Volume(self._nodes[host], name_of(volume))
+
+    async def _has_only_btrfs(self) -> bool:
+        """Return whether the nodes that answer, and that take any Pod, keep their volumes on a Btrfs disk."""
+        found = False
+        for node in (await self._client.list(NODES))["items"]:
+            if any(taint["effect"] != "PreferNoSchedule" for taint in node["spec"].get("taints") or ()):
+                continue
+            if not (await self._request("GET", _path(name_of(node), "volumes"), _Disk)).btrfs:
+                return False
+            found = True
+        return found
+
+    async def _request(self, method: str, path: str, kind: type[T], **params: str) -> T:
+        node = path.split("/")[4]
+        try:
+            async with asyncio.timeout(_REQUEST_SECONDS):
+                return msgspec.json.decode(await self._client.request(method, path, params=params), type=kind)
+        except TimeoutError:
+            raise ServiceUnavailable(f"node {node} did not respond within {_REQUEST_SECONDS} s") from None
+        except msgspec.DecodeError as error:
+            raise BackupError(f"node {node} sent an invalid response: {error}") from error
+        except Forbidden:
+            raise
+        except ApiError as error:
+            if "404 page not found" in str(error):
+                raise Unavailable(f"the kubelet of node {node} is too old for instant copies") from error
+            raise BackupError(f"node {node}: {str(error).strip()}", reason=_reason(error)) from error
+
+
+def _reason(error: ApiError) -> Reason:
+    return next((reason for code, reason in _REASONS.items() if code == error.http_code), Reason.ERROR)
+
+
+def _path(node: str, *parts: str) -> str:
+    return "/".join((NODES.path("", node, "proxy"), "hanse", *parts))
