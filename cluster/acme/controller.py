@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 
-from cluster.acme.issuance import FINISHING, STEP_TIMEOUT, Issuance
+from cluster.acme.issuance import FINISHING, MAX_POLL, STEP_TIMEOUT, TURN_POLL, Issuance
 from cluster.acme.issuers import Issuers
 from cluster.acme.metrics import export_certificate, forget_certificate
 from cluster.acme.order_store import OrderStore, certificate_of, progress_in, read_secret
@@ -21,6 +21,8 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import unix_time
 from cluster.machinery.objects import Key, Object
+from cluster.shares.limits import OPEN_ORDERS, ORDERS_PER_HOUR, REASON
+from cluster.shares.turns import Rate
 
 RECHECK = 600.0
 """The longest wait in seconds, so that a change of the system's clock delays no renewal."""
@@ -55,6 +57,7 @@ class CertificateController:
         self._certificates = Controller("managed-certificates", self._reconcile, workers=3)
         self._challenges = Controller("acme-challenges", self._publish, workers=1)
         self._requests: dict[Key, Request] = {}
+        self._rate = Rate(ORDERS_PER_HOUR, 3600)
         self._ordering: set[Key] = set()
         """The certificates whose new order is not in the informer yet."""
         on_any_change(self._secrets, self._certificates.enqueue)
@@ -101,8 +104,8 @@ class CertificateController:
         """The stored orders decide what is published, so that no restart leaves a challenge behind."""
         challenges = [
             (request, challenge)
-            for secret in self._orders.informer.list()
-            if (request := self._requests.get(certificate_of(secret))) and (order := progress_in(secret).order)
+            for key, order in sorted(self._orders.open_orders().items(), key=lambda entry: entry[1].started)
+            if (request := self._requests.get(key))
             for challenge in order.challenges
         ]
         await self._solver.publish(challenges)
@@ -167,6 +170,7 @@ class CertificateController:
                 registration.account,
                 self._issuers.register_again,
                 self._take_turn,
+                self._rate.count,
                 stored,
                 secret,
             ).advance()
@@ -174,20 +178,22 @@ class CertificateController:
             if stored.progress.order is None:
                 self._ordering.discard(request.secret)
 
-    def _take_turn(self, request: Request) -> str:
+    def _take_turn(self, request: Request) -> Outcome | None:
         """Servers give an account the same open order, or the same challenges, for the same hosts."""
-        stored = (certificate_of(secret) for secret in self._orders.informer.list())
-        for key in {*self._ordering, *filter(self._has_order, stored)} - {request.secret}:
+        namespace, now = request.secret.namespace, unix_time()
+        if delay := self._rate.delay(namespace):
+            return Outcome(REASON, ORDERS_PER_HOUR.refusal(ORDERS_PER_HOUR.amount + 1), now + delay)
+        # An order that is stuck keeps no other waiting.
+        recent = (key for key, order in self._orders.open_orders().items() if now - order.started < STEP_TIMEOUT)
+        others = {*self._ordering, *recent} - {request.secret}
+        if refusal := OPEN_ORDERS.refusal(1 + sum(key.namespace == namespace for key in others)):
+            return Outcome(ISSUING, f"the order waits, because {refusal}", now + MAX_POLL)
+        for key in others:
             other = self._requests.get(key)
             if other and other.issuer == request.issuer and (shared := set(other.hosts) & set(request.hosts)):
-                return f"another Secret has an open order for {min(shared)}"
+                return Outcome(ISSUING, f"another Secret has an open order for {min(shared)}", now + TURN_POLL)
         self._ordering.add(request.secret)
-        return ""
-
-    def _has_order(self, key: Key) -> bool:
-        """An order that is stuck keeps no other waiting."""
-        order = self._orders.cached(key).order
-        return order is not None and unix_time() - order.started < STEP_TIMEOUT
+        return None
 
 
 def _namespace_refusal(request: Request, issuer: Object) -> str:

@@ -38,8 +38,10 @@ class Issuance:
     issuer: Object
     account: "Account"
     register_again: Callable[[Object], None]
-    take_turn: Callable[[Request], str]
-    """Returns why the order must wait for another one, or an empty string."""
+    take_turn: Callable[[Request], Outcome | None]
+    """Returns why a new order must wait."""
+    count_order: Callable[[str], None]
+    """Called with the namespace of each order that the server has opened."""
     stored: StoredProgress
     secret: Object | None
     """The Secret with the certificate to replace."""
@@ -83,10 +85,11 @@ class Issuance:
         account, solver, request = self.account, self.solver, self.request
         order = self.stored.progress.order
         if order is None:
-            if other := self.take_turn(request):
-                return Outcome(ISSUING, other, unix_time() + TURN_POLL)
+            if obstacle_to_order := self.take_turn(request):
+                return obstacle_to_order
             await solver.check(request, self.issuer)
             order = await self._save(await asyncio.to_thread(account.new_order, request.hosts))
+            self.count_order(request.secret.namespace)
         if not order.answered:
             if not order.challenges:
                 challenges = await asyncio.to_thread(account.challenges, order, solver.challenge_type)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from cluster.acme.orders import Progress
+from cluster.acme.orders import Order, Progress
 from cluster.acme.tls_secrets import encoded, entry_of
 from cluster.api.resources import SECRETS
 from cluster.client.informer import Informer
@@ -72,6 +72,12 @@ class OrderStore:
     def __init__(self, client: ApiClient, namespace: str) -> None:
         self._client, self._namespace = client, namespace
         self.informer = Informer(client, SECRETS, namespace=namespace, field_selector=f"type={TYPE}")
+        self.informer.add_index("open", lambda secret: ["true"] if progress_in(secret).order else [])
+
+    def open_orders(self) -> dict[Key, Order]:
+        """Return the cached order of each certificate that has one."""
+        stored = self.informer.by_index("open", "true")
+        return {certificate_of(secret): order for secret in stored if (order := progress_in(secret).order)}
 
     def _key(self, certificate: Key) -> Key:
         return Key(self._namespace, f"acme-order-{short_hash(str(certificate))}")

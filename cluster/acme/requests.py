@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from cluster.api.acme.names import ISSUER
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Key, Object, key_of
+from cluster.shares.limits import CERTIFICATE_HOSTS
+from cluster.shares.tables import Budgets, oldest_first
 
 MAX_HOSTS = 100
 """The limit of Let's Encrypt for one certificate."""
@@ -38,13 +40,38 @@ class Request:
 
 def requests_of(objects: Iterable[Object]) -> dict[Key, Request]:
     by_secret: dict[Key, list[Use]] = {}
-    annotated = (obj for obj in objects if ISSUER in (obj["metadata"].get("annotations") or {}))
+    annotated = list(filter(_is_requesting, objects))
+    refused = refused_requesters(annotated)
     for obj in sorted(annotated, key=title_of):
-        if not obj["metadata"].get("deletionTimestamp"):
+        if refusal := refused.get((obj["kind"], key_of(obj))):
+            uses = [_use(obj, "", (), f"gets no certificates, because {refusal}")]
+        else:
             uses = list(_ingress_uses(obj) if obj["kind"] == "Ingress" else _gateway_uses(obj))
-            for use in uses or [_use(obj, "", ())]:
-                by_secret.setdefault(use.secret, []).append(use)
+        for use in uses or [_use(obj, "", ())]:
+            by_secret.setdefault(use.secret, []).append(use)
     return {secret: _request(secret, uses) for secret, uses in by_secret.items()}
+
+
+def refused_requesters(objects: Iterable[Object]) -> dict[tuple[str, Key], str]:
+    """Return why each Ingress or Gateway above its namespace's limit gets no certificates, by its kind and key."""
+    budgets, refused = Budgets(), {}
+    for obj in oldest_first(filter(_is_requesting, objects)):
+        spec, key = obj.get("spec") or {}, key_of(obj)
+        hosts = (
+            sum(len(entry.get("hosts") or ()) or 1 for entry in spec.get("tls") or ())
+            if obj["kind"] == "Ingress"
+            else 0
+        )
+        hosts += sum(
+            len((entry.get("tls") or {}).get("certificateRefs") or ()) for entry in spec.get("listeners") or ()
+        )
+        if refusal := budgets.charge(key.namespace, {CERTIFICATE_HOSTS: hosts}):
+            refused[obj["kind"], key] = refusal
+    return refused
+
+
+def _is_requesting(obj: Object) -> bool:
+    return ISSUER in (obj["metadata"].get("annotations") or {}) and not obj["metadata"].get("deletionTimestamp")
 
 
 def title_of(obj: Object) -> str:

@@ -17,10 +17,7 @@ BYTES_PER_ROUTE = 1024
 MAX_MESSAGE_LENGTH = 400
 MAX_PROBLEMS = 20
 """The most problems that are reported for one object."""
-MAX_GATEWAY_PORTS = 500
-"""The most Gateway ports in one namespace."""
-MAX_EXTERNAL_NAMES = 100
-"""The most backends of type ExternalName in one namespace."""
+MAX_GATEWAY_PORTS, MAX_EXTERNAL_NAMES = limits.GATEWAY_PORTS.amount, limits.EXTERNAL_NAMES.amount
 MAX_EXTERNAL_ADDRESSES = 32
 """The most addresses of one external name that are used."""
 

@@ -100,19 +100,21 @@ class Rate:
         self._times: OrderedDict[str, deque[float]] = OrderedDict()
         """The latest times of each namespace. The namespace that has been idle longest is first."""
 
-    def take(self, namespace: str) -> float:
-        """Count one use and return 0, or return the seconds until the next one is allowed."""
+    def delay(self, namespace: str) -> float:
+        """Return the seconds until the next use is allowed."""
+        times = self._times.get(namespace) or deque()
+        return max(times[0] + self._seconds - monotonic(), 0.0) if len(times) == self.limit.amount else 0.0
+
+    def count(self, namespace: str) -> None:
         now = monotonic()
         while self._times and next(iter(self._times.values()))[-1] + self._seconds <= now:
             self._times.popitem(last=False)
         times = self._times.setdefault(namespace, deque(maxlen=self.limit.amount))
-        if len(times) == self.limit.amount and (wait := times[0] + self._seconds - now) > 0:
-            return wait
         times.append(now)
         self._times.move_to_end(namespace)
-        return 0.0
 
     async def wait(self, namespace: str) -> None:
         """Wait until one use is allowed, and count it."""
-        while seconds := self.take(namespace):  # noqa: ASYNC110 - only time frees a use
+        while seconds := self.delay(namespace):  # noqa: ASYNC110 - only time frees a use
             await asyncio.sleep(max(seconds, 0.01))
+        self.count(namespace)

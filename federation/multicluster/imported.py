@@ -52,8 +52,8 @@ class Carried:
     is_connected: bool
     is_switching: bool
     """The import predates the gateway, and keeps its earlier endpoints until the gateway works."""
-    is_full: bool = False
-    """The gateway accepts no further ports."""
+    full: str = ""
+    """Why the gateway accepts no further ports of the namespace."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,6 +22,7 @@ from federation.membership.health import LEAVING, PENDING
 from federation.multicluster.kinds import EXPORTS, IMPORTED, IMPORTS, SERVICE_NAME, definitions, is_outdated, schema_of
 from federation.multicluster.merge import Export
 from federation.multicluster.pod_networks import PodNetwork, pod_cidrs, ranges_of
+from federation.multicluster.port_limits import refused_services
 
 log = logging.getLogger(__name__)
 
@@ -69,6 +70,7 @@ class MulticlusterMember:
         self._services = Informer(client, resources.SERVICES)
         self._endpoints = Informer(client, resources.ENDPOINT_SLICES)
         self._nodes = Informer(client, resources.NODES)
+        self._refused: dict[str, dict[Key, str]] = {}
         self._is_exporting = asyncio.Event()
         self._wants_nodes = asyncio.Event()
         self._pod_network: PodNetwork | None = None
@@ -168,6 +170,7 @@ class MulticlusterMember:
 
     def _add_handlers(self) -> None:
         def exported(obj: Object) -> None:
+            self._refused.pop(key_of(obj).namespace, None)
             self._is_exporting.set()
             self._routes_changed()
             self._changed(key_of(obj))
@@ -214,7 +217,16 @@ class MulticlusterMember:
             return None
         service = self._services.get(key)
         slices = self._endpoints.by_index("service", str(key)) if service is not None else []
-        return Export(self.name, self.network, service_export, service, slices, self._nodes.list())
+        refusal = self._refused_in(key.namespace).get(key, "")
+        return Export(self.name, self.network, service_export, service, slices, self._nodes.list(), refusal)
+
+    def _refused_in(self, namespace: str) -> dict[Key, str]:
+        if namespace not in self._refused:
+            keys = (
+                key_of(obj) for obj in self._exports.list(namespace) if not obj["metadata"].get("deletionTimestamp")
+            )
+            self._refused[namespace] = refused_services(filter(None, map(self._services.get, keys)))
+        return self._refused[namespace]
 
     def exports(self) -> list[Export]:
         return [export for key in sorted(map(key_of, self._exports.list())) if (export := self.export(key))]

@@ -6,6 +6,7 @@ Source: KEP-1645 (Multi-Cluster Services API), constraints and conflict resoluti
 """
 
 import datetime as dt
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -15,6 +16,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 
 PORT_FIELDS = ("name", "protocol", "port", "appProtocol")
+MAX_EXPORTED_PORTS = 1000
 
 
 class Condition(NamedTuple):
@@ -42,6 +44,8 @@ class Export:
     """The Service's EndpointSlices."""
     nodes: Sequence[Object] = ()
     """The cluster's Nodes."""
+    gateway_refusal: str = ""
+    """Why the Service exceeds its namespace's share of the cluster's gateway."""
 
     @property
     def is_headless(self) -> bool:
@@ -105,7 +109,15 @@ def _validity(export: Export) -> Condition:
         return Condition("Valid", "False", "NoService", "there is no Service of this name")
     if export.service["spec"].get("type") == "ExternalName":
         return Condition("Valid", "False", "InvalidServiceType", "a Service of type ExternalName cannot be exported")
+    if excess := excess_of_ports(export.service):
+        return Condition("Valid", "False", "TooManyPorts", excess)
     return Condition("Valid", "True", "Valid", "the Service can be exported")
+
+
+def excess_of_ports(service: Object) -> str:
+    """Return why a Service has too many ports to be exported, or an empty string."""
+    count = len(service["spec"].get("ports") or ())
+    return f"the Service has {count} ports; the limit is {MAX_EXPORTED_PORTS}" if count > MAX_EXPORTED_PORTS else ""
 
 
 def _conflict(conflicts: Sequence[tuple[str, str]], winner: str) -> Condition:
@@ -159,13 +171,20 @@ def _spec(valid: Sequence[Export]) -> tuple[Object, list[tuple[str, str]]]:
 def _ports(services: Iterable[Object]) -> tuple[list[Object], list[str]]:
     """Return the union of all ports, in which the older export wins, and the names of those that not all have."""
     offered = [[_import_port(port) for port in service.get("ports") or ()] for service in services]
+    everywhere = Counter(fields for own in offered for fields in {tuple(port.items()) for port in own})
     ports: list[Object] = []
+    names: set[str | None] = set()
+    numbers: set[tuple[str, int]] = set()
     clashes: list[str] = []
     for port in (port for own in offered for port in own):
-        if not any(_ports_conflict(existing, port) for existing in ports):
+        name, number = port.get("name"), (port["protocol"], port["port"])
+        # A port without a name must be the only port of a Service.
+        if not ports or not (name is None or None in names or name in names or number in numbers):
             ports.append(port)
-        if any(port not in own for own in offered):
-            clashes.append(port.get("name") or f"{port['protocol']} {port['port']}")
+            names.add(name)
+            numbers.add(number)
+        if everywhere[tuple(port.items())] < len(offered):
+            clashes.append(name or f"{port['protocol']} {port['port']}")
     return ports, list(dict.fromkeys(clashes))
 
 
@@ -178,9 +197,3 @@ def lost_ports(export: Export, spec: Object) -> set[str]:
     merged = {(port.get("name"), port["protocol"], port["port"]) for port in spec["ports"]}
     own = map(_import_port, (export.service or {})["spec"].get("ports") or ())
     return {port.get("name", "") for port in own if (port.get("name"), port["protocol"], port["port"]) not in merged}
-
-
-def _ports_conflict(port: Object, other: Object) -> bool:
-    """A port without a name must be the only port of a Service."""
-    same_name = "name" not in port or "name" not in other or port["name"] == other["name"]
-    return same_name or (port["protocol"], port["port"]) == (other["protocol"], other["port"])

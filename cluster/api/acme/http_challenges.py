@@ -11,6 +11,8 @@ log = logging.getLogger(__name__)
 
 CONFIG_MAP = Key("kube-system", "ingress-challenges")
 ACME_PATH = "/.well-known/acme-challenge"
+MAX_BYTES = 900_000
+"""Below the size limit of a ConfigMap."""
 INGRESS_PORT = "ingress"
 _LINE = re.compile(r"([a-z0-9-]+) ([a-z0-9./-]+) ([a-z0-9.-]+) ([\w-]+\.[\w-]+)", re.ASCII)
 

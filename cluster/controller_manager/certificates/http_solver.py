@@ -17,7 +17,7 @@ from cluster.acme.requests import Request, title_of, wildcard_for
 from cluster.acme.solver import Probe, first_obstacle
 from cluster.acme.sources import Sources
 from cluster.api import resources
-from cluster.api.acme.http_challenges import CONFIG_MAP, INGRESS_PORT, HttpChallenge, challenge_data
+from cluster.api.acme.http_challenges import CONFIG_MAP, INGRESS_PORT, MAX_BYTES, HttpChallenge, challenge_data
 from cluster.api.gateway_api.kinds import GATEWAY_CLASSES, managed_class_names
 from cluster.api.ingress_classes import is_managed_ingress
 from cluster.api.ingress_names import (
@@ -31,6 +31,7 @@ from cluster.api.ingress_names import (
 from cluster.client.informer import Informer
 from cluster.controller_manager.context import Context
 from cluster.machinery.objects import Object, key_of
+from cluster.shares.tables import fair_part
 
 FEDERATED = "federation.hanse.io/managed"
 HTTP_PORT = 80
@@ -84,9 +85,11 @@ class HttpSolver:
         """Only the certificate authority can tell whether the hosts lead to this cluster."""
 
     async def publish(self, challenges: Sequence[tuple[Request, Challenge]]) -> None:
-        data = challenge_data(
-            {_served(user, challenge) for request, challenge in challenges for user in _users(request, challenge)}
+        served = dict.fromkeys(
+            _served(user, challenge) for request, challenge in challenges for user in _users(request, challenge)
         )
+        entries = ((challenge.namespace, challenge) for challenge in served)
+        data = challenge_data(fair_part(entries, MAX_BYTES, lambda challenge: len(" ".join(challenge)) + 1))
         if data != (self.config_maps.get(CONFIG_MAP) or {}).get("data", challenge_data(())):
             config_map = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": CONFIG_MAP._asdict(), "data": data}
             await self._client.apply(resources.CONFIG_MAPS, config_map, field_manager="managed-certificates")

@@ -12,9 +12,11 @@ from cluster.clock import monotonic
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.dns.probes.reports import EXPIRY_SECONDS, PROBER, failures_in, is_report, report_id
-from federation.dns.probes.targets import Probe, probes_of
+from federation.dns.probes.reports import EXPIRY_SECONDS, PROBER, failures_in, is_report, refused_record_sets, report_id
+from federation.dns.probes.targets import PROBES, Probe, probes_of
 from federation.dns.probes.verdicts import majority_failures
+
+_BATCH_SECONDS = 1.0
 
 
 class ProbeResults:
@@ -27,6 +29,9 @@ class ProbeResults:
         self._renewed: dict[Key, float] = {}
         """When each Lease last changed, by this host's clock."""
         self._failures: dict[str, str] = {}
+        self._refused: dict[str, dict[Key, str]] = {}
+        self._shares = Controller("dns-probe-shares", self._apply_limit, workers=1)
+        record_sets.add_handler(self._recount, lambda old, new: self._recount(new, old), self._recount)
         record_sets.add_index("probes", lambda obj: {report_id(key_of(obj), probe) for probe in probes_of(obj)})
         self.leases.add_handler(self._count, lambda _, new: self._count(new), self._count)
 
@@ -34,10 +39,30 @@ class ProbeResults:
         """Return why the probe fails for most probers, or an empty string."""
         return self._failures.get(report_id(record_set, probe), "")
 
+    def refusal(self, record_set: Key) -> str:
+        """Return why the probers leave out all probes of a DNSRecordSet, or an empty string."""
+        return self._refused.get(record_set.namespace, {}).get(record_set, "")
+
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.leases.run(), name="reports of DNS probers")
+            tasks.create_task(self._shares.run(), name=self._shares.name)
             await self._expiry.run()
+
+    def _recount(self, record_set: Object, before: Object | None = None) -> None:
+        if record_set["spec"].get(PROBES) != (before["spec"].get(PROBES) if before else None):
+            self._shares.queue.add_after(Key(key_of(record_set).namespace, ""), _BATCH_SECONDS)
+
+    async def _apply_limit(self, key: Key) -> None:
+        before, refused = (
+            self._refused.pop(key.namespace, {}),
+            refused_record_sets(self._record_sets.list(key.namespace)),
+        )
+        if refused:
+            self._refused[key.namespace] = refused
+        for changed, _ in before.items() ^ refused.items():
+            if record_set := self._record_sets.get(changed):
+                self._changed(record_set)
 
     def _count(self, changed: Object) -> None:
         if not is_report(changed):

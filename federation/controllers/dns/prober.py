@@ -16,10 +16,19 @@ from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_micro_time
+from cluster.shares.limits import DNS_PROBES_PER_SECOND, RUNNING_DNS_PROBES
+from cluster.shares.turns import Rate, Slots
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import DNS_RECORD_SETS
 from federation.dns.probes.attempt import attempt
-from federation.dns.probes.reports import RENEW_SECONDS, failures_in, lease_name, lease_of, report_id
+from federation.dns.probes.reports import (
+    RENEW_SECONDS,
+    failures_in,
+    lease_name,
+    lease_of,
+    refused_record_sets,
+    report_id,
+)
 from federation.dns.probes.targets import Probe, is_reserved, probes_of
 
 log = logging.getLogger(__name__)
@@ -27,7 +36,7 @@ log = logging.getLogger(__name__)
 FAILING = Gauge("federation_dns_failing_probes", "Probes of published addresses that fail from this host.")
 SUCCESSES = 2
 """Consecutive successes that end a failure."""
-IN_FLIGHT, IN_FLIGHT_PER_NAMESPACE = 256, 64
+IN_FLIGHT = 256
 REPORT_PAUSE, RETRY = 0.2, 2.0  # seconds
 
 
@@ -41,16 +50,20 @@ class Prober:
         self._record_sets.add_handler(self._added_or_deleted, self._updated, self._added_or_deleted)
         self._running: dict[tuple[Key, Probe], asyncio.Task[None]] = {}
         self._failures: dict[str, str] = {}
-        self._slots = asyncio.Semaphore(IN_FLIGHT)
-        self._namespace_slots: dict[str, asyncio.Semaphore] = {}
+        self._namespaces: dict[str, str] = {}
+        """The namespace of each running probe, by its key in reports."""
+        self._slots, self._rate = Slots(RUNNING_DNS_PROBES, IN_FLIGHT), Rate(DNS_PROBES_PER_SECOND, 1)
+        self._is_outdated = True
         self._changed = asyncio.Event()
 
     def _added_or_deleted(self, record_set: Object) -> None:
         if record_set["spec"].get("probes"):
+            self._is_outdated = True
             self._changed.set()
 
     def _updated(self, old: Object, new: Object) -> None:
         if old["spec"].get("probes") != new["spec"].get("probes"):
+            self._is_outdated = True
             self._changed.set()
 
     async def run(self) -> None:
@@ -62,7 +75,9 @@ class Prober:
             self._failures = await self._earlier_failures()
             while True:
                 self._changed.clear()
-                self._start_and_stop(tasks)
+                if self._is_outdated:
+                    self._is_outdated = False
+                    self._start_and_stop(tasks)
                 await self._report()
                 await asyncio.sleep(REPORT_PAUSE)
                 with contextlib.suppress(TimeoutError):
@@ -83,21 +98,20 @@ class Prober:
 
     def _start_and_stop(self, tasks: asyncio.TaskGroup) -> None:
         probed = self._record_sets.by_index("probed", "true")
+        refused = refused_record_sets(probed)
+        probed = [obj for obj in probed if key_of(obj) not in refused]
         wanted = {(key_of(obj), probe) for obj in probed for probe in probes_of(obj) if not is_reserved(probe.address)}
-        self._namespace_slots = {
-            namespace: self._namespace_slots.get(namespace) or asyncio.Semaphore(IN_FLIGHT_PER_NAMESPACE)
-            for namespace in {key.namespace for key, _ in wanted}
-        }
+        self._namespaces = {report_id(key, probe): key.namespace for key, probe in wanted}
         for entry in self._running.keys() - wanted:
             self._running.pop(entry).cancel()
         for entry in wanted - self._running.keys():
             self._running[entry] = tasks.create_task(self._repeat(*entry), name="DNS probe")
-        for ended in self._failures.keys() - {report_id(*entry) for entry in wanted}:
+        for ended in self._failures.keys() - self._namespaces.keys():
             del self._failures[ended]
 
     async def _report(self) -> None:
         FAILING.set(len(self._failures))
-        lease = lease_of(self._identity, self._failures, format_micro_time(utc_now()))
+        lease = lease_of(self._identity, self._failures, self._namespaces, format_micro_time(utc_now()))
         try:
             await self._client.apply(resources.LEASES, lease, field_manager="dns-prober")
         except ApiError as error:
@@ -110,7 +124,8 @@ class Prober:
         while True:
             started = monotonic()
             try:
-                async with self._namespace_slots[key.namespace], self._slots:
+                async with self._slots.slot(key.namespace):
+                    await self._rate.wait(key.namespace)
                     error = await self._attempt(probe)
             except OSError as shortage:
                 log.warning("cannot probe %s: %s", probe.address, shortage)

@@ -134,7 +134,7 @@ class RecordSetPublisher:
     Args:
         isolated: returns whether the federation considers itself cut off from its members.
         provider: the external DNS provider, or None for the embedded name server.
-        resolve: returns the known addresses of a load balancer hostname.
+        resolve: returns the known addresses of a load balancer hostname, for a namespace.
     """
 
     def __init__(
@@ -146,7 +146,7 @@ class RecordSetPublisher:
         *,
         isolated: Callable[[], bool] = lambda: False,
         provider: Provider | None = None,
-        resolve: Callable[[str], tuple[str, ...]] = lambda _hostname: (),
+        resolve: Callable[[str, str], tuple[str, ...]] = lambda _hostname, _namespace: (),
         clock: Callable[[], float] = monotonic,
     ) -> None:
         self._settings = settings
@@ -350,13 +350,14 @@ class RecordSetPublisher:
             exposure_in=lambda cluster: self._exposure(cluster, key, policy),
             networks_of=networks.__getitem__,
             error_of=lambda probe: self._results.error(key, probe),
+            refusal=self._results.refusal(key),
         )
 
     def _exposure(self, cluster: str, key: Key, policy: DnsPolicy) -> Exposure | None:
         exposure = self._members.exposure(cluster, key, policy.addresses)
         if not (public := public_addresses(self._sources.clusters.get(Key("", cluster)) or {})):
             return exposure
-        return forwarded(exposure, public, self._resolve)
+        return forwarded(exposure, public, lambda hostname: self._resolve(hostname, ""))
 
     def _is_drained(self, name: str, limits: Mapping[str, int]) -> bool:
         return limits.get(name) == 0 or is_drained(self._sources.clusters.get(Key("", name)) or {})
@@ -409,7 +410,8 @@ class RecordSetPublisher:
         if facts is None or not (facts.current or answered or phase not in (READY, SUSPECT)):
             return MemberFacts(name, region, zones, phase)
         facts = seen_from_outside(facts, public_addresses(cluster))
-        resolved = tuple(address for hostname in facts.hostnames for address in self._resolve(hostname))
+        namespace = "" if public_addresses(cluster) else key.namespace
+        resolved = tuple(address for hostname in facts.hostnames for address in self._resolve(hostname, namespace))
         if self._settings.is_plain_zone and facts.hostnames:
             addresses = (*facts.addresses, *(resolved or memory.published_for(name)[0]))
             # Until the hostname resolves, readiness is unknown. That keeps the member's probes and their failures.

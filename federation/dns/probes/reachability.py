@@ -27,14 +27,16 @@ def assess(
     exposure_in: Callable[[str], Exposure | None],
     networks_of: Callable[[str], str],
     error_of: Callable[[Probe], str],
+    refusal: str = "",
 ) -> Reachability:
     """
     Members without ready endpoints are probed too, so that a broken path is known before they would be published.
 
     A cluster whose exposure is unknown, as after a restart, keeps its `earlier` probes.
+    `refusal` is why none of them run.
     """
     probes: list[Probe] = []
-    skipped: list[str] = []
+    skipped = [f"no address is probed, because {refusal}"] if refusal else []
     for member in members:
         name = member.cluster
         exposure = exposure_in(name)

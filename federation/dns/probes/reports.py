@@ -1,13 +1,14 @@
 """The Lease in federation-system in which a prober lists its failing probes. Pure."""
 
 import hashlib
-import itertools
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from cluster.machinery.objects import Key, Object
+from cluster.shares.limits import DNS_PROBES
+from cluster.shares.tables import fair_part, refusals
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.dns.probes.targets import Probe
+from federation.dns.probes.targets import PROBES, Probe
 
 PROBER = "federation.hanse.io/dns-prober"
 """The label of these Leases."""
@@ -28,8 +29,15 @@ def lease_name(prober: str) -> str:
     return _PREFIX + hashlib.sha256(prober.encode()).hexdigest()[:12]
 
 
-def lease_of(prober: str, failures: Mapping[str, str], now: str) -> Object:
-    listed = json.dumps(dict(itertools.islice(failures.items(), MAX_FAILURES)), sort_keys=True)
+def refused_record_sets(record_sets: Iterable[Object]) -> dict[Key, str]:
+    """Return why the probes of each DNSRecordSet above its namespace's limit do not run."""
+    return refusals(record_sets, DNS_PROBES, lambda record_set: len(record_set["spec"].get(PROBES) or ()))
+
+
+def lease_of(prober: str, failures: Mapping[str, str], namespaces: Mapping[str, str], now: str) -> Object:
+    """`failures` has the error, and `namespaces` the namespace, of each `report_id`."""
+    reported = fair_part(((namespaces[entry[0]], entry) for entry in failures.items()), MAX_FAILURES)
+    listed = json.dumps(dict(reported), sort_keys=True)
     return {
         "apiVersion": "coordination.k8s.io/v1",
         "kind": "Lease",

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from federation.dns.addresses import facts_of
-from federation.multicluster.gateway.topology import MAX_LINKS, Obstacle, Topology
+from federation.multicluster.gateway.topology import Obstacle, Topology
 from federation.multicluster.imported import Carried, cluster_list
 from federation.multicluster.merge import Condition, Export, tcp_ports
 
@@ -32,8 +32,8 @@ def _port_obstacles(export: Export, carried: Carried | None) -> list[Obstacle]:
     others = [f"{port['port']}/{port['protocol']}" for port in service["spec"]["ports"] if port not in supported]
     if others:
         obstacles.append(Obstacle("UnsupportedProtocol", f"the gateways carry only TCP, not {', '.join(others)}"))
-    if carried and carried.is_full and len(carried.ports) < len(supported):
-        return [*obstacles, Obstacle("GatewayFull", f"a gateway imports at most {MAX_LINKS} ports")]
+    if carried and carried.full and len(carried.ports) < len(supported):
+        return [*obstacles, Obstacle("GatewayFull", carried.full)]
     if not supported or (carried and carried.is_connected):
         return obstacles
     if not facts_of(service, export.slices).ready:

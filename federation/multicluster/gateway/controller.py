@@ -26,7 +26,7 @@ from federation.multicluster.gateway.certificates import AUTHORITY, ensure_autho
 from federation.multicluster.gateway.installation import READY, Installation, uninstall
 from federation.multicluster.gateway.manifest import gateway_objects
 from federation.multicluster.gateway.settings import Peer, credentials_of
-from federation.multicluster.gateway.topology import MAX_LINKS, Topology, links_to
+from federation.multicluster.gateway.topology import Topology, gateway_full, links_to
 from federation.multicluster.imported import Carried
 from federation.multicluster.kinds import CLUSTER_LABEL, THROUGH_GATEWAY
 from federation.multicluster.member import MulticlusterMember, on_any_change, phase_of
@@ -147,10 +147,8 @@ class GatewayController:
         service = installation.get(resources.SERVICES)
         families = (service["spec"].get("ipFamilies") if service else None) or ["IPv4"]
         ports = {link.port: link.listen for link in installation.links.get((export.cluster, key), ())}
-        is_full = sum(len(peer.links) for peer in installation.peers.values()) >= MAX_LINKS
-        return Carried(
-            ports, families[0], is_connected, is_switching=has_earlier_path and not is_connected, is_full=is_full
-        )
+        full = gateway_full(installation.links_by_namespace.total(), installation.links_by_namespace[key.namespace])
+        return Carried(ports, families[0], is_connected, is_switching=has_earlier_path and not is_connected, full=full)
 
     async def _reconcile(self, key: Key) -> Requeue | None:
         cluster, member = self._clusters.get(key), self._writable.get(key.name)
@@ -188,7 +186,7 @@ class GatewayController:
 
     def _peers(self, own: Installation) -> dict[str, Peer]:
         topology, member, peers = self.topology(), own.member, {}
-        taken = {link.listen for peer in own.peers.values() for link in peer.links}
+        taken = {link.listen: link.namespace for peer in own.peers.values() for link in peer.links}
         for name in sorted(self._enabled.keys() - {member.name}):
             cluster, other, peer = self._enabled[name], self._installations.get(name), own.peers.get(name)
             if peer is None or peer.identity != identity_of(cluster):
@@ -228,7 +226,7 @@ def _offered(exporter: MulticlusterMember, importer: MulticlusterMember, topolog
 
 
 def _updated(
-    before: Peer, member: MulticlusterMember, other: Installation, topology: Topology, taken: set[int]
+    before: Peer, member: MulticlusterMember, other: Installation, topology: Topology, taken: dict[int, str]
 ) -> Peer:
     """Return the entry for the gateway `other` in the settings of `member`."""
     name = other.member.name

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Callable, Mapping
 
 from cluster.api import resources
@@ -29,6 +30,7 @@ class Installation:
         self.peers: dict[str, Peer] = {}
         self.links: dict[tuple[str, Key], list[Link]] = {}
         """The links of `peers`, by exporting cluster and Service."""
+        self.links_by_namespace: Counter[str] = Counter()
         self._changed, self._configured = changed, configured
         self._informers = {
             kind: Informer(
@@ -56,10 +58,11 @@ class Installation:
             self.peers = peers_of(self.get(resources.SECRETS))
         except ValueError as error:
             log.warning("cluster %s: %s; it will be replaced", self.member.name, error)
-        self.links = {}
+        self.links, self.links_by_namespace = {}, Counter()
         for name, peer in self.peers.items():
             for link in peer.links:
                 self.links.setdefault((name, link.service), []).append(link)
+                self.links_by_namespace[link.namespace] += 1
         self._configured()
 
     @property

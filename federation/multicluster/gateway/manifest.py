@@ -125,7 +125,7 @@ def _deployment(spec: Object, exports_version: str) -> Object:
         "args": ["--address=$(POD_IP)", f"--folder={_FOLDER}", f"--exports-version={exports_version}"],
         "env": [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
         "readinessProbe": {"tcpSocket": {"port": TLS_PORT}, "periodSeconds": 2, "timeoutSeconds": 2},
-        "resources": {"requests": {"cpu": "20m", "memory": "80Mi"}},
+        "resources": {"requests": {"cpu": "20m", "memory": "80Mi"}, "limits": {"memory": "1Gi"}},
         "securityContext": SECURITY_CONTEXT,
         "volumeMounts": [{"name": "run", "mountPath": _FOLDER}],
     }

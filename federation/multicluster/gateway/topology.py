@@ -1,14 +1,17 @@
 """Decides which exports the Service gateways carry between which members, and on which ports. Pure."""
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from cluster.machinery.names import dns_label
 from cluster.machinery.objects import Key, Object, key_of
+from cluster.shares.limits import GATEWAY_IMPORTS, REASON
 from federation.multicluster.gateway.settings import Link
 from federation.multicluster.merge import Export, tcp_ports
 from federation.multicluster.pod_networks import PodNetworks
+from federation.multicluster.port_limits import MAX_PORTS
 from federation.placement.members import member_of
 from federation.placement.rendering.node_ports import free_port
 from federation.placement.tenancy.allowed_clusters import allowed_clusters
@@ -18,7 +21,6 @@ CLIENT_NAMESPACES = "federation.hanse.io/client-namespaces"
 LINK_PORTS = range(10_000, 30_000)
 # These limits keep a gateway's Secret writable, so that no export can block a renewal or the removal of a member.
 MAX_LINKS = 1500
-MAX_PORTS = 100
 MAX_CLIENTS_LENGTH = 253
 
 
@@ -59,6 +61,8 @@ class Topology:
             return Obstacle("ImportOnly", f"the gateway of cluster {export.cluster} has no external address")
         if len(tcp_ports(export.service)) > MAX_PORTS:
             return Obstacle("TooManyPorts", f"the Service has more than {MAX_PORTS} TCP ports")
+        if export.gateway_refusal:
+            return Obstacle(REASON, export.gateway_refusal)
         if export.is_headless:
             return Obstacle("HeadlessService", "a headless Service needs a shared Pod network")
         if export.service and export.service["spec"].get("internalTrafficPolicy") == "Local":
@@ -81,22 +85,30 @@ def _client_namespaces(export: Export) -> tuple[str, ...]:
     return () if text is None else tuple(sorted({name.strip() for name in text.split(",")}))
 
 
-def links_to(exports: Iterable[Export], before: Iterable[Link], taken: set[int]) -> list[Link]:
+def gateway_full(links: int, of_namespace: int) -> str:
+    """Return why a gateway with this many links accepts no further one of a namespace, or an empty string."""
+    if refusal := GATEWAY_IMPORTS.refusal(of_namespace + 1):
+        return refusal
+    return f"a gateway imports at most {MAX_LINKS} ports" if links >= MAX_LINKS else ""
+
+
+def links_to(exports: Iterable[Export], before: Iterable[Link], taken: dict[int, str]) -> list[Link]:
     """
     Return a link for each TCP port of one peer's exports. Links in `before` keep their port.
 
-    New ports are added to `taken`. Once it has MAX_LINKS ports, further links are omitted.
+    New ports are added to `taken`, with their namespace. Links for which `gateway_full` has a reason are omitted.
     """
     known = {(link.service, link.port): link.listen for link in before}
-    links = []
+    links, used = [], Counter(taken.values())
     for export in exports:
         key = key_of(export.export)
         for port in tcp_ports(export.service):
             number = port["port"]
             listen = known.get((key, number))
-            if listen is None and len(taken) < MAX_LINKS:
+            if listen is None and not gateway_full(len(taken), used[key.namespace]):
                 listen = free_port(f"{export.cluster}/{key}:{number}", taken, LINK_PORTS)
-                taken.add(listen)
+                taken[listen] = key.namespace
+                used[key.namespace] += 1
             if listen is not None:
                 links.append(Link(key.namespace, key.name, number, listen, _client_namespaces(export)))
     return links

@@ -7,7 +7,7 @@ from typing import Generic, NamedTuple, TypeVar
 from cluster.machinery.objects import Key, Object, key_of
 from federation.multicluster.gateway.settings import Peer
 from federation.multicluster.kinds import digest
-from federation.multicluster.merge import tcp_ports
+from federation.multicluster.port_limits import carried_ports, refused_services
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -34,9 +34,10 @@ def route_name(service: Key, port: int) -> str:
 def inbound_routes(peers: Iterable[Peer], exported: Iterable[Object]) -> dict[Route, Target]:
     """Return what each peer may reach. `exported` are the Services that have a ServiceExport."""
     targets: dict[str, dict[str, Target]] = {}
+    refused = refused_services(exported := list(exported))
     for service in exported:
         key = key_of(service)
-        for port in tcp_ports(service):
+        for port in () if key in refused else carried_ports(service):
             target = Target(key, service["spec"]["clusterIP"], port["port"])
             targets.setdefault(key.namespace, {})[route_name(key, target.port)] = target
     return {

@@ -30,7 +30,7 @@ BOUNDED_OTHERWISE = {
         Discovery._documents OpenApi._documents IngressController._targets HaproxyManager._endpoints NodeApi._images
         NodeApi._pods EquivalenceClass._refused Route53Provider._sets DynamicAnswer._compiled DynamicAnswer._groups
         Sharer._last_by_owner CustomResource._keywords PodNetworks._between PodNetworks._among_peers
-        PlainZoneProvider._groups Installation.links Haproxy._backends
+        PlainZoneProvider._groups Installation.links Installation.links_by_namespace Haproxy._backends
     """,
     "the keys come from the Nodes' labels or the address pools": """
         ClusterState._domains NodeLifecycleController._may_execute_at Balancer._disputed

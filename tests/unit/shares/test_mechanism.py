@@ -73,9 +73,12 @@ async def test_slots_are_limited_and_go_to_namespaces_in_turn():
 def test_a_rate_applies_to_each_namespace_and_forgets_idle_ones(monkeypatch):
     rate, now = Rate(TWO, 60), 0
     monkeypatch.setattr(time, "monotonic", lambda: now)
-    assert [rate.take(namespace) for namespace in "aaab"] == [0, 0, 60, 0]
+    for namespace in "aab":
+        rate.count(namespace)
+    assert [rate.delay(namespace) for namespace in "abc"] == [60, 0, 0]
     now = 60
-    assert rate.take("a") == 0
+    assert rate.delay("a") == 0
+    rate.count("a")
     assert list(rate._times) == ["a"]
 
 

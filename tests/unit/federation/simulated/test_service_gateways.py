@@ -136,8 +136,7 @@ async def test_service_that_no_gateway_can_carry_says_why(lab: Lab, spec: Object
 
 
 async def test_full_gateway_is_reported_and_still_configured(lab: Lab, monkeypatch) -> None:
-    for module in (controller, topology):
-        monkeypatch.setattr(module, "MAX_LINKS", 0)
+    monkeypatch.setattr(topology, "MAX_LINKS", 0)
     await lab.a.serve("web", POD)
     await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("False", "GatewayFull"))
     await settle()
