@@ -70,6 +70,12 @@ def refused_requesters(objects: Iterable[Object]) -> dict[tuple[str, Key], str]:
     return refused
 
 
+def certificates_over_limits(objects: Iterable[Object]) -> list[str]:
+    """Name the existing Ingresses and Gateways whose certificates a controller with this limit does not renew."""
+    refused = refused_requesters(objects)
+    return [f"the certificates of {kind} {key} will not be renewed: {why}" for (kind, key), why in refused.items()]
+
+
 def _is_requesting(obj: Object) -> bool:
     return ISSUER in (obj["metadata"].get("annotations") or {}) and not obj["metadata"].get("deletionTimestamp")
 

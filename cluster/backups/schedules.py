@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfoNotFoundError
 from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import ClaimSet
-from cluster.backups.kinds import SCHEDULES
+from cluster.backups.kinds import RESTORES, SCHEDULES
 from cluster.machinery.cron_schedule import Schedule, zone_of
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import parse_time
@@ -75,6 +75,15 @@ def refused_objects(kind: Resource, objects: Iterable[Object]) -> dict[Key, str]
     """Return why each BackupSchedule or VolumeRestore above its namespace's limit is not carried out."""
     limit = limits.BACKUP_SCHEDULES if kind.kind == SCHEDULES.kind else limits.VOLUME_RESTORES
     return refusals(filter(is_active, objects), limit)
+
+
+def backups_over_limits(schedules: Iterable[Object], restores: Iterable[Object]) -> list[str]:
+    """Name the existing objects that a controller with these limits does not carry out."""
+    return [
+        f"{kind.kind} {key} will not run: {refusal}"
+        for kind, objects in ((SCHEDULES, schedules), (RESTORES, restores))
+        for key, refusal in refused_objects(kind, objects).items()
+    ]
 
 
 def must_wait_for(restore: Object, schedule: Object, claims: Collection[str]) -> bool:

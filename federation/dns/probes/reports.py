@@ -34,6 +34,11 @@ def refused_record_sets(record_sets: Iterable[Object]) -> dict[Key, str]:
     return refusals(record_sets, DNS_PROBES, lambda record_set: len(record_set["spec"].get(PROBES) or ()))
 
 
+def probes_over_limits(record_sets: Iterable[Object]) -> list[str]:
+    """Name the existing DNSRecordSets whose probes a federation with this limit does not run."""
+    return [f"DNSRecordSet {key} will not be probed: {why}" for key, why in refused_record_sets(record_sets).items()]
+
+
 def lease_of(prober: str, failures: Mapping[str, str], namespaces: Mapping[str, str], now: str) -> Object:
     """`failures` has the error, and `namespaces` the namespace, of each `report_id`."""
     reported = fair_part(((namespaces[entry[0]], entry) for entry in failures.items()), MAX_FAILURES)
