@@ -340,6 +340,13 @@ class NetworkSettings:
             variable="pod_network",
         ),
     ] = PodNetwork.VXLAN
+    overlay_sources: Annotated[
+        tuple[str, ...],
+        setting(
+            "From where nodes accept VXLAN packets: `any`, or `nodes` and further CIDRs, such as that of a gateway "
+            "that translates the nodes' addresses. New clusters default to `[nodes]`, and older ones to `[any]`."
+        ),
+    ] = ()
     load_balancer_addresses: Annotated[
         tuple[str, ...],
         setting(
@@ -638,6 +645,10 @@ class ClusterSpec:
     ] = field(default_factory=HardeningSettings)
     defaults: Defaults = OLDEST
     """The defaults that the cluster was created with."""
+
+    @property
+    def overlay_sources(self) -> tuple[str, ...]:
+        return self.network.overlay_sources or (self.defaults.overlay_sources,)
 
     @property
     def reads_addon_subdirectories(self) -> bool:

@@ -30,12 +30,15 @@ def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines:
     is_audited = audit_of(hardened_cluster(spec, policy)) is not None
     if plane.get("audit") is None and (is_audited or not has_audit_flags):  # `false` would reject those flags
         plane["audit"] = is_audited
+    if plane.get("pod_security") is None and (levels := hardened_cluster(spec, policy).settings.pod_security):
+        plane["pod_security"] = {"enforce": levels.enforce, "warn": levels.warn}
     kubelet = values.get("kubelet", {})
     values |= {
         "name": spec.name,
         "kubernetes_version": spec.kubernetes_version,
         "etcd": values.get("etcd", {}),
-        "network": values.get("network", {}) | {"ingress": bool(spec.with_role(Role.INGRESS))},
+        "network": values.get("network", {})
+        | {"ingress": bool(spec.with_role(Role.INGRESS)), "overlay_sources": list(spec.overlay_sources)},
         "control_plane": plane,
         "monitoring": values.get("monitoring", False),
         "addon_subdirectories": spec.reads_addon_subdirectories,

@@ -225,6 +225,7 @@ def _networks(spec: ClusterSpec) -> list[FieldError]:
                 errors.append(
                     FieldError(path, f"{address} is within {name} {network}; host addresses must be outside it")
                 )
+    errors += _overlay_sources(spec)
     return [*errors, *_virtual_address(spec), *_load_balancer_addresses(spec, (*services, *every_pods)), *_bgp(spec)]
 
 
@@ -256,6 +257,19 @@ def _family_mismatch(host: HostSpec, families: Sequence[int]) -> str:
     if len(families) == 1:
         return f"{reported} is not IPv4, which the Pod and Service networks use; specify the host's IPv4 address"
     return f"{reported} is not dual-stack, but the cluster is; specify IPv4 and IPv6, e.g. 192.0.2.11,2001:db8::11"
+
+
+def _overlay_sources(spec: ClusterSpec) -> list[FieldError]:
+    errors = []
+    for index, text in enumerate(spec.network.overlay_sources):
+        try:
+            is_valid = text in ("any", "nodes") or ("%" not in text and bool(ipaddress.ip_network(text)))
+        except ValueError:
+            is_valid = False
+        if not is_valid:
+            why = f'"{text}" is not any, nodes or a network like 192.0.2.0/24'
+            errors.append(FieldError(("network", "overlay_sources", index), why))
+    return errors
 
 
 def _load_balancer_addresses(spec: ClusterSpec, inside: tuple[Network, ...]) -> list[FieldError]:
