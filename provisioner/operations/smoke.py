@@ -1,6 +1,7 @@
 """A smoke test that runs one Pod on a node."""
 
 import contextlib
+import re
 import secrets
 from collections.abc import Collection, Mapping
 
@@ -17,17 +18,30 @@ from provisioner.transports.base import Transport
 NAMESPACE = "kube-system"
 START_TIMEOUT = 60.0  # seconds; it takes one or two
 PORT = 8080
+_DENIED = re.compile("denied (the )?request|(failed|exceeded) quota|violates PodSecurity|usage per (Container|Pod)")
+_WEBHOOK_IS_DOWN = "failed calling webhook"
 
 
-async def run_pod(client: ApiClient, node: str, hosts: Collection[Transport] = ()) -> None:
-    """Run a Pod on the node, wait until it is Running, and delete it. Raises ProvisionError."""
-    name = f"hanse-smoke-{secrets.token_hex(3)}-{node}"
+def is_denied(error: ApiError) -> bool:
+    """Return whether an admission policy, a webhook, a quota or a LimitRange has rejected the request."""
+    return bool(_DENIED.search(str(error)))
+
+
+async def run_pod(client: ApiClient, node: str, hosts: Collection[Transport] = ()) -> str:
+    """
+    Run a Pod on the node, wait until it is Running, and delete it. Raises ProvisionError.
+
+    Returns why the Pod was not admitted, or an empty string. That says nothing about the node.
+    """
+    name, denial = f"hanse-smoke-{secrets.token_hex(3)}-{node}", ""
 
     async def failure() -> str:
+        nonlocal denial
         try:
             pod = await get_or_create(client, resources.PODS, web_pod(name, node, {"app": "hanse-smoke"}))
         except ApiError as error:  # this apiserver may be the one that is restarting
-            return str(error)
+            denial = str(error) if is_denied(error) or _WEBHOOK_IS_DOWN in str(error) else ""
+            return "" if denial else str(error)
         return "" if is_running(pod) or cannot_run(pod) else pending_reason(pod)
 
     try:
@@ -41,6 +55,7 @@ async def run_pod(client: ApiClient, node: str, hosts: Collection[Transport] = (
     finally:
         with contextlib.suppress(ApiError):  # a leftover Pod has an active deadline
             await client.delete(resources.PODS, name, namespace=NAMESPACE, options={"gracePeriodSeconds": 0})
+    return denial
 
 
 def is_running(pod: Object) -> bool:

@@ -1,6 +1,7 @@
 """The health gate of a rolling change: what fails before it, and whether a host is serving again after it."""
 
 import asyncio
+from collections.abc import Collection
 from enum import StrEnum
 
 from cluster.api import resources
@@ -12,6 +13,7 @@ from provisioner.execution.fan_out import for_each
 from provisioner.operations import etcd, federation_probe, smoke
 from provisioner.operations.api_probe import operator_tls, wait_ready
 from provisioner.operations.etcd_members import connected_members
+from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.join_nodes import not_ready
 from provisioner.polling import still_pending
 from provisioner.run import Run
@@ -57,8 +59,26 @@ async def wait_passing(run: Run, client: ApiClient, host: HostSpec, check: Check
         await _wait_federation(run, host)
     elif check is Check.NODE:
         await _wait_node(run, client, host)
-    elif not await _awaits_cni_plugin(run, client, host):
-        await smoke.run_pod(client, host.name, run.waited_on(host))
+    elif not await _awaits_cni_plugin(run, client, host) and (
+        denial := await smoke.run_pod(client, host.name, run.waited_on(host))
+    ):
+        run.progress.line(f"warning: not checked with a test Pod, because it is not admitted: {denial}", host.name)
+
+
+async def wait_for_units(run: Run, host: HostSpec, units: Collection[str]) -> None:
+    """Services that have lost their Lease during a slow restart of the API server exit, and systemd starts them."""
+
+    async def pending_reason() -> str:
+        await gather_facts(run, [host])
+        return ", ".join(unit for unit in units if not run.facts_of(host).unit(unit).active)
+
+    if idle := await still_pending(pending_reason, READY_TIMEOUT, again=1.0, hosts=run.waited_on(host)):
+        raise ProvisionError(
+            f"services are not running after {READY_TIMEOUT:g} s",
+            why=idle,
+            next_step=f"Read `journalctl -u {idle.partition(',')[0]}` on the host.",
+            host=host.name,
+        )
 
 
 async def failing_checks(run: Run, client: ApiClient, host: HostSpec) -> set[Check]:

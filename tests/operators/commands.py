@@ -15,6 +15,7 @@ from cluster.snapshots.keep import parsed
 from provisioner.actions.scaling.worker import apply_option
 from provisioner.pools.scaling import Scaling, fingerprint
 from provisioner.state import ClusterHome
+from tests.operators.admission import POD_RESTRICTIONS
 from tests.operators.site import KILLED, Ability
 from tests.operators.team import Snapshot, Team
 
@@ -237,6 +238,15 @@ def upgrade(team: Team) -> Sequence[str]:
 def change_version(team: Team) -> Sequence[str]:
     version = "1.36" if team.inventory()["kubernetes_version"] == "1.37" else "1.37"
     return ["upgrade", team.cluster, f"--kubernetes={version}"]
+
+
+@command(failpoints=90, weight=1.5)
+def upgrade_with_restricted_pods(team: Team) -> Sequence[str]:
+    """The restriction stays for the rest of the history."""
+    kind = team.chance.choice(sorted(POD_RESTRICTIONS))
+    team.note(f"a {kind} rejects new Pods")
+    team.site.restrict_pods(kind)
+    return team.chance.choice([upgrade, change_version])(team)
 
 
 @command(failpoints=70, when=lambda team: len(team.hosts()) < 4, causes_fault=True)

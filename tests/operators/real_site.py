@@ -11,6 +11,7 @@ from pathlib import Path
 from provisioner.execution import failpoints
 from tests.machines.conftest import run
 from tests.machines.separate_operators import Person
+from tests.operators.admission import POD_RESTRICTIONS
 from tests.operators.site import Ability, Failpoint, Result, Site
 
 _INSTALLED = ("etc/kubernetes", "etc/systemd/system")
@@ -46,6 +47,10 @@ class RealSite(Site):
         paths = [path for folder in _INSTALLED for path in self.state(0).glob(f"machines/*/root/{folder}/**/*")]
         files = [path for path in paths if path.is_file() and not path.is_symlink() and not path.name.startswith(".")]
         return {str(path): hashlib.sha256(path.read_bytes()).hexdigest() for path in files}
+
+    def restrict_pods(self, kind: str) -> None:
+        for obj in POD_RESTRICTIONS[kind].objects:
+            self._person().kubectl("apply", "-f", "-", stdin=json.dumps(obj))
 
     def power_off(self, host: str) -> None:
         self._person().provision("machines", "kill", self.cluster, host)

@@ -86,6 +86,10 @@ class Site(ABC):
     def power_off(self, host: str) -> None: ...
 
     @abstractmethod
+    def restrict_pods(self, kind: str) -> None:
+        """Apply one of `POD_RESTRICTIONS`."""
+
+    @abstractmethod
     def erase_etcd(self, host: str) -> None:
         """Stop the host's etcd member and delete its data."""
 

@@ -6,7 +6,6 @@ The Pods are in kube-system, because an add-on that is still starting can block 
 
 import asyncio
 import contextlib
-import re
 from collections.abc import Awaitable, Callable, Sequence
 
 from cluster.api import resources
@@ -29,7 +28,6 @@ TEST_TRAFFIC = "Test traffic"
 MAX_NODES = 20
 NAME = "hanse-traffic-test"
 _LABEL = "hanse.io/traffic-test"
-_DENIED_BY_POLICY = re.compile("denied (the )?request|(failed|exceeded) quota")
 _NETWORK_ADVICE = "Allow UDP 8472 between the nodes, and forwarded packets from and to the Pod network."
 _DNS_ADVICE = "Allow packets from the Pod network to the hosts, and read `journalctl -u cluster-dns -u kube-proxy`."
 
@@ -114,7 +112,7 @@ class _TrafficTest:
             await smoke.get_or_create(self._client, resources.SERVICES, _service())
             self._pods = [await smoke.get_or_create(self._client, resources.PODS, pod) for pod in wanted]
         except ApiError as error:
-            if not _DENIED_BY_POLICY.search(str(error)):
+            if not smoke.is_denied(error):
                 raise
             self._obstacle = str(error)
             return ""

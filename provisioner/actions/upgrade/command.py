@@ -28,6 +28,7 @@ from provisioner.actions.upgrade.version_checks import (
     require_supported_static_pods,
 )
 from provisioner.actions.upgrade.version_steps import VersionSteps
+from provisioner.actions.upgrade.warnings import upgrade_warnings
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import minor_of
 from provisioner.errors import InventoryError, ProvisionError
@@ -144,6 +145,8 @@ async def prepare_upgrade(run: Run, bundle: Bundle, change: VersionChange | None
             next_step="Remove the option.",
         )
     installation = planned_upgrade(run, bundle, options) if installs else ActionPlan("upgrade", run.spec.name)
+    for warning in await upgrade_warnings(run, bundle) if installs and not options.back else ():
+        run.progress.line(f"warning: {warning}")
     if change and change.raises and change.stage is VersionStage.LOWER:
         await require_supported_static_pods(run, change)
     if change and change.raises and is_new:

@@ -10,10 +10,10 @@ from provisioner.actions.hooks import run_hook
 from provisioner.actions.write_files import with_etcd_as_it_runs
 from provisioner.bundle.model import Bundle
 from provisioner.execution.execute import Step
-from provisioner.facts.host_facts import ETCD_UNIT, LOG_SHIPPER_UNIT, HostFacts, units_of
+from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, ETCD_UNIT, LOG_SHIPPER_UNIT, HostFacts, units_of
 from provisioner.phases.configure_hosts import BatchedFiles, configure_hosts
 from provisioner.phases.gather_facts import gather_facts
-from provisioner.phases.health_gate import Check, checks_of, failing_checks, wait_api, wait_passing
+from provisioner.phases.health_gate import Check, checks_of, failing_checks, wait_api, wait_for_units, wait_passing
 from provisioner.phases.join_nodes import start_node_services, start_runtime
 from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.start_control_plane import start_control_plane
@@ -123,6 +123,8 @@ class UpgradeSteps:
             await start_node_services(only)
         if host.monitors:
             await start_monitoring(only)
+        if host.has(Role.CONTROL_PLANE):
+            await wait_for_units(self._run, host, CONTROL_PLANE_UNITS)
 
     async def is_upgraded(self, host: HostSpec) -> bool:
         await gather_facts(self._run, [host])

@@ -4,7 +4,7 @@ import dataclasses
 import functools
 
 from cluster.client.rest import ApiClient
-from inventory.model import HostSpec
+from inventory.model import HostSpec, Role
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.upgrade import plan_version
 from provisioner.actions.upgrade.steps import KEPT_SNAPSHOTS, Failing, UpgradeSteps
@@ -12,7 +12,9 @@ from provisioner.actions.upgrade.version_checks import require_no_newer_objects,
 from provisioner.errors import ProvisionError
 from provisioner.execution.execute import Step, self_checking, step_for
 from provisioner.execution.fan_out import for_each
+from provisioner.facts.host_facts import CONTROL_PLANE_UNITS
 from provisioner.operation_record import VersionChange, VersionStage, read_operation, record_operation
+from provisioner.phases.health_gate import wait_for_units
 from provisioner.releases import store_kubernetes_version, unpacked_bundle
 from provisioner.run import Run
 
@@ -68,6 +70,8 @@ class VersionSteps:
         if not await steps.is_upgraded(host):
             await steps.upgrade(host)
         await steps.gate(host)
+        if host.has(Role.CONTROL_PLANE):
+            await wait_for_units(self._run, host, CONTROL_PLANE_UNITS)
         if host.serves_api and (served := await version_of_server(self._run, host)) != wanted:
             raise ProvisionError(
                 f"the API server does not serve Kubernetes {wanted}",

@@ -57,6 +57,8 @@ def request(
     if method == "GET" and subresource in ("proxy/healthz", "proxy/pods"):
         content = "ok" if subresource == "proxy/healthz" else {"items": _static_pods(world.named(name))}
         return (200, content) if _is_ready(etcd, name) else _failure(503, "ServiceUnavailable", "no kubelet")
+    if (method, plural) == ("POST", "pods") and world.pod_denial:
+        return _failure(*world.pod_denial)
     if subresource:
         raise world.unknown(f"{method} {url}")
     return _object(master, etcd, method, path, body)

@@ -209,6 +209,7 @@ async def _facts(call: Call) -> Output:
             for stem in stems
         },
     }
+    facts["free"] = facts["free"] | host.free
     for unit, process in host.processes.items():
         facts["units"][unit] = {
             "active": "active" if process.is_ready else "activating",

@@ -19,6 +19,7 @@ from cluster.machinery.kubeconfig.credential_files import build_context
 from provisioner.bundle.files import record_import
 from provisioner.cli import provision
 from provisioner.execution import failpoints
+from tests.operators.admission import POD_RESTRICTIONS
 from tests.operators.simulated import api, releases
 from tests.operators.simulated.offsite import snapshot_and_upload
 from tests.operators.simulated.seams import Bucket, simulating
@@ -191,6 +192,9 @@ class SimulatedSite(Site):
 
     def schedule_outage(self, host: str, at: Failpoint) -> None:
         self._outages[at] = self._world.named(host)
+
+    def restrict_pods(self, kind: str) -> None:
+        self._world.pod_denial = POD_RESTRICTIONS[kind].response
 
     def set_round_trip(self, seconds: float) -> None:
         self._world.round_trip = seconds

@@ -56,6 +56,8 @@ class Host:
     is_on: bool = True
     clock_skew: float = 0
     files: dict[str, bytes] = field(default_factory=dict)
+    free: dict[str, int] = field(default_factory=dict)
+    """The free bytes of the directories that are nearly full."""
     wanted: set[str] = field(default_factory=set)
     """The units that systemd keeps starting."""
     processes: dict[str, Process] = field(default_factory=dict)
@@ -142,6 +144,8 @@ class World:
         self.not_simulated: list[str] = []
         self.metrics = ""
         """More samples on the metrics page of every API server."""
+        self.pod_denial: tuple[int, str, str] | None = None
+        """The code, reason and message with which admission rejects every new Pod."""
         self.skew_violations: list[str] = []
         self.broken: set[tuple[str, str, str]] = set()
         """The host, unit and Kubernetes version of each service that cannot start."""

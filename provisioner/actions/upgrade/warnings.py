@@ -1,0 +1,73 @@
+"""The upgrade notes that a program can check. They are printed before an upgrade, and by its dry run."""
+
+import asyncio
+
+from cluster.acme.requests import certificates_over_limits
+from cluster.api import resources
+from cluster.api.gateway_api.kinds import GATEWAYS
+from cluster.api.resources import Resource
+from cluster.backups.kinds import RESTORES, SCHEDULES
+from cluster.backups.schedules import backups_over_limits
+from cluster.backups.selection import list_all
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object, name_of
+from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.wording import printable
+from provisioner.actions.action_log import admin_client
+from provisioner.actions.certs.schedule import is_scheduled
+from provisioner.bundle.features import ReleaseFeature
+from provisioner.bundle.model import Bundle
+from provisioner.bundle.versions import minor_of
+from provisioner.releases import read_release_state
+from provisioner.run import Run
+from provisioner.state import CLUSTER
+
+TIMEOUT = 30.0  # seconds
+
+
+async def upgrade_warnings(run: Run, bundle: Bundle) -> list[str]:
+    """Requires the hosts' facts. An upgrade may be what repairs the API, so it does not have to respond."""
+    home, state = run.home, read_release_state(run.home)
+    if home.kind != CLUSTER or state is None:
+        return []
+    warnings, old, new = [], state.current.versions.containerd, bundle.versions.containerd
+    if old and new and minor_of(old)[0] < minor_of(new)[0]:
+        warnings.append(
+            f"this upgrade cannot be rolled back once it has finished, because containerd {old} cannot reattach to "
+            f"the containers of {new}. To test it first, add --pause-after canary"
+        )
+    if not run.spec.renews_all_certificates and not is_scheduled(home):
+        warnings.append(
+            "the cluster stops when the certificates of etcd expire, and this machine has no timer that renews them. "
+            f"Set `certificate_renewal: cluster` in the inventory, or run `{home.command('certs schedule')}`"
+        )
+    is_before_0_2 = any(ReleaseFeature.BACKUPS in facts.missing_features(facts.release) for facts in run.facts.values())
+    try:
+        async with asyncio.timeout(TIMEOUT), admin_client(run) as client:
+            warnings += await object_warnings(client, ignores_recycling=is_before_0_2)
+    except (ApiError, OSError) as error:
+        warnings.append(f"the cluster's objects are not checked: {str(error) or 'the API does not respond'}")
+    return warnings
+
+
+async def object_warnings(client: ApiClient, *, ignores_recycling: bool) -> list[str]:
+    """Name the objects that the new release treats differently. Raises ApiError."""
+    ingresses = await _list(client, resources.named("ingresses.networking.k8s.io"))
+    volumes = await _list(client, resources.named("persistentvolumes")) if ignores_recycling else []
+    warnings = [
+        *backups_over_limits(await _list(client, SCHEDULES), await _list(client, RESTORES)),
+        *certificates_over_limits([*ingresses, *await _list(client, GATEWAYS)]),
+        *(
+            f"the files of PersistentVolume {name_of(volume)} will be deleted with its claim, as its policy is Recycle"
+            for volume in volumes
+            if volume["spec"].get("persistentVolumeReclaimPolicy") == "Recycle"
+        ),
+    ]
+    return list(map(printable, warnings))
+
+
+async def _list(client: ApiClient, resource: Resource) -> list[Object]:
+    try:
+        return await list_all(client, resource)
+    except NotFound:  # the cluster does not have the kind
+        return []

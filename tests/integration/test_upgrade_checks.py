@@ -1,0 +1,58 @@
+"""What an upgrade finds out from a real API server: its warnings, and why a test Pod is not admitted."""
+
+import uuid
+
+import pytest
+
+from cluster.api import resources
+from cluster.client.rest import ApiClient
+from cluster.machinery.status_errors import ApiError
+from cluster.testing import control_plane
+from provisioner.actions.upgrade.warnings import object_warnings
+from provisioner.operations import smoke
+from tests.operators.admission import POD_RESTRICTIONS
+from tests.waiting import until
+
+
+@pytest.fixture(scope="module")
+def kubeconfig():
+    with control_plane() as plane:
+        yield str(plane.kubeconfig)
+
+
+@pytest.fixture
+async def client(kubeconfig):
+    async with ApiClient.from_kubeconfig(kubeconfig, user_agent="test") as client:
+        yield client
+
+
+async def rejection(client, expected):
+    try:
+        await client.create(resources.PODS, smoke.web_pod(f"trial-{uuid.uuid4()}", "node", {}))
+    except ApiError as error:
+        return error if expected in str(error) else None
+
+
+@pytest.mark.parametrize("kind", POD_RESTRICTIONS)
+async def test_a_pod_that_is_not_admitted_is_no_failure_of_the_node(client, kind):
+    objects, (code, _, message) = POD_RESTRICTIONS[kind]
+    typed = [(resources.by_kind(obj["apiVersion"], obj["kind"]), obj) for obj in objects]
+    for resource, obj in typed:
+        await client.create(resource, obj)
+
+    error = await until(lambda: rejection(client, message), f"the {kind} rejects Pods")
+
+    assert error.code == code
+    assert await smoke.run_pod(client, "node")
+    for resource, obj in typed:
+        await client.delete(resource, "restriction", namespace=obj["metadata"].get("namespace", ""))
+
+
+async def test_objects_that_the_new_release_treats_differently_are_named(client):
+    spec = {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/data"}}
+    volume = {"metadata": {"name": "old"}, "spec": spec | {"persistentVolumeReclaimPolicy": "Recycle"}}
+    await client.create(resources.named("persistentvolumes"), volume)
+
+    assert await object_warnings(client, ignores_recycling=False) == []
+    [warning] = await object_warnings(client, ignores_recycling=True)
+    assert "PersistentVolume old will be deleted" in warning
