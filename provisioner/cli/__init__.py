@@ -18,7 +18,9 @@ _CLUSTER = "provisioner.cli.cluster"
 COMMANDS = {
     "cluster": LazyCommand(f"{_CLUSTER}:cluster", "Create a cluster, or reconcile it with its inventory."),
     "preflight": LazyCommand(f"{_CLUSTER}:preflight", "Check that hosts meet the requirements of a cluster."),
-    "status": LazyCommand(f"{_CLUSTER}:status", "Show machines, etcd members, API servers, nodes and certificates."),
+    "status": LazyCommand(
+        "provisioner.cli.status.command:status", "Show machines, etcd members, API servers, nodes and certificates."
+    ),
     "inventory": LazyCommand(
         f"{_CLUSTER}:print_inventory", "Print the cluster's inventory with all values that are in effect."
     ),

@@ -4,7 +4,6 @@ from pathlib import Path
 from typing import Any
 
 import click
-from click.core import ParameterSource
 
 from cluster.clock import utc_now
 from cluster.wording import pluralize
@@ -42,7 +41,6 @@ from provisioner.cli.frame import (
     working_on,
 )
 from provisioner.cli.plans import DRY_RUN_PLAN
-from provisioner.cli.status.overview import show_overview
 from provisioner.errors import ProvisionError
 from provisioner.preflight.checks import CHECKS, run_offline_checks
 from provisioner.state import ClusterHome
@@ -272,22 +270,6 @@ def preflight(
             click.echo(", ".join(pluralize(count, noun) for noun, count in counts.items()) + ".")
         if errors:
             raise click.exceptions.Exit(2 if is_invalid else 3)
-
-
-@click.command()
-@NAME
-@click.option("--all", "everything", is_flag=True, help="List what needs attention in every cluster and federation.")
-@ASK_BECOME_PASS
-@JSON
-def status(name: str, everything: bool, as_json: bool, ask_become_pass: bool) -> None:
-    """Show machines, etcd members, API servers, nodes and certificates. Read-only."""
-    if everything:
-        if click.get_current_context().get_parameter_source("name") is not ParameterSource.DEFAULT:
-            raise click.UsageError("--all cannot be combined with a name")
-        show_overview(ConnectionOptions.from_prompt(ask_become_pass), as_json=as_json)
-        return
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
-        lifecycle.show_status(work)
 
 
 @click.command("inventory")

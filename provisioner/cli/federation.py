@@ -43,6 +43,7 @@ from provisioner.cli.os_update import os_update
 from provisioner.cli.plans import DRY_RUN_PLAN
 from provisioner.cli.snapshots import KEEP
 from provisioner.cli.state import state
+from provisioner.cli.status.command import status
 from provisioner.cli.upgrade import upgrade
 from provisioner.phases import zone_keys
 from provisioner.progress import Progress
@@ -60,7 +61,7 @@ def federation(context: click.Context) -> None:
 
 
 # These commands treat hosts as they do in a cluster.
-for shared in (upgrade, certs, state, nodes_group, os_update, print_inventory):
+for shared in (status, upgrade, certs, state, nodes_group, os_update, print_inventory):
     federation.add_command(shared)
 federation.add_command(
     click.Group(
@@ -175,16 +176,6 @@ def _zone(flags: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path
         zone_keys.CREDENTIALS: flags["dns_credentials_file"],
     }
     return served, {name: path for name, path in files.items() if path is not None}
-
-
-@federation.command()
-@NAME
-@ASK_BECOME_PASS
-@JSON
-def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Show machines, etcd members, API servers and certificates. Read-only."""
-    with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
-        lifecycle.show_status(work)
 
 
 @federation.command()

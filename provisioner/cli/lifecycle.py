@@ -19,11 +19,8 @@ from provisioner.actions.maintenance import announced
 from provisioner.actions.nodes.new_inventory import removed_host_warnings
 from provisioner.actions.pools.plan import losses
 from provisioner.actions.reconcile import reconciling
-from provisioner.actions.status.read import read_status
-from provisioner.actions.status.text import status_json, status_lines
 from provisioner.actions.team_state import locked_state
 from provisioner.cli.frame import (
-    CommandContext,
     ConnectionOptions,
     confirm,
     connected,
@@ -184,17 +181,6 @@ def _operator_files(spec: ClusterSpec, options: ClusterOptions, progress: Progre
             raise
         progress.line(f"warning: leaving the operator's files on the hosts unchanged: {error.what}: {error.why}")
         return None
-
-
-def show_status(work: CommandContext) -> None:
-    status = run_to_end(read_status(work.run()))
-    if work.as_json:
-        print_json(status_json(status))
-    else:
-        for line in status_lines(status):
-            click.echo(line)
-    if not status.healthy:
-        raise click.exceptions.Exit(1)
 
 
 def destroy(

@@ -11,7 +11,7 @@ from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import raise_together
 from provisioner.facts.host_facts import HostFacts
 from provisioner.preflight import checks
-from provisioner.preflight.model import Fleet, Subject
+from provisioner.preflight.model import Fleet, Result, Subject
 from provisioner.preflight.results import errors_of
 
 
@@ -25,5 +25,9 @@ def unfit_hosts(
     spec: ClusterSpec, facts: Mapping[str, HostFacts], skipped: Collection[str] = ()
 ) -> list[ProvisionError]:
     """Return an error for each host that fails a check, and one for the checks that compare hosts."""
+    return errors_of(check_facts(spec, facts, skipped))
+
+
+def check_facts(spec: ClusterSpec, facts: Mapping[str, HostFacts], skipped: Collection[str] = ()) -> list[Result]:
     subjects = tuple(Subject(spec, host, facts[host.name]) for host in spec.hosts if host.name in facts)
-    return errors_of(checks.run_checks(Fleet(spec, subjects), skipped, facts_only=True))
+    return checks.run_checks(Fleet(spec, subjects), skipped, facts_only=True)

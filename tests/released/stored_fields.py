@@ -8,6 +8,7 @@ field that is added to a nested class appears too. The command refuses changed f
 import asyncio
 import contextlib
 import dataclasses
+import datetime as dt
 import enum
 import json
 import os
@@ -38,6 +39,7 @@ from provisioner import operation_record, releases
 from provisioner.actions import user_kubeconfigs
 from provisioner.actions.autoscaler import credentials, merge
 from provisioner.actions.cluster import claim_volumes
+from provisioner.actions.status.acknowledged import acknowledge
 from provisioner.bundle import build, files
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.model import Bundle
@@ -152,6 +154,7 @@ def _observed_records() -> Iterator[list[tuple[Format, Content]]]:
 def _write_cluster_state(home: ClusterHome) -> None:
     home.write_record(example(ClusterRecord))
     configure_hosts.write_recorded(home, {ANY: (ANY, ANY)})
+    acknowledge(home, [ANY], dt.date.max, dt.date.min)
     served_certificates._write(home.pki, {ANY: ANY})
     entries = {kind + "s": [{"name": "example", kind: {}}] for kind in ("cluster", "context", "user")}
     home.kubeconfig.write_text(json.dumps({"kind": "Config", "current-context": "example", **entries}))

@@ -130,24 +130,28 @@ def schedule(name: str) -> str:
     return f"{unit}.timer; see `{log}` for its output"
 
 
-def unschedule(home: ClusterHome) -> bool:
-    """Remove the timer and return whether it existed. Keeps the timer of a same-named cluster in another HANSE_HOME."""
+def is_scheduled(home: ClusterHome) -> bool:
+    """Return whether this machine has the timer. That of a same-named cluster in another HANSE_HOME does not count."""
     try:
-        location = scheduler_here()
+        folder = scheduler_here().folder
     except ProvisionError:
         return False
-    if location.folder is None:
-        table = _crontab()
-        others = crontab_with(table, home.name, (), {})
-        if others != table:
-            _write_crontab(others)
-        return others != table
-    files = [location.folder / file for file in unit_files(home.name, (), {})]
-    if not files[0].exists() or unit_value(f"HANSE_HOME={hanse_home()}") not in files[0].read_text():
+    if folder is None:
+        return crontab_with(table := _crontab(), home.name, (), {}) != table
+    service = folder / f"{unit_name(home.name)}.service"
+    return service.exists() and unit_value(f"HANSE_HOME={hanse_home()}") in service.read_text()
+
+
+def unschedule(home: ClusterHome) -> bool:
+    """Remove the timer and return whether it existed."""
+    if not is_scheduled(home):
         return False
-    _run([*location.systemctl, "disable", "--now", files[1].name])
-    for file in files:
-        file.unlink(missing_ok=True)
+    if (location := scheduler_here()).folder is None:
+        _write_crontab(crontab_with(_crontab(), home.name, (), {}))
+        return True
+    _run([*location.systemctl, "disable", "--now", f"{unit_name(home.name)}.timer"])
+    for file in unit_files(home.name, (), {}):
+        (location.folder / file).unlink(missing_ok=True)
     _run([*location.systemctl, "daemon-reload"])
     return True
 

@@ -27,6 +27,8 @@ class Advice:
     """One or more sentences."""
     manual_step: str = ""
     """What a person must do before the command, because no command can."""
+    finding: str = ""
+    """The ID by which it can be acknowledged; empty for a fault."""
 
 
 def advise(status: ClusterStatus) -> list[Advice]:
@@ -37,6 +39,7 @@ def advise(status: ClusterStatus) -> list[Advice]:
         return [*_alarms(status), *(entry for work in exclusive for entry in _resumption(status, work))]
     lost_members = [*_excluded(status), *_lost_members(status)]
     advice = [
+        *unacknowledged(status, _failed_checks(status)),
         *_invalid_certificates(status),
         *_alarms(status),
         *lost_members,
@@ -46,11 +49,23 @@ def advise(status: ClusterStatus) -> list[Advice]:
         *_waiting(status),
     ]
     advice = [*advice, *_lost_claims(status)] or list(_other_faults(status))
-    advice += _upkeep(status)
+    advice += unacknowledged(status, _upkeep(status))
     by_command: dict[str, Advice] = {}
     for entry in advice:
-        by_command.setdefault(entry.command, entry)
+        by_command.setdefault(entry.command + (entry.finding if entry.manual_step else ""), entry)
     return list(by_command.values())
+
+
+def unacknowledged(status: ClusterStatus, advice: Iterable[Advice]) -> list[Advice]:
+    return [entry for entry in advice if entry.finding not in status.acknowledged]
+
+
+def _failed_checks(status: ClusterStatus) -> Iterator[Advice]:
+    for check in dict.fromkeys(result.check for result in status.failed_checks):
+        results = [result for result in status.failed_checks if result.check == check]
+        whys = "; ".join(f"{result.host}: {result.why}".removeprefix(": ") for result in results)
+        fixes = " ".join(dict.fromkeys(result.fix for result in results))
+        yield Advice(status.command("status"), f"The next change would be rejected. {whys}.", fixes, finding=check)
 
 
 def _lock(status: ClusterStatus) -> list[Advice]:
@@ -259,7 +274,7 @@ def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
         yield Advice(f"{status.command('certs rotate')} --due", f"Certificates of {_names(late)} were not renewed.")
     if status.expiring_authorities:
         reason = f"CA {', '.join(status.expiring_authorities)} will expire soon."
-        yield Advice(status.command("certs rotate-ca"), reason)
+        yield Advice(status.command("certs rotate-ca"), reason, finding="ca-expiry")
     if status.autoscaler_problem and not status.unfinished:
         yield Advice(status.command(RECONCILE), status.autoscaler_problem)
     yield from _offsite(status)
@@ -268,6 +283,7 @@ def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
             status.command("etcd collect"),
             "This machine has no snapshot from the last 24 hours, and those on the hosts are lost with them. Unless "
             "another machine collects them, run this from a timer, or set `etcd.offsite`.",
+            finding="snapshot-copy",
         )
 
 

@@ -9,6 +9,7 @@ from provisioner.actions.upgrade.state import UpgradeState
 from provisioner.machines.base import MachineState
 from provisioner.operations.host_snapshots import Freshness
 from provisioner.operations.prometheus_probe import Monitoring
+from provisioner.preflight.model import Result
 from provisioner.state import command_line
 
 UNKNOWN = "unknown"
@@ -132,6 +133,14 @@ class ClusterStatus:
     """The CAs that expire before a new certificate would."""
     unsupported_components: list[UnsupportedComponent] = field(default_factory=list)
     """The components that get no more fixes from upstream. They do not make the cluster unhealthy."""
+    failed_checks: list[Result] = field(default_factory=list)
+    """The preflight checks for which the next change would be rejected."""
+    suspended_schedules: list[str] = field(default_factory=list)
+    """The BackupSchedules that a user has suspended, as NAMESPACE/NAME."""
+    lacks_renewal_timer: bool = False
+    """Whether some certificates are renewed only by a command, and this machine has no timer for that."""
+    acknowledged: dict[str, str] = field(default_factory=dict)
+    """The ID of each finding that is not advised -> its last day, as YYYY-MM-DD."""
 
     def command(self, verb: str) -> str:
         return command_line(self.kind, self.name, verb)

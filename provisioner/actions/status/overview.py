@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from cluster.wording import pluralize
-from provisioner.actions.status.advice import Advice, advise, take_over
+from provisioner.actions.status.advice import Advice, advise, take_over, unacknowledged
 from provisioner.actions.status.model import ClusterStatus
-from provisioner.actions.status.text import advice_lines, describe_unsupported
+from provisioner.actions.status.text import advice_lines, describe_unsupported, left_behind
 from provisioner.state import FEDERATION
 
 ATTENTION_EXIT_CODE = 5
@@ -35,7 +35,8 @@ class Summary:
 def summarize(status: ClusterStatus, installed_release: str) -> Summary:
     is_silent = all(host.reachable and host.apiserver != "ready" for host in status.hosts)
     health = Health.HEALTHY if status.healthy else Health.UNREACHABLE if is_silent else Health.UNHEALTHY
-    return Summary(status.kind, status.name, health, (*advise(status), *_reminders(status, installed_release)))
+    reminders = unacknowledged(status, _reminders(status, installed_release))
+    return Summary(status.kind, status.name, health, (*advise(status), *reminders))
 
 
 def _reminders(status: ClusterStatus, installed_release: str) -> Iterator[Advice]:
@@ -45,14 +46,25 @@ def _reminders(status: ClusterStatus, installed_release: str) -> Iterator[Advice
         yield Advice(status.command("etcd snapshot"), f"Snapshots are missing: {warning}.")
     if status.lacks_backup:
         backup = status.command("backup" if status.kind == FEDERATION else "etcd snapshot")
-        yield Advice(backup, "The hosts take no snapshots, and this machine has none from the last 24 hours.")
+        yield Advice(
+            backup,
+            "The hosts take no snapshots, and this machine has none from the last 24 hours.",
+            finding="snapshots",
+        )
     if alerts := status.monitoring.alerts if status.monitoring else ():
         yield Advice(status.command("status"), f"Prometheus reports {pluralize(len(alerts), 'alert')}.")
     if not status.upgrade and (running := {host.release for host in status.hosts} - {"", installed_release}):
         reason = f"The hosts run release {', '.join(sorted(running))}, and the installed Hanse has another one."
-        yield Advice(status.command("upgrade"), reason)
+        yield Advice(status.command("upgrade"), reason, finding="release")
     for component in status.unsupported_components:
-        yield Advice(status.command("upgrade"), describe_unsupported(component))
+        reason, manual_step = describe_unsupported(component)
+        yield Advice(status.command("upgrade"), reason, manual_step, finding=f"end-of-life.{component.name}")
+    if status.lacks_renewal_timer:
+        reason = "Some certificates expire unless a command renews them, and this machine has no timer for that."
+        yield Advice(status.command("certs schedule"), reason, finding="renewal-timer")
+    if status.backup_problems:
+        yield Advice(status.command("backup list"), " ".join(status.backup_problems))
+    yield from left_behind(status)
 
 
 def overview_lines(summaries: Sequence[Summary]) -> Iterator[str]:

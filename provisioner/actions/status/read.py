@@ -10,7 +10,7 @@ from cluster.api import resources
 from cluster.api.versions import PATCH_VERSIONS
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.pki import vouching
 from cluster.pki.validity import read_validity
@@ -21,7 +21,9 @@ from inventory.model import HostSpec, Role
 from inventory.settings.offsite import url_for
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.autoscaler import status as autoscaler_status
+from provisioner.actions.certs.schedule import is_scheduled
 from provisioner.actions.certs.status import invalid_authorities, read_certificates
+from provisioner.actions.status.acknowledged import read_acknowledged
 from provisioner.actions.status.backups import read_backup_problems
 from provisioner.actions.status.controllers import read_stuck_controllers
 from provisioner.actions.status.end_of_life import unsupported_components
@@ -31,6 +33,7 @@ from provisioner.actions.status.offsite import OffsiteStatus, summarize_copy
 from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import unfinished_work
 from provisioner.actions.upgrade.state import UpgradeState, upgrade_state
+from provisioner.actions.upgrade.version_checks import version_of_server
 from provisioner.bundle.build import expected_digest
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.files import imported_digests
@@ -38,6 +41,7 @@ from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.errors import ProvisionError
 from provisioner.facts.host_facts import ETCD_UNIT, HostFacts, read_facts, units_of
 from provisioner.machines.base import MachineState
+from provisioner.operation_record import VersionChange, read_operation
 from provisioner.operations import etcd, etcd_guard
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.host_offsite import HostCopy, read_host_copy
@@ -48,6 +52,8 @@ from provisioner.phases.offsite.state import directory_of, is_key_saved, state_d
 from provisioner.phases.served_certificates import in_use, record_served_certificates
 from provisioner.phases.settings.node_metadata import node_change
 from provisioner.phases.settings.variables import desired_versions
+from provisioner.phases.validate_hosts import check_facts
+from provisioner.preflight.model import Severity
 from provisioner.releases import read_release_state
 from provisioner.run import Run
 from provisioner.sharing.archive import read_files
@@ -56,13 +62,17 @@ from provisioner.sharing.link import read_link
 from provisioner.sharing.session import SharedState
 from provisioner.snapshots.keys import private_key
 from provisioner.snapshots.recovery_key import id_of
-from provisioner.state import ClusterHome
+from provisioner.state import CLUSTER, ClusterHome
 from provisioner.transports.base import Transport
 from provisioner.transports.ssh import connect
 
 HOST_TIMEOUT = 8.0  # seconds until a host counts as unreachable
 CHECKS_TIMEOUT = 30.0  # seconds for the checks of a host or an API server that has responded, and may be busy
 MAX_COPY_AGE = dt.timedelta(hours=24)
+_ETCD_LOG_BYTES = 64_000_000
+"""The size of a file of etcd's log. A member exits when it cannot create the next one."""
+_CLOCK_CHECKS = ("clock.skew", "fleet.clocks")
+"""`HostStatus.clock_skew` reports these."""
 
 
 async def read_status(run: Run) -> ClusterStatus:
@@ -75,7 +85,7 @@ async def read_status(run: Run) -> ClusterStatus:
     )
     members = await _etcd_members(run, await _compare_stores(run, hosts, taken))
     monitored = await _monitoring(run, hosts)
-    nodes, sandbox_failures, backup_problems = await _nodes(run, hosts)
+    nodes, sandbox_failures, (backup_problems, suspended) = await _nodes(run, hosts)
     why = {host.name: NO_API for host in run.spec.hosts} if nodes is None else not_ready(run.spec, nodes, strict=True)
     for status, host in zip(hosts, run.spec.hosts, strict=True):
         if host.has(Role.NODE):
@@ -84,6 +94,8 @@ async def read_status(run: Run) -> ClusterStatus:
             node = next((node for node in nodes or () if node["metadata"]["name"] == host.name), None)
             add_node_status(status, node)
             status.has_outdated_labels = node is not None and _has_outdated_labels(node, host)
+    if read_operation(run.home, VersionChange):
+        await _add_served_versions(run, hosts, nodes or ())
     lost_claims = [] if nodes is None else await _lost_claims(run, backup_problems)
     await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     healthy = all(
@@ -91,6 +103,7 @@ async def read_status(run: Run) -> ClusterStatus:
         and not s.idle_units
         and not (s.has_outdated_store or s.is_excluded or s.hold)
         and not s.sandboxes
+        and not _is_etcd_disk_full(run, s)
         and not s.stuck_controllers
         and s.etcd in ("", "healthy")
         and s.apiserver in ("", "ready")
@@ -143,7 +156,33 @@ async def read_status(run: Run) -> ClusterStatus:
         nodes_without_host=[] if open_work else nodes_without_host(nodes or (), [host.name for host in hosts]),
         autoscaler_problem="" if nodes is None else await _autoscaler_problem(run),
         unsupported_components=unsupported_components(hosts, now.date(), monitoring=bool(run.spec.monitoring)),
+        failed_checks=[
+            result for result in check_facts(run.spec, run.facts, _CLOCK_CHECKS) if result.severity is Severity.ERROR
+        ],
+        suspended_schedules=suspended,
+        lacks_renewal_timer=home.kind == CLUSTER and not run.spec.renews_all_certificates and not is_scheduled(home),
+        acknowledged=read_acknowledged(home, now.date()),
     )
+
+
+def _is_etcd_disk_full(run: Run, host: HostStatus) -> bool:
+    facts = run.facts.get(host.name)
+    return bool(host.etcd and facts and facts.free.get("/var/lib/etcd", _ETCD_LOG_BYTES) < _ETCD_LOG_BYTES)
+
+
+async def _add_served_versions(run: Run, hosts: Sequence[HostStatus], nodes: Sequence[Object]) -> None:
+    """While the version changes, a service may not have the desired one yet."""
+    kubelets = {name_of(node): (node["status"].get("nodeInfo") or {}).get("kubeletVersion", "") for node in nodes}
+    for status, host in zip(hosts, run.spec.hosts, strict=True):
+        served = kubelet = kubelets.get(host.name, "").removeprefix("v")
+        if status.apiserver == "ready":
+            try:
+                minor = await version_of_server(run, host)
+            except ApiError:  # it has begun to restart
+                continue
+            served = PATCH_VERSIONS.get(minor, minor)
+        if served and status.components:
+            status.components |= {"kubernetes": served} | ({"kubelet": kubelet} if kubelet not in ("", served) else {})
 
 
 async def _lost_claims(run: Run, problems: list[str]) -> list[LostClaim]:
@@ -311,11 +350,13 @@ async def _etcd_members(run: Run, responding: Collection[str]) -> list[str]:
     return []
 
 
-async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | None, dict[str, str], list[str]]:
+async def _nodes(
+    run: Run, hosts: Sequence[HostStatus]
+) -> tuple[list[Object] | None, dict[str, str], tuple[list[str], list[str]]]:
     """Return the Nodes, or None if the API does not respond, their sandbox failures, and the backups' problems."""
     path = run.home.path / "admin.conf"
     if not run.spec.with_role(Role.NODE) or not path.exists():
-        return None, {}, []
+        return None, {}, ([], [])
     try:
         async with (
             asyncio.timeout(CHECKS_TIMEOUT if any(host.apiserver == "ready" for host in hosts) else HOST_TIMEOUT),
@@ -324,7 +365,7 @@ async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | 
             nodes = list((await client.list(resources.NODES))["items"])
             return nodes, await read_sandbox_failures(client), await read_backup_problems(client)
     except (ApiError, TimeoutError, OSError):
-        return None, {}, []
+        return None, {}, ([], [])
 
 
 def add_node_status(status: HostStatus, node: Object | None) -> None:

@@ -1,10 +1,10 @@
 """Format a ClusterStatus and its advice as lines of text or as JSON. Pure."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 
 from cluster.wording import pluralize
-from provisioner.actions.status.advice import Advice, advise, take_over
+from provisioner.actions.status.advice import Advice, advise, take_over, unacknowledged
 from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus, UnsupportedComponent
 from provisioner.operations.prometheus_probe import Monitoring
 
@@ -13,6 +13,7 @@ _SHOWN_TARGETS = 5
 _SHOWN_ALERTS = 10
 _COMPONENTS = {
     "kubernetes": "Kubernetes",
+    "kubelet": "kubelet",
     "etcd": "etcd",
     "containerd": "containerd",
     "runc": "runc",
@@ -36,7 +37,9 @@ def status_lines(status: ClusterStatus) -> list[str]:
     widths = [max(len(row[i]) for row in rows) for i in range(len(_COLUMNS))]
     table = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
     remarks = [f"{host.name}: {remark}" for host in status.hosts for remark in _remarks(status, host)]
-    verdict = "healthy" if status.healthy else "not healthy"
+    failed_checks = {result.check for result in status.failed_checks} - status.acknowledged.keys()
+    failing_next = failed_checks or status.autoscaler_problem or unacknowledged(status, left_behind(status))
+    verdict = "not healthy" if not status.healthy else "healthy, but needs attention" if failing_next else "healthy"
     members = ", ".join(status.etcd_members) or UNKNOWN
     keeps = (
         f"etcd members: {members}" if any(host.etcd for host in status.hosts) else "Data is stored on its single host."
@@ -44,22 +47,37 @@ def status_lines(status: ClusterStatus) -> list[str]:
     snapshots = [status.snapshots.said, *status.snapshots.warnings] if status.snapshots else []
     title = f"{status.kind.capitalize()} {status.name} ({status.provider}) is {verdict}. {keeps}"
     monitored = [_monitored(status.monitoring), *_alerts(status.monitoring)] if status.monitoring else []
-    advice = advice_lines([*advise(status), *filter(None, [take_over(status)])])
+    advice = advice_lines(
+        [*advise(status), *filter(None, [take_over(status)]), *unacknowledged(status, left_behind(status))]
+    )
     return [
         title,
         *table,
         *_components(status.hosts),
-        *map(describe_unsupported, status.unsupported_components),
+        *(" ".join(describe_unsupported(component)) for component in status.unsupported_components),
         *remarks,
         *monitored,
         *snapshots,
         *([status.offsite.said] if status.offsite else []),
         *status.backup_problems,
         *(f"The files of claim {claim.name} are lost: {claim.reason}." for claim in status.lost_claims),
-        *(f"Node {name} has no host. Run `kubectl delete node {name}`." for name in status.nodes_without_host),
         *(work.said for work in status.unfinished),
+        *([status.autoscaler_problem] if status.autoscaler_problem and status.unfinished else []),
+        *(f"The finding {finding} is acknowledged until {day}." for finding, day in status.acknowledged.items()),
         *(["What to do:", *advice] if advice else []),
     ]
+
+
+def left_behind(status: ClusterStatus) -> Iterator[Advice]:
+    """Yield the objects that only a person can decide on, with kubectl."""
+    for name in status.nodes_without_host:
+        yield Advice(f"kubectl delete node {name}", f"Node {name} has no host.", finding=f"node.{name}")
+    for key in status.suspended_schedules:
+        namespace, _, name = key.partition("/")
+        resume = (
+            f"""kubectl patch backupschedule {name} -n {namespace} --type merge -p '{{"spec":{{"suspend":false}}}}'"""
+        )
+        yield Advice(resume, f"BackupSchedule {key} is suspended.", finding=f"suspended.{namespace}.{name}")
 
 
 def _monitored(reported: Monitoring) -> str:
@@ -95,12 +113,13 @@ def _components(hosts: list[HostStatus]) -> list[str]:
     return [f"Components on {', '.join(names)}: {versions}" for versions, names in groups.items()]
 
 
-def describe_unsupported(component: UnsupportedComponent) -> str:
+def describe_unsupported(component: UnsupportedComponent) -> tuple[str, str]:
+    """Return the problem, and what must precede an upgrade."""
     day = f" on {component.end_of_life}" if component.end_of_life else ""
     is_selectable = component.name in ("containerd", "runc")
-    fix = " Select a supported build with `components` in the inventory." if is_selectable else ""
+    fix = "Select a supported build with `components` in the inventory." if is_selectable else "Install a newer Hanse."
     title = f"{_COMPONENTS[component.name]} {component.version}"
-    return f"{title} reached its end of life{day} and gets no security fixes from upstream.{fix}"
+    return f"{title} reached its end of life{day} and gets no security fixes from upstream.", fix
 
 
 def _row(host: HostStatus) -> tuple[str, ...]:
@@ -155,5 +174,6 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
 def advice_lines(entries: Iterable[Advice]) -> list[str]:
     lines = []
     for number, advice in enumerate(entries, 1):
-        lines += [f"{number}. {advice.reason} {advice.manual_step}".rstrip(), f"   {advice.command}"]
+        words = filter(None, (advice.reason, advice.manual_step, advice.finding and f"[{advice.finding}]"))
+        lines += [f"{number}. {' '.join(words)}", f"   {advice.command}"]
     return lines

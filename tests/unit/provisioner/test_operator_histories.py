@@ -14,6 +14,7 @@ from provisioner.errors import InventoryError
 from provisioner.snapshots.keys import PUBLIC_FILE
 from provisioner.snapshots.s3 import S3Folder
 from tests.machines.short_lived import renewed
+from tests.operators.admission import POD_RESTRICTIONS
 from tests.operators.commands import COMMANDS, OFFSITE_URL, take_snapshot
 from tests.operators.history import Fault, Step, run_history, run_simulated
 from tests.operators.properties import (
@@ -250,6 +251,37 @@ def test_a_recovery_uses_nothing_that_was_renamed_or_replaced_in_the_bucket(tmp_
             output, archives = recover_with(forged)
             assert ("has no checksum" in output, archives) == (True, [])
             assert recover_with(genuine, "--trust-release")[1]
+
+
+@pytest.mark.parametrize("kind", POD_RESTRICTIONS)
+def test_a_cluster_that_rejects_the_test_pod_changes_its_version_and_goes_back(kind, tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [], size=(1, 0))
+        site.restrict_pods(kind)
+
+        for option in ("--kubernetes=1.36", "--kubernetes=1.37", "--back"):
+            assert "it is not admitted" in str(team.succeed("upgrade", "sim", option).events)
+
+
+def test_status_reports_a_full_disk_and_a_finding_can_be_acknowledged_for_a_while(tmp_path):
+    def findings():
+        return [advice["finding"] for advice in team.run(["status", "--all"]).events[-1]["advice"]]
+
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 1, [], size=(1, 0))
+        take_snapshot(team)
+        site._world.named("host-1").free["/var/lib/etcd"] = 0
+        full = team.run(["status", "sim"])
+        assert (full.exit_code, "/var/lib/etcd has 0 MB free" in full.events[-1]["advice"][0]["reason"]) == (1, True)
+        site._world.named("host-1").free.clear()
+
+        assert findings() == ["end-of-life.containerd"]
+        until = f"--until={utc_now():%Y-%m-%d}"
+        assert team.run(["status", "sim", "--acknowledge=unknown", until]).exit_code == 2
+        team.succeed("status", "sim", "--acknowledge=end-of-life.containerd", until)
+        team.succeed("status", "--all")
+        site._world.now += 86400
+        assert "end-of-life.containerd" in findings()
 
 
 SAFEGUARDS = {

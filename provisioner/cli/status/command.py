@@ -1,0 +1,74 @@
+"""The `provision status` command."""
+
+import datetime as dt
+
+import click
+from click.core import ParameterSource
+
+from cluster.clock import utc_now
+from provisioner.actions.status.acknowledged import acknowledge
+from provisioner.actions.status.overview import summarize
+from provisioner.actions.status.read import read_status
+from provisioner.actions.status.text import status_json, status_lines
+from provisioner.cli.frame import (
+    ASK_BECOME_PASS,
+    JSON,
+    CommandContext,
+    ConnectionOptions,
+    print_json,
+    run_to_end,
+    working_on,
+)
+from provisioner.cli.status.overview import show_overview
+from provisioner.errors import InventoryError
+
+
+@click.command()
+@click.argument("name", default="dev")
+@click.option("--all", "everything", is_flag=True, help="List what needs attention in every cluster and federation.")
+@click.option(
+    "--acknowledge", "findings", multiple=True, metavar="ID", help="Stop advising on this finding; may be repeated."
+)
+@click.option("--until", type=click.DateTime(["%Y-%m-%d"]), metavar="DATE", help="Last day of --acknowledge.")
+@ASK_BECOME_PASS
+@JSON
+def status(
+    name: str,
+    everything: bool,
+    findings: tuple[str, ...],
+    until: dt.datetime | None,
+    as_json: bool,
+    ask_become_pass: bool,
+) -> None:
+    """Show machines, etcd members, API servers, nodes and certificates."""
+    is_named = click.get_current_context().get_parameter_source("name") is not ParameterSource.DEFAULT
+    if everything and (is_named or findings):
+        raise click.UsageError("--all cannot be combined with a name or with --acknowledge")
+    if bool(findings) != bool(until):
+        raise click.UsageError("--acknowledge and --until need each other")
+    connection = ConnectionOptions.from_prompt(ask_become_pass)
+    if everything:
+        show_overview(connection, as_json=as_json)
+        return
+    with working_on(name, as_json, connection, changes=bool(findings)) as work:
+        if until:
+            _acknowledge(work, findings, until.date())
+            return
+        observed = run_to_end(read_status(work.run()))
+        print_json(status_json(observed)) if as_json else click.echo("\n".join(status_lines(observed)))
+        if not observed.healthy:
+            raise click.exceptions.Exit(1)
+
+
+def _acknowledge(work: CommandContext, findings: tuple[str, ...], until: dt.date) -> None:
+    observed = run_to_end(read_status(work.run()))
+    observed.worked_on_by = ""  # this command holds the lock
+    known = {advice.finding for advice in summarize(observed, "").advice if advice.finding} | {*observed.acknowledged}
+    if unknown := sorted(set(findings) - known):
+        raise InventoryError(
+            f"there is no finding {', '.join(unknown)}",
+            why=f"these can be acknowledged: {', '.join(sorted(known)) or 'none'}",
+            next_step="`provision status --all` shows each ID in brackets.",
+        )
+    acknowledge(work.home, list(findings), until, utc_now().date())
+    work.print_result(f"Acknowledged until {until}: {', '.join(findings)}.", findings=findings, until=str(until))
