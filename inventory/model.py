@@ -267,7 +267,7 @@ class EtcdSettings:
     snapshot_interval: Annotated[
         int,
         setting(
-            "Minutes between automatic snapshots, which the etcd hosts take in turn; 0 disables them.",
+            "Minutes between automatic snapshots, which the etcd hosts take in turn: at least 5, or 0 for none.",
             minimum=0,
             maximum=LONGEST,
         ),
