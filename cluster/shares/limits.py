@@ -19,6 +19,8 @@ class Limit:
 REASON = "LimitExceeded"
 """The reason of a condition or an Event that reports a refusal."""
 
+QUEUED_EVENTS = Limit(1000, "unsent Events of one component")
+
 BACKUP_SCHEDULES = Limit(100, "BackupSchedules that are not suspended")
 VOLUME_RESTORES = Limit(100, "incomplete VolumeRestores")
 BACKUP_LEASES = Limit(100, "watched Leases of backups")
@@ -26,6 +28,7 @@ RUNNING_BACKUPS = Limit(2, "running backups and checks")
 RUNNING_RESTORES = Limit(4, "running restores")
 BACKUP_CLEANUPS = Limit(2, "running cleanups of interrupted operations")
 BACKUP_REFUSALS = Limit(1, "running status updates of refused objects")
+BACKUP_POLLS = Limit(5, "lists per second by waiting BackupSchedules")
 BACKUPS_PER_MINUTE = Limit(30, "backups and checks per minute")
 BACKUP_OBJECT_MIB = Limit(256, "MiB of objects for a scheduled backup to read")
 RESTORED_CLAIMS = Limit(2000, "claims and Secrets in the backup of one VolumeRestore")
@@ -36,6 +39,7 @@ ORDERS_PER_HOUR = Limit(50, "orders of certificates per hour")
 
 GATEWAY_IMPORTS = Limit(500, "ports that one Service gateway imports")
 GATEWAY_EXPORTS = Limit(500, "TCP ports that one Service gateway exports")
+TUNNEL_STREAMS = Limit(64, "streams and watches in the tunnel of one member")
 DNS_PROBES = Limit(2000, "DNS probes")
 RUNNING_DNS_PROBES = Limit(64, "running DNS probes")
 DNS_PROBES_PER_SECOND = Limit(200, "DNS probes per second")

@@ -2,14 +2,16 @@
 
 import asyncio
 import contextlib
+import itertools
 from collections import Counter, OrderedDict, deque
-from collections.abc import AsyncIterator, Container, Hashable, Iterator
+from collections.abc import AsyncIterator, Callable, Container, Hashable, Iterator
 from typing import Generic, TypeVar
 
 from cluster.clock import monotonic
 from cluster.shares.limits import Limit
 
 K = TypeVar("K", bound=Hashable)
+T = TypeVar("T")
 
 
 class Turns(Generic[K]):
@@ -53,6 +55,31 @@ class Turns(Generic[K]):
         return None
 
 
+class FairQueue(asyncio.Queue[T]):
+    """An asyncio.Queue in which namespaces take turns. With `limit`, a namespace's full share raises QueueFull too."""
+
+    def __init__(self, namespace_of: Callable[[T], str], limit: Limit | None = None, maxsize: int = 0) -> None:
+        super().__init__(maxsize)
+        self._namespace_of, self._limit = namespace_of, limit
+
+    def _init(self, maxsize: int) -> None:
+        self._turns: Turns[int] = Turns()
+        self._queue: dict[int, T] = {}
+        self._numbers = itertools.count()
+
+    def _put(self, item: T) -> None:
+        namespace = self._namespace_of(item)
+        if self._limit and (refusal := self._limit.refusal(len(self._turns.namespaces.get(namespace, ())) + 1)):
+            raise asyncio.QueueFull(refusal)
+        self._turns.add(namespace, number := next(self._numbers))
+        self._queue[number] = item
+
+    def _get(self) -> T:
+        if (taken := self._turns.take()) is None:
+            raise asyncio.QueueEmpty
+        return self._queue.pop(taken[1])
+
+
 class Slots:
     """Limits concurrent operations, for each namespace and in total. Waiting namespaces take turns."""
 
@@ -61,6 +88,16 @@ class Slots:
         self._running: Counter[str] = Counter()
         self._full: set[str] = set()
         self._waiting: Turns[asyncio.Future[None]] = Turns()
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._running
+
+    def refusal(self, namespace: str) -> str:
+        """Return why `slot` would wait, or an empty string."""
+        if not self._free:
+            return f"all namespaces together have {self._running.total()} {self.limit.unit}, which is the limit"
+        return self.limit.refusal(self._running[namespace] + 1)
 
     @contextlib.asynccontextmanager
     async def slot(self, namespace: str) -> AsyncIterator[None]:

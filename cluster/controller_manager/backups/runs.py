@@ -44,6 +44,7 @@ class Shares:
 
     def __init__(self) -> None:
         self.statuses = Slots(limits.BACKUP_REFUSALS, _RUNNING)
+        self.polls = Rate(limits.BACKUP_POLLS, 1)
         self.restores = Slots(limits.RUNNING_RESTORES, _RUNNING)
         self._backups, self._rate = Slots(limits.RUNNING_BACKUPS, _RUNNING), Rate(limits.BACKUPS_PER_MINUTE, 60)
 

@@ -160,6 +160,7 @@ class ScheduleRun(Run):
 
     async def _watch_claims(self) -> None:
         """Report a replaced claim without waiting for the next backup."""
+        await self._shares.polls.wait(self._namespace)
         claims = {name_of(claim): claim for claim in await list_all(self._client, CLAIMS, self._namespace)}
         if (breaks := visible_breaks(self._status, claims)) is not None:
             entry = _continuous(breaks, self._status["lastBackup"]["name"])
@@ -197,6 +198,7 @@ class ScheduleRun(Run):
 
     async def _wait_for_restores(self) -> None:
         while True:
+            await self._shares.polls.wait(self._namespace)
             restores = await self._overlapping_restores()
             phases = {(entry.get("status") or {}).get("phase"): name_of(entry) for entry in restores}
             if not phases:
