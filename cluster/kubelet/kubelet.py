@@ -144,7 +144,11 @@ class Kubelet:
                 settings, runtime, client, lambda: [w.pod for w in self.workers.values()], self.machine.boot_id
             )
             self.node.fence_refusal = self._fences.refusal
-        self.local_volumes = LocalDirectories(Path(settings.local_volumes_dir), self.node.volumes.is_mounted)
+        self.local_volumes = LocalDirectories(
+            Path(settings.local_volumes_dir),
+            self.node.volumes.is_mounted,
+            lambda files: self.node.cgroups.freezers(self.node.volumes.pods_with(files)),
+        )
         self.registration.devices = self.devices.capacity
         self.devices.on_health_change = self.node.claims.on_health_change = self._wake_pods
         self._images = ImageCollector(runtime, settings)
@@ -199,6 +203,7 @@ class Kubelet:
                 ("cpusets", self._cpusets.run),
                 ("QoS cgroups", self._qos.run),
                 ("deleted volumes", self.local_volumes.run),
+                ("Btrfs volumes", self.local_volumes.btrfs.run),
             ):
                 tasks.create_task(restart_on_error(name, loop), name=name)
             tasks.create_task(self.node.statuses.run(), name="pod statuses")

@@ -13,6 +13,7 @@ PACKAGES: dict[str, tuple[str, ...]] = {
     "trixie": (
         *PYTHON_PACKAGES,
         "bird2",
+        "btrfs-progs",
         # Not busybox-static: a static glibc cannot resolve host names.
         "busybox",
         "ca-certificates",
@@ -44,6 +45,7 @@ PROGRAMS: dict[str, str] = {
     **{f"bin/{name}": name for name in ("etcd", "etcdctl", "etcdutl", "prometheus")},
     **{f"bin/{name}": name for name in ("containerd", "containerd-shim-runc-v2", "ctr", "runc")},
     **{f"bin/{name}": name for name in ("nft", "conntrack", "haproxy", "bird", "birdcl", "ip", "bridge")},
+    "bin/mkfs.btrfs": "mkfs.btrfs",
     "bin/node-exporter": "prometheus-node-exporter",
     **{f"cni/bin/{name}": f"cni/{name}" for name in ("bridge", "host-local", "loopback", "portmap", "ptp")},
 }

@@ -12,6 +12,7 @@ The arguments are the step, the API's virtual address, the roles separated by co
 """
 
 import contextlib
+import fcntl
 import glob
 import json
 import os
@@ -39,7 +40,9 @@ USERS = (
     "hanse-scheduler",
     "hanse-ingress-controller",
 )
-MOUNTED = ("/run/netns/cni-", "/run/containerd/", "/var/lib/kubelet/", "/var/lib/containerd/")
+BTRFS_VOLUMES = "/var/lib/hanse/volumes/.btrfs"
+MOUNTED = ("/run/netns/cni-", "/run/containerd/", "/var/lib/kubelet/", "/var/lib/containerd/", BTRFS_VOLUMES)
+DELETE_SUBVOLUME, SUBVOLUME_INODE = 0x5000940F, 256
 FOLDERS = (
     "/opt/hanse",
     "/run/hanse",
@@ -172,6 +175,20 @@ def remove_network(address: str, *, is_node: bool) -> None:
             run("ip", "address", "delete", address, "dev", link["ifname"])
 
 
+def remove_subvolumes(folder: str) -> None:
+    """On a Btrfs disk, the instant copies are read-only subvolumes, whose files cannot be deleted one by one."""
+    for entry in list(os.scandir(folder)) if os.path.isdir(folder) else ():
+        if not entry.is_dir(follow_symlinks=False):
+            continue
+        if entry.stat(follow_symlinks=False).st_ino != SUBVOLUME_INODE:
+            remove_subvolumes(entry.path)
+            continue
+        parent = os.open(folder, os.O_RDONLY)
+        with contextlib.suppress(OSError):  # it contains other subvolumes, so it is a writable one
+            fcntl.ioctl(parent, DELETE_SUBVOLUME, bytearray(8) + os.fsencode(entry.name).ljust(4088, b"\0"))
+        os.close(parent)
+
+
 def remove_files(roles: "Collection[str]") -> None:
     own = [folder for role in roles for folder in DATA.get(role, ())]
     data_folders = own if os.path.isdir(RECORDS) else []
@@ -184,6 +201,7 @@ def remove_files(roles: "Collection[str]") -> None:
                 shutil.rmtree(entry.path)
             else:
                 os.unlink(entry.path)
+    remove_subvolumes(BTRFS_VOLUMES)
     for folder in FOLDERS:
         shutil.rmtree(folder, ignore_errors=not os.path.exists(folder))
     for path in FILES:

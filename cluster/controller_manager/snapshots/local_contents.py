@@ -5,6 +5,7 @@ import time
 from cluster.api.storage import snapshots as kinds
 from cluster.api.storage.claims import annotation
 from cluster.api.storage.classes import LOCAL_PROVISIONER
+from cluster.api.storage.local_volumes import Backing, is_local
 from cluster.client.controller import Controller, Requeue
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
@@ -12,7 +13,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.volumes.local_sources import LocalSource, NoSource, of_content, of_volume
-from cluster.controller_manager.volumes.local_volumes import NodeDisks, has_kubelet, hostname_of, is_local
+from cluster.controller_manager.volumes.local_volumes import NodeDisks, has_kubelet, hostname_of
 from cluster.machinery.objects import Key, Object, copy_object
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
@@ -88,7 +89,9 @@ class LocalContents:
             raise NoSource(f"volume {origin.name} is on node {origin.host}, which is no longer in the cluster")
         chosen = self._classes.get(Key("", content["spec"].get("volumeSnapshotClassName") or "")) or {}
         live = (chosen.get("parameters") or {}).get(IN_USE) == "copy"
-        if await origin.copied(self._disks, node, name, origin.size, live=live) is None:
+        # The kubelet makes the snapshot of a Btrfs volume another one.
+        backing = Backing.IMAGE if origin.is_image else Backing.DIRECTORY
+        if await origin.copied(self._disks, node, name, origin.size, backing, live=live) is None:
             return Requeue(COPY_POLL_INTERVAL)
         await self._write(content, LocalSource(origin.host, name, origin.size, origin.mode, origin.is_image))
         return None

@@ -11,7 +11,7 @@ from cluster.api.storage import snapshots as kinds
 from cluster.api.storage.claims import annotation, volume_mode
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.cloud_volumes import as_csi
-from cluster.controller_manager.volumes.local_volumes import is_local
+from cluster.api.storage.local_volumes import is_local
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.quantity import BINARY_SI, Quantity
 

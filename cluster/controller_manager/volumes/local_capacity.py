@@ -10,17 +10,15 @@ import logging
 from cluster.api import resources
 from cluster.api.storage.claims import capacity_bytes
 from cluster.api.storage.classes import LOCAL_PROVISIONER, STORAGE_CLASSES
+from cluster.api.storage.local_volumes import HOSTNAME, Backing, host_of_volume, is_local, requested_backing
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.volumes.local_volumes import (
-    HOSTNAME,
     DiskCapacity,
     NodeDisks,
     has_kubelet,
     hollow_capacity,
-    host_of_volume,
     hostname_of,
-    is_local,
     is_ready,
 )
 from cluster.controller_manager.volumes.protection import VOLUMES
@@ -44,10 +42,10 @@ STEPS = 100
 _BY_HOME, _BY_HOST = "by-home", "by-hostname"
 
 
-def published_capacity(disk: DiskCapacity) -> int:
+def published_capacity(disk: DiskCapacity, backing: str = Backing.DIRECTORY) -> int:
     """Return the available bytes, rounded down to a step. An overcommitted disk reports zero."""
     step = max(disk.capacity // STEPS // MIB, 1) * MIB
-    return max(disk.available, 0) // step * step
+    return max(disk.available_for_btrfs if backing == Backing.BTRFS else disk.available, 0) // step * step
 
 
 def capacity_of(storage_class: str, node: Object, available: int) -> Object:
@@ -115,10 +113,9 @@ class LocalCapacity:
         except ApiError as error:
             log.info("cannot get the volume capacity of node %s: %s", key.name, error)
             return Requeue(RESYNC_INTERVAL)
-        classes = {c["metadata"]["name"] for c in self._classes.list() if c["provisioner"] == LOCAL_PROVISIONER}
-        wanted = {
-            c["metadata"]["name"]: c for c in (capacity_of(n, node, published_capacity(disk)) for n in sorted(classes))
-        }
+        classes = [each for each in self._classes.list() if each["provisioner"] == LOCAL_PROVISIONER]
+        sizes = {each["metadata"]["name"]: published_capacity(disk, requested_backing(each)) for each in classes}
+        wanted = {c["metadata"]["name"]: c for c in (capacity_of(name, node, sizes[name]) for name in sorted(sizes))}
         for capacity in wanted.values():
             await self._write(capacity)
         for published in self._capacities.by_index(_BY_HOME, key.name):

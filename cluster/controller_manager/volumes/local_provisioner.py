@@ -18,6 +18,7 @@ from cluster.api.storage.claims import (
     requested_bytes,
 )
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, STORAGE_CLASSES
+from cluster.api.storage.local_volumes import Backing, backing_at, host_of_volume, is_local, requested_backing
 from cluster.client.controller import Controller, Requeue
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
@@ -30,17 +31,13 @@ from cluster.controller_manager.volumes.local_volumes import (
     NodeDisks,
     VolumeLocation,
     has_kubelet,
-    host_of_volume,
     hostname_of,
     ignored_parameters,
-    is_image,
-    is_local,
     is_ready,
     provisioned,
     unsupported_reason,
     volume_for,
     volume_name,
-    wants_image,
 )
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.machinery.objects import Key, Object, copy_object, key_of
@@ -128,7 +125,8 @@ class LocalProvisioner:
             node = next(iter(self._nodes.by_index(_BY_HOST, source.host)), None)
             if node is None:
                 raise NoSource(f"the source is on node {source.host}, which is no longer in the cluster")
-            location = await source.copied(self._disks, node, volume_name(claim), requested_bytes(claim))
+            backing = Backing(requested_backing(storage_class))
+            location = await source.copied(self._disks, node, volume_name(claim), requested_bytes(claim), backing)
         except SourceInUse as waiting:
             self._events.record(claim, "Normal", "WaitingForSource", str(waiting))
             return Requeue(COPY_RETRY_DELAY)
@@ -146,11 +144,12 @@ class LocalProvisioner:
         if node is None:
             await self._reschedule(claim, f"node {node_name} no longer exists")
             return
-        as_image = wants_image(storage_class)
+        backing = Backing(requested_backing(storage_class))
+        as_image = backing is Backing.IMAGE
         location = VolumeLocation(f"{DIRECTORY}/{name}" + (f"/{LOCAL_IMAGE}" if as_image else ""), as_image)
         if has_kubelet(node):
             try:
-                location = await self._disks.make(node_name, name, requested_bytes(claim), as_image=as_image)
+                location = await self._disks.make(node_name, name, requested_bytes(claim), backing)
             except ApiError as error:
                 message = f"node {node_name}: {error}"
                 metrics.ERRORS.inc(LOCAL_PROVISIONER, "provision")
@@ -204,9 +203,9 @@ class LocalProvisioner:
 
     async def _grow(self, claim: Object, volume: Object, node: str) -> bool:
         """Grow the volume on its Node. Return False if that has to wait until no Pod uses it. Raises ApiError."""
-        as_image = is_image(volume["spec"]["local"]["path"])
+        backing = backing_at(volume["spec"]["local"]["path"])
         try:
-            await self._disks.make(node, volume["metadata"]["name"], requested_bytes(claim), as_image=as_image)
+            await self._disks.make(node, volume["metadata"]["name"], requested_bytes(claim), backing)
         except ApiError as error:
             if error.http_code == HTTPStatus.CONFLICT:
                 message = (

@@ -6,16 +6,13 @@ from http import HTTPStatus
 from cluster.api.storage import snapshots as kinds
 from cluster.api.storage.claims import capacity_bytes, is_bound_to, is_fully_bound, requested_bytes, volume_mode
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER
+from cluster.api.storage.local_volumes import Backing, backing_at, host_of_volume, is_local, requested_backing
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.volumes.local_volumes import (
     NodeDisks,
     VolumeLocation,
     has_kubelet,
-    host_of_volume,
-    is_image,
-    is_local,
-    wants_image,
 )
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.quantity import BINARY_SI, Quantity
@@ -48,14 +45,14 @@ class LocalSource:
         return "/".join((self.host, self.name, *([LOCAL_IMAGE] if self.is_image else [])))
 
     async def copied(
-        self, disks: NodeDisks, node: Object, name: str, size: int, *, live: bool = False
+        self, disks: NodeDisks, node: Object, name: str, size: int, backing: Backing, *, live: bool = False
     ) -> VolumeLocation | None:
         """Start or poll a copy. Return its location, or None while it is running. Raises SourceInUse or ApiError."""
         if not has_kubelet(node):
             return VolumeLocation(f"/{name}")
         host = node["metadata"]["name"]
         try:
-            return await disks.copy(host, name, size, self.name, as_image=self.is_image, live=live)
+            return await disks.copy(host, name, size, self.name, backing, live=live)
         except ApiError as error:
             if error.http_code != HTTPStatus.CONFLICT:
                 raise
@@ -64,9 +61,9 @@ class LocalSource:
 
 
 def of_volume(volume: Object) -> LocalSource:
-    path = volume["spec"]["local"]["path"]
+    is_image = backing_at(volume["spec"]["local"]["path"]) is Backing.IMAGE
     return LocalSource(
-        host_of_volume(volume), volume["metadata"]["name"], capacity_bytes(volume), volume_mode(volume), is_image(path)
+        host_of_volume(volume), volume["metadata"]["name"], capacity_bytes(volume), volume_mode(volume), is_image
     )
 
 
@@ -102,7 +99,7 @@ class LocalSources:
             raise NoSource(f"{wanted['kind']} {wanted['name']} needs {least}, which is more than the claim requests")
         if source.mode not in ("", volume_mode(claim)):
             raise NoSource(f"{wanted['kind']} {wanted['name']} has volumeMode {source.mode}, unlike the claim")
-        if source.is_image != wants_image(storage_class):
+        if source.is_image != (requested_backing(storage_class) == Backing.IMAGE):
             backing = "image" if source.is_image else "directory"
             raise NoSource(f"{wanted['kind']} {wanted['name']} needs a class whose volumes have `backing: {backing}`")
         return source

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 
 from cluster.api.storage import annotations
 from cluster.api.storage.claims import annotation, class_of_claim, requested_bytes, volume_mode
-from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, binds_late
+from cluster.api.storage.classes import LOCAL_PROVISIONER, binds_late
+from cluster.api.storage.local_volumes import BACKING, HOSTNAME, Backing, backing_at, host_of_volume, requested_backing
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.quantity import BINARY_SI, Quantity
@@ -21,9 +22,6 @@ from cluster.settings import HOLLOW_RUNTIME, LOCAL_VOLUMES_DIR
 FINALIZER = "hanse.io/local"
 """Kept on a volume until its directory is deleted or can no longer be deleted."""
 DIRECTORY = str(LOCAL_VOLUMES_DIR)
-BACKING = "backing"
-"""StorageClass parameter: `directory`, or `image` for a file-backed disk."""
-HOSTNAME = "kubernetes.io/hostname"
 KUBELET_TIMEOUT = 15.0
 """Timeout in seconds for one kubelet request."""
 SIZE_LIMIT = "hanse.io/size-limit"
@@ -36,20 +34,16 @@ def volume_name(claim: Object) -> str:
     return f"pvc-{claim['metadata']['uid']}"
 
 
-def is_local(volume: Object) -> bool:
-    return annotation(volume, annotations.PROVISIONED_BY) == LOCAL_PROVISIONER
-
-
 def unsupported_reason(claim: Object, storage_class: Object) -> str:
     """Return why a local volume cannot satisfy the claim, or "" if it can."""
     spec, name = claim["spec"], class_of_claim(claim)
     shared = sorted(set(spec.get("accessModes") or ()) - {"ReadWriteOnce", "ReadWriteOncePod"})
     if shared:
         return f"{', '.join(shared)} is not supported: volumes of class {name} are on one Node; use ReadWriteOnce"
-    backing = (storage_class.get("parameters") or {}).get(BACKING) or "directory"
-    if backing not in ("directory", "image"):
-        return f"class {name} has the parameter {BACKING}: {backing}, which is neither directory nor image"
-    if volume_mode(claim) == "Block" and backing != "image":
+    backing = requested_backing(storage_class)
+    if backing not in list(Backing):
+        return f"class {name} has the parameter {BACKING}: {backing}, which is not directory, image or btrfs"
+    if volume_mode(claim) == "Block" and backing != Backing.IMAGE:
         return f"volumes of class {name} are directories: volumeMode Block needs a class with {BACKING}: image"
     if spec.get("volumeAttributesClassName"):
         return f"volumes of class {name} have no attributes to set: remove volumeAttributesClassName"
@@ -67,15 +61,6 @@ def ignored_parameters(storage_class: Object) -> str:
     names = sorted((storage_class.get("parameters") or {}).keys() - {BACKING})
     text = f"class {storage_class['metadata']['name']} has parameters that have no effect: {', '.join(names)}"
     return f"{text}; the only parameter is {BACKING}" if names else ""
-
-
-def wants_image(storage_class: Object) -> bool:
-    """Return whether the class's volumes are fixed-size disk images."""
-    return (storage_class.get("parameters") or {}).get(BACKING) == "image"
-
-
-def is_image(path: str) -> bool:
-    return path.endswith(f"/{LOCAL_IMAGE}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,21 +114,13 @@ def provisioned(volume: Object) -> str:
     if annotation(volume, SIZE_LIMIT) == "enforced":
         return text
     size, home = volume["spec"]["capacity"]["storage"], host_of_volume(volume)
+    if backing_at(volume["spec"]["local"]["path"]) is Backing.BTRFS:
+        return f"{text}: a Btrfs subvolume on {home}, which may grow beyond {size}"
     return f"{text}: a directory on {home}, which may grow beyond {size} because the disk has no project quotas"
 
 
 def hostname_of(node: Object) -> str:
     return str((node["metadata"].get("labels") or {}).get(HOSTNAME) or node["metadata"]["name"])
-
-
-def host_of_volume(volume: Object) -> str:
-    """Return the hostname in a local volume's node affinity, or "" if the affinity was modified."""
-    required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
-    for term in required.get("nodeSelectorTerms") or ():
-        for expression in term.get("matchExpressions") or ():
-            if expression["key"] == HOSTNAME and expression["operator"] == "In" and len(expression["values"]) == 1:
-                return str(expression["values"][0])
-    return ""
 
 
 def has_kubelet(node: Object) -> bool:
@@ -169,6 +146,7 @@ class DiskCapacity:
     """Bytes available for new volumes: not used, allocated or reserved."""
     volumes: Mapping[str, int]
     """Allocated bytes by volume."""
+    available_for_btrfs: int = 0
 
 
 def hollow_capacity(node: Object, volumes: Mapping[str, int]) -> DiskCapacity:
@@ -176,7 +154,8 @@ def hollow_capacity(node: Object, volumes: Mapping[str, int]) -> DiskCapacity:
     amount = ((node.get("status") or {}).get("allocatable") or {}).get("ephemeral-storage") or 0
     capacity = Quantity.parse(amount).value
     usable = capacity * (100 - SHARE_KEPT_FREE) // 100
-    return DiskCapacity(capacity, max(usable - sum(volumes.values()), 0), volumes)
+    available = max(usable - sum(volumes.values()), 0)
+    return DiskCapacity(capacity, available, volumes, available)
 
 
 class NodeDisks:
@@ -185,23 +164,23 @@ class NodeDisks:
     def __init__(self, client: ApiClient) -> None:
         self._client = client
 
-    async def make(self, node: str, volume: str, size: int, *, as_image: bool = False) -> VolumeLocation:
+    async def make(self, node: str, volume: str, size: int, backing: Backing) -> VolumeLocation:
         """Create a volume, or expand an existing one to `size` bytes. Fails with 507 if the disk is full."""
-        params = {"bytes": str(size), **({BACKING: "image"} if as_image else {})}
+        params = {"bytes": str(size), **_parameter(backing)}
         location = _location(await self._request("PUT", node, volume, params))
-        if as_image and not is_image(location.path):
+        if backing is Backing.IMAGE and backing_at(location.path) is not backing:
             raise ServiceUnavailable(f"the kubelet of {node} is too old to create disk images")
         return location
 
     async def copy(
-        self, node: str, volume: str, size: int, source: str, *, as_image: bool = False, live: bool = False
+        self, node: str, volume: str, size: int, source: str, backing: Backing, *, live: bool = False
     ) -> VolumeLocation | None:
         """
         Start or poll a copy of `source` into a volume or snapshot. Return None while it is running.
 
         Fails with 409 if a Pod uses the source (unless `live`), 404 if it is missing, and 507 if the disk is full.
         """
-        params = {"bytes": str(size), "from": source, **({BACKING: "image"} if as_image else {})}
+        params = {"bytes": str(size), "from": source, **_parameter(backing)}
         response = await self._request("PUT", node, volume, params | ({"live": "yes"} if live else {}))
         if response.get("from") != source:  # an older kubelet created an empty volume
             await self.remove(node, volume)
@@ -214,7 +193,8 @@ class NodeDisks:
     async def disk_capacity(self, node: str) -> DiskCapacity:
         response = await self._request("GET", node)
         try:
-            return DiskCapacity(int(response["capacity"]), int(response["available"]), response.get("volumes") or {})
+            sizes = int(response["capacity"]), int(response["available"])
+            return DiskCapacity(*sizes, response.get("volumes") or {}, int(response.get("available_for_btrfs", 0)))
         except (KeyError, TypeError) as error:
             raise ServiceUnavailable(f"the kubelet of {node} returned an invalid capacity report: {error!r}") from error
 
@@ -234,7 +214,12 @@ class NodeDisks:
         return result
 
 
+def _parameter(backing: Backing) -> dict[str, str]:
+    """A kubelet rejects a backing that it does not know."""
+    return {} if backing is Backing.DIRECTORY else {BACKING: backing.value}
+
+
 def _location(response: Object) -> VolumeLocation:
     """Parse a kubelet's response. Older kubelets omit `limited` and limit only images."""
     path = str(response["path"])
-    return VolumeLocation(path, bool(response.get("limited", is_image(path))))
+    return VolumeLocation(path, bool(response.get("limited", backing_at(path) is Backing.IMAGE)))

@@ -10,6 +10,7 @@ import contextlib
 import errno
 import logging
 import os
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -158,6 +159,15 @@ class CgroupTree:
         if self.version == 2:
             return {"unified": self.mount / place}
         return {name: self.mount / name / place for name in ("memory", "cpu", "cpuacct", "blkio", "pids")}
+
+    def freezers(self, uids: Iterable[str]) -> list[Path]:
+        """Return the files that freeze these Pods. A Pod without a cgroup has no processes."""
+        name = "cgroup.freeze" if self.version == 2 else "freezer.state"
+        if self.version == 1 and not (self.mount / "freezer").is_dir():
+            raise OSError(errno.ENOTSUP, "this host has no freezer cgroup")
+        tiers = ("", "burstable", "besteffort")
+        cgroups = (_cgroup_name(self.root, self.driver, tier, f"pod{uid}") for uid in uids for tier in tiers)
+        return [file for each in cgroups if (file := self._directory("freezer", self._place(each)) / name).exists()]
 
     def processes(self, pod: Object) -> int:
         """Return the number of the Pod's processes and threads, or 0 without the pids controller."""

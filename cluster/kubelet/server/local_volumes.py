@@ -3,11 +3,13 @@
 
     GET    /hanse/volumes                    {"capacity": BYTES, "available": BYTES, "volumes": {NAME: BYTES}}
     PUT    /hanse/volumes/pvc-UID?bytes=N    {"path": …, "limited": whether N is enforced};
-                                             507 if space is insufficient; backing=image for a disk image
+                                             507 if space is insufficient; backing=image or btrfs
                                              409 if the image can only grow when no pod uses it
                                              from=NAME copies another volume: {"path": null} until that finishes,
                                              409 while a pod uses the source, unless live=yes
     DELETE /hanse/volumes/pvc-UID
+
+The other paths are in instant_copies.py.
 """
 
 import asyncio
@@ -16,6 +18,8 @@ from pathlib import Path
 import orjson
 from aiohttp import web
 
+from cluster.api.storage.local_volumes import Backing, backing_at
+from cluster.kubelet.server import instant_copies
 from cluster.kubelet.server.request_options import query_of
 from cluster.kubelet.volumes import project_quotas
 from cluster.kubelet.volumes.local_directories import NAME, LocalDirectories, NoSpace
@@ -31,22 +35,25 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
             raise web.HTTPMethodNotAllowed(request.method, ["GET"])
         capacity = await directories.disk_capacity()
         return _json(capacity._asdict())
-    if len(parts) != 2 or parts[0] != "volumes" or not NAME.fullmatch(parts[1]):
+    if len(parts) != 2 or parts[0] != "volumes":
+        return await instant_copies.answer(directories.btrfs, request, parts)
+    if not NAME.fullmatch(parts[1]):
         raise web.HTTPNotFound(text="404 page not found\n")
     match request.method:
         case "PUT":
             backing = query_of(request).get("backing", "directory")
-            if backing not in ("directory", "image"):
-                raise web.HTTPBadRequest(text='query parameter "backing" must be directory or image\n')
+            if backing not in list(Backing):
+                raise web.HTTPBadRequest(text='query parameter "backing" must be directory, image or btrfs\n')
+            as_image, as_btrfs = backing == Backing.IMAGE, backing == Backing.BTRFS
             try:
                 if source := query_of(request).get("from", ""):
-                    return await _copy(directories, request, parts[1], source, as_image=backing == "image")
-                path = await directories.make(parts[1], _bytes(request), as_image=backing == "image")
+                    return await _copy(directories, request, parts[1], source, as_image=as_image, as_btrfs=as_btrfs)
+                path = await directories.make(parts[1], _bytes(request), as_image=as_image, as_btrfs=as_btrfs)
             except InUse as rejection:
                 raise web.HTTPConflict(text=f"{rejection}\n") from rejection
             except NoSpace as rejection:
                 raise web.HTTPInsufficientStorage(text=f"{rejection}\n") from rejection
-            return _json(await _describe(path, as_image=backing == "image"))
+            return _json(await _describe(path, as_image=as_image))
         case "DELETE":
             await directories.delete(parts[1])
             return _json({})
@@ -55,14 +62,14 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
 
 
 async def _copy(
-    directories: LocalDirectories, request: web.BaseRequest, name: str, source: str, *, as_image: bool
+    directories: LocalDirectories, request: web.BaseRequest, name: str, source: str, *, as_image: bool, as_btrfs: bool
 ) -> web.Response:
     """Copy a volume. The response echoes `from`, because an older kubelet would ignore it and create an empty one."""
     if not NAME.fullmatch(source):
         raise web.HTTPBadRequest(text='query parameter "from" must be the name of a volume or snapshot\n')
     live = query_of(request).get("live") == "yes"
     try:
-        path = await directories.copy(name, _bytes(request), source, as_image=as_image, live=live)
+        path = await directories.copy(name, _bytes(request), source, as_image=as_image, as_btrfs=as_btrfs, live=live)
     except FileNotFoundError as rejection:
         raise web.HTTPNotFound(text=f"{rejection}\n") from rejection
     described = {"path": None} if path is None else await _describe(path, as_image=as_image)
@@ -70,7 +77,8 @@ async def _copy(
 
 
 async def _describe(path: Path, *, as_image: bool) -> dict[str, object]:
-    is_limited = as_image or await asyncio.to_thread(project_quotas.limit_of, path) > 0
+    is_directory = backing_at(str(path)) is Backing.DIRECTORY
+    is_limited = as_image or (is_directory and await asyncio.to_thread(project_quotas.limit_of, path) > 0)
     return {"path": str(path), "limited": is_limited}
 
 

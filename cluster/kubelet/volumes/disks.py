@@ -30,23 +30,23 @@ def mount_disk(device: Path, target: Path, kind: str, options: Sequence[str] = (
             raise VolumeError(f"{device} has no file system and cannot be formatted because it is read-only")
         if wanted not in _FORMAT:
             raise VolumeError(f"{device} has no file system, and {wanted} is not one of {', '.join(_FORMAT)}")
-        _run([*_FORMAT[wanted], str(device)])
+        run([*_FORMAT[wanted], str(device)])
         existing_kind = wanted
     elif kind and existing_kind != kind:
         raise VolumeError(f"{device} has a file system of type {existing_kind}, not {kind}: refusing to reformat it")
     if existing_kind in _EXT and "ro" not in options and not is_mounted_disk(device):
         is_small = _ext_size(device) < _size(device)
-        _run([f"fsck.{existing_kind}", "-p", *(["-f"] if is_small else []), str(device)], max_status=_ERRORS_LEFT - 1)
+        run([f"fsck.{existing_kind}", "-p", *(["-f"] if is_small else []), str(device)], max_status=_ERRORS_LEFT - 1)
         if is_small:
             grow(device, existing_kind)
     chosen = ["-o", ",".join(options)] if options else []
-    _run(["mount", "-t", existing_kind, *chosen, str(device), str(target)])
+    run(["mount", "-t", existing_kind, *chosen, str(device), str(target)])
 
 
 def kind_of(device: Path) -> str:
     """Return the disk's file system type, or an empty string if it has none. Raises VolumeError."""
     command = ["blkid", "--probe", "--match-tag", "TYPE", "--match-tag", "PTTYPE", "--output", "export", str(device)]
-    reported = _run(command, max_status=_NOTHING_FOUND)
+    reported = run(command, max_status=_NOTHING_FOUND)
     values = dict(line.split("=", 1) for line in reported.splitlines() if "=" in line)
     if "TYPE" not in values and "PTTYPE" in values:
         raise VolumeError(f"{device} has partitions: specify one of them")
@@ -60,7 +60,7 @@ def grow(device: Path, kind: str) -> None:
     A host that is a container may lack the privilege for an online resize; the next mount then does it.
     """
     if kind in _EXT:
-        _run(["resize2fs", str(device)])
+        run(["resize2fs", str(device)])
 
 
 def _size(device: Path) -> int:
@@ -77,7 +77,7 @@ def _ext_size(device: Path) -> int:
     return (low + (high << 32)) * (1024 << shift)
 
 
-def _run(command: Sequence[str], max_status: int = 0) -> str:
+def run(command: Sequence[str], max_status: int = 0) -> str:
     """Run a command and return its output. Exit statuses up to `max_status` count as success. Raises VolumeError."""
     try:
         done = subprocess.run(

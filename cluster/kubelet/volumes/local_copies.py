@@ -11,7 +11,7 @@ import fcntl
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from cluster.api.storage.classes import LOCAL_IMAGE
+from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_SUBVOLUME
 from cluster.kubelet.volumes.volume import VolumeError
 from cluster.process.file_trees import discard_tree
 
@@ -24,10 +24,10 @@ def locked(place: Path, *, exclusive: bool) -> Iterator[None]:
     """
     Lock a volume: shared while mounting it for a pod, or `exclusive` while copying it.
 
-    `place` is the volume's directory or the image in it. Directories that Hanse does not manage are not locked. Raises
-    VolumeError if the lock is held in the other mode, or OSError.
+    `place` is the volume's directory or the image or link in it. Directories that Hanse does not manage are not
+    locked. Raises VolumeError if the lock is held in the other mode, or OSError.
     """
-    volume = place.parent if place.name == LOCAL_IMAGE else place
+    volume = place.parent if place.name in (LOCAL_IMAGE, LOCAL_SUBVOLUME) else place
     if not (volume.parent / RESERVATIONS).is_dir():
         yield
         return

@@ -3,7 +3,7 @@ Create, account for and delete this node's directories for the `local` StorageCl
 
 A directory has no size, so each volume's reserved size is stored separately. It is enforced if the disk has project
 quotas (project_quotas.py) or the volume is a disk image (local_images.py). A deleted volume is renamed immediately and
-removed in the background once no pod has it mounted.
+removed in the background once no pod has it mounted. The directory of a Btrfs volume has only a link to its files.
 """
 
 import asyncio
@@ -17,9 +17,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster.api.storage.classes import LOCAL_IMAGE
+from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_SUBVOLUME
 from cluster.clock import monotonic
 from cluster.kubelet.volumes import project_quotas
+from cluster.kubelet.volumes.btrfs import pool, subvolumes
+from cluster.kubelet.volumes.btrfs.store import FILES, link_to
+from cluster.kubelet.volumes.btrfs.taking import Freezers
+from cluster.kubelet.volumes.btrfs.volumes import BtrfsVolumes
 from cluster.kubelet.volumes.disk_usage import bytes_below
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, copy_files, locked
 from cluster.kubelet.volumes.local_images import grow_image, make_image
@@ -48,13 +52,20 @@ class DiskCapacity(NamedTuple):
     available: int
     volumes: dict[str, int]
     """Reserved bytes by volume name."""
+    btrfs: bool
+    """Whether the disk has Btrfs, so that every new directory is a subvolume."""
+    available_for_btrfs: int
 
 
 class LocalDirectories:
-    def __init__(self, root: Path, is_used: Callable[[Path], bool] = lambda _: False) -> None:
+    def __init__(
+        self, root: Path, is_used: Callable[[Path], bool] = lambda _: False, freezers: Freezers = lambda _: []
+    ) -> None:
         """`is_used` is a blocking check of whether a local pod has the directory mounted."""
         self._root, self._is_used = root, is_used
         self._lock = asyncio.Lock()
+        self.btrfs = BtrfsVolumes(root, is_used, freezers, self._fit_pool)
+        self._store, self._pool = self.btrfs.store, self.btrfs.store.pool
         self._measured: dict[str, tuple[float, int]] = {}
         """Volume name -> (time of the next measurement, bytes used)."""
         self._copies: dict[str, asyncio.Task[None]] = {}
@@ -70,19 +81,20 @@ class LocalDirectories:
     def _deleted(self) -> Path:
         return self._root / ".deleted"
 
-    async def make(self, name: str, size: int, *, as_image: bool = False) -> Path:
-        """Create or grow a volume and return its directory or image. Raises InUse, NoSpace, VolumeError or OSError."""
+    async def make(self, name: str, size: int, *, as_image: bool = False, as_btrfs: bool = False) -> Path:
+        """Create or grow a volume and return the path to mount. Raises InUse, NoSpace, VolumeError or OSError."""
         async with self._lock:
-            return await run_uninterrupted(asyncio.to_thread(self._make, name, size, as_image))
+            return await run_uninterrupted(asyncio.to_thread(self._make, name, size, as_image, as_btrfs))
 
     async def copy(
-        self, name: str, size: int, source: str, *, as_image: bool = False, live: bool = False
+        self, name: str, size: int, source: str, *, as_image: bool = False, as_btrfs: bool = False, live: bool = False
     ) -> Path | None:
         """
         Create a volume or snapshot from `source`. Return None while the copy is running; the caller polls.
 
         `size` is the space to reserve; a snapshot reserves only what its files use. `live` allows copying while pods
-        write, so the copy is not point-in-time; disk images are never copied live.
+        write, so the copy is not point-in-time; disk images are never copied live. Between Btrfs volumes, the
+        copy is always instant.
 
         Raises FileNotFoundError if the source is missing, or InUse, NoSpace, VolumeError or OSError.
         """
@@ -94,19 +106,25 @@ class LocalDirectories:
                 task.result()
             source_path, path = self._root / source, self._root / name
             if await asyncio.to_thread(path.is_dir):
-                return path / LOCAL_IMAGE if as_image else path
+                return await asyncio.to_thread(self._place, name, as_image)
             if not await asyncio.to_thread(source_path.is_dir):
                 raise FileNotFoundError(f"volume {source} does not exist on this node")
-            if (as_image or not live) and await asyncio.to_thread(self._is_used, source_path):
+            is_snapshot, is_btrfs = name.startswith("snap-"), await asyncio.to_thread(self._is_btrfs, source)
+            as_btrfs = is_btrfs if is_snapshot else await asyncio.to_thread(self._needs_btrfs, as_image, as_btrfs)
+            if is_btrfs:
+                source_path = await asyncio.to_thread(self._store.files, source)
+            is_instant = is_btrfs and as_btrfs
+            if (as_image or not (live or is_instant)) and await asyncio.to_thread(self._is_used, source_path):
                 raise InUse(f"a pod of this node uses volume {source}")
-            is_snapshot = name.startswith("snap-")
             wanted = await asyncio.to_thread(bytes_below, source_path) if is_snapshot else size
-            await asyncio.to_thread(self._reserve, name, max(wanted, 1))
+            await asyncio.to_thread(self._reserve, name, max(wanted, 1), as_btrfs)
+            if is_instant:
+                return await run_uninterrupted(asyncio.to_thread(self._clone, source, name))
             sizes = (0, 0) if is_snapshot else (0, size) if as_image else (size, 0)
-            self._copies[name] = asyncio.create_task(self._copy(source_path, name, *sizes, live=live))
+            self._copies[name] = asyncio.create_task(self._copy(source, source_path, name, *sizes, live=live))
             return None
 
-    async def _copy(self, source: Path, name: str, size: int, image_size: int, *, live: bool) -> None:
+    async def _copy(self, source: str, files: Path, name: str, size: int, image_size: int, *, live: bool) -> None:
         """
         Copy the files, then apply the size.
 
@@ -115,8 +133,11 @@ class LocalDirectories:
         """
         new = self._reservations / f"{name}.new"
         try:
-            with contextlib.nullcontext() if live else locked(source, exclusive=True):
-                await copy_files(source, new, project_quotas.begin if size else None)
+            with contextlib.nullcontext() if live else locked(self._root / source, exclusive=True):
+                if self._is_btrfs(name):
+                    await self._copy_to_btrfs(files, name)
+                    return
+                await copy_files(files, new, project_quotas.begin if size else None)
             if image_size:
                 await asyncio.to_thread(make_image, new / LOCAL_IMAGE, image_size)
             elif size:
@@ -127,6 +148,16 @@ class LocalDirectories:
             raise
         new.rename(self._root / name)
 
+    async def _copy_to_btrfs(self, files: Path, name: str) -> None:
+        def begin(target: Path) -> None:
+            target.rmdir()
+            subvolumes.create(target)
+
+        with self._store.working() as work:
+            await copy_files(files, work / FILES, begin)
+            await run_uninterrupted(asyncio.to_thread(self._store.add_volume, name, work))
+        await run_uninterrupted(asyncio.to_thread(self._link, name))
+
     async def delete(self, name: str) -> None:
         """Delete a volume if it exists. Raises OSError."""
         async with self._lock:
@@ -135,6 +166,7 @@ class LocalDirectories:
                 await asyncio.gather(task, return_exceptions=True)
             await asyncio.to_thread(self._move_aside, name)
         self._has_deleted.set()
+        self.btrfs.changed.set()
 
     async def disk_capacity(self) -> DiskCapacity:
         """Return the disk's capacity, available space and reservations. Raises OSError."""
@@ -150,13 +182,46 @@ class LocalDirectories:
                 await asyncio.sleep(RETRY_SECONDS)
                 self._has_deleted.set()
 
+    async def _fit_pool(self) -> int:
+        """Give the image of the Btrfs volumes the size that they need. Return the free bytes that a stream may use."""
+        async with self._lock:
+            return await run_uninterrupted(asyncio.to_thread(self._resize_pool))
+
     # --- blocking ------------------------------------------------------------------------------------------
 
-    def _make(self, name: str, size: int, as_image: bool) -> Path:
+    def _is_btrfs(self, name: str) -> bool:
+        """The link in the volume's directory does not tell, because a container can create one in a plain volume."""
+        return (self._reservations / f"{name}.btrfs").exists()
+
+    def _needs_btrfs(self, as_image: bool, as_btrfs: bool) -> bool:
+        self._root.mkdir(mode=0o700, parents=True, exist_ok=True)
+        return not as_image and (as_btrfs or self._pool.is_native)
+
+    def _place(self, name: str, as_image: bool) -> Path:
+        return self._root / name / (LOCAL_IMAGE if as_image else LOCAL_SUBVOLUME if self._is_btrfs(name) else "")
+
+    def _link(self, name: str) -> Path:
+        new = self._reservations / f"{name}.new"
+        discard_tree(new)
+        new.mkdir(mode=0o700)
+        (new / LOCAL_SUBVOLUME).symlink_to(link_to(name))
+        new.rename(self._root / name)
+        return self._place(name, False)
+
+    def _clone(self, source: str, name: str) -> Path:
+        self.btrfs.snapshots.clone(source, name)
+        return self._link(name)
+
+    def _make(self, name: str, size: int, as_image: bool, as_btrfs: bool) -> Path:
         path, reservation = self._root / name, self._reservations / name
-        before = self._reserve(name, size)
+        as_btrfs = self._is_btrfs(name) if path.is_dir() else self._needs_btrfs(as_image, as_btrfs)
+        before = self._reserve(name, size, as_btrfs)
         try:
-            if not path.is_dir():
+            if as_btrfs:
+                if not path.is_dir():
+                    self._store.create(name)
+                    self._link(name)
+            elif not path.is_dir():
                 # Rename the volume into place only once it is complete.
                 new = self._reservations / f"{name}.new"
                 new.mkdir(mode=0o700, exist_ok=True)
@@ -178,27 +243,48 @@ class LocalDirectories:
                 raise
             _write(reservation, str(before))
             raise NoSpace(f"not enough free storage in {self._root}: {error}") from error
-        return path / LOCAL_IMAGE if as_image else path
+        return self._place(name, as_image)
 
-    def _reserve(self, name: str, size: int) -> int:
+    def _reserve(self, name: str, size: int, as_btrfs: bool) -> int:
         """Reserve space for a volume and return its previous reservation. Raises NoSpace or OSError."""
         self._reservations.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._root.chmod(0o700)  # volumes are world-writable, so allow access only through mounts
         before = _number(self._reservations / name)
         if size > before:
             disk_capacity = self._read_capacity()
-            if size - before > disk_capacity.available:
-                text = f"{size - before} more bytes are needed, {max(disk_capacity.available, 0)} are available"
+            available = disk_capacity.available_for_btrfs if as_btrfs else disk_capacity.available
+            if size - before > available:
+                text = f"{size - before} more bytes are needed, {max(available, 0)} are available"
                 raise NoSpace(f"not enough free storage in {self._root}: {text}")
+            if as_btrfs:
+                self._pool.provide(pool.image_size(self._reserved_in_pool() + size - before))
+                _write(self._reservations / f"{name}.btrfs", "")
             _write(self._reservations / name, str(size))
         return before
 
+    def _reserved_in_pool(self) -> int:
+        return sum(_number(mark.with_suffix("")) for mark in self._reservations.glob("*.btrfs"))
+
+    def _resize_pool(self) -> int:
+        if self._pool.is_native:
+            disk = os.statvfs(self._root)
+            return self._pool.free_bytes() - disk.f_blocks * disk.f_frsize * RESERVED_SHARE // 100
+        if not (reserved := self._reserved_in_pool()) and self._store.is_empty():
+            self._pool.remove()
+            return 0
+        size = self._pool.size
+        if (wanted := pool.image_size(reserved, self._pool.used_bytes())) > size:
+            self._pool.provide(min(wanted, size + max(self._read_capacity().available, 0) // pool.STEP * pool.STEP))
+        return self._pool.free_bytes() - pool.KEPT_FREE
+
     def _move_aside(self, name: str) -> None:
         self._deleted.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if self._is_btrfs(name):
+            self._store.delete(name)
         for path in (self._root / name, self._reservations / f"{name}.new"):  # the latter is incomplete
             if path.is_dir():
                 path.rename(self._deleted / f"{name}.{time.time_ns()}")
-        for left in (name, f"{name}.lock"):
+        for left in (name, f"{name}.lock", f"{name}.btrfs"):
             (self._reservations / left).unlink(missing_ok=True)
         self._measured.pop(name, None)
 
@@ -208,14 +294,18 @@ class LocalDirectories:
         capacity, free = disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize
         reserved = {entry.name: _number(entry) for entry in self._reservations.iterdir() if NAME.fullmatch(entry.name)}
         # Used space is already excluded from `free`, so subtract only the unused part of each reservation.
-        unused = sum(max(0, size - self._used(name)) for name, size in reserved.items())
-        return DiskCapacity(capacity, free - unused - capacity * RESERVED_SHARE // 100, reserved)
+        is_native = self._pool.is_native
+        pooled = {name: size for name, size in reserved.items() if not is_native and self._is_btrfs(name)}
+        unused = sum(max(0, size - self._used(name)) for name, size in reserved.items() if name not in pooled)
+        available = free - unused - capacity * RESERVED_SHARE // 100
+        in_image = pool.reservable(self._pool.size + max(available, 0)) - sum(pooled.values())
+        return DiskCapacity(capacity, available, reserved, is_native, available if is_native else in_image)
 
     def _used(self, name: str) -> int:
         retry_at, used_bytes = self._measured.get(name, (0.0, 0))
         began = monotonic()
         if began >= retry_at:
-            used_bytes = bytes_below(self._root / name)
+            used_bytes = bytes_below(self._place(name, False))
             ended = monotonic()
             self._measured[name] = (ended + max(FRESH_SECONDS, (ended - began) * SHARE_OF_TIME), used_bytes)
         return used_bytes

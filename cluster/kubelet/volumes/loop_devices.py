@@ -15,7 +15,7 @@ from pathlib import Path
 
 _CONTROL, _CONTROL_NUMBER, _MAJOR = Path("/dev/loop-control"), os.makedev(10, 237), 7
 _FREE, _CONFIGURE, _CLEAR, _STATUS, _RESIZE = 0x4C82, 0x4C0A, 0x4C01, 0x4C05, 0x4C07
-_AUTOCLEAR = 4
+_AUTOCLEAR, _DIRECT_IO = 4, 16
 _INFO = struct.Struct("=QQQQQIIII64s64s32sQQ")
 _CONFIGURATION = struct.Struct(f"=II{_INFO.size}s64x")
 _TRIES = 20
@@ -35,9 +35,13 @@ def device_of(file: Path) -> Path | None:
 
 
 @contextlib.contextmanager
-def attached(file: Path) -> Iterator[Path]:
-    """Attach a file as a device that detaches itself when it is neither mounted nor held by this context."""
-    device, opened = _attach(file, _AUTOCLEAR)
+def attached(file: Path, *, direct: bool = False) -> Iterator[Path]:
+    """
+    Attach a file as a device that detaches itself when it is neither mounted nor held by this context.
+
+    With `direct`, the file's pages are not cached a second time, if its file system allows that.
+    """
+    device, opened = _attach(file, _AUTOCLEAR | (_DIRECT_IO if direct else 0))
     try:
         yield device
     finally:

@@ -95,6 +95,10 @@ class Volumes:
         """Return whether a pod uses this host directory as a volume. Blocking. Raises OSError."""
         return self._persistent.is_mounted(directory)
 
+    def pods_with(self, directory: Path) -> list[str]:
+        """Return the UIDs of the pods that use this host directory as a volume. Blocking. Raises OSError."""
+        return self._persistent.pods_with(directory)
+
     async def set_up(
         self, pod: Object, facts: PodFacts, snapshot: Mapping[Reference, Object | None]
     ) -> dict[str, Volume]:

@@ -6,24 +6,28 @@ pods/<uid>/volumes/kubernetes.io~local-volume/<name>.
 """
 
 import asyncio
+import contextlib
 import stat
 import weakref
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from cluster.api.storage.classes import LOCAL_IMAGE
+from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_SUBVOLUME
+from cluster.api.storage.local_volumes import MOUNT_COPY
 from cluster.kubelet.pods.accessors import uid_of
 from cluster.kubelet.volumes import nfs
+from cluster.kubelet.volumes.btrfs.pool import Pool
+from cluster.kubelet.volumes.btrfs.store import Store
 from cluster.kubelet.volumes.claims import BoundVolume
 from cluster.kubelet.volumes.host_paths import check_host_path
-from cluster.kubelet.volumes.local_copies import locked
+from cluster.kubelet.volumes.local_copies import RESERVATIONS, locked
 from cluster.kubelet.volumes.local_disks import LocalDisks, is_disk
 from cluster.kubelet.volumes.loop_devices import device_of
 from cluster.kubelet.volumes.mounts import bind, is_mount_point, mounts_below
 from cluster.kubelet.volumes.slow_ownership import apply_fs_group_with_events
 from cluster.kubelet.volumes.volume import MountError, Volume, VolumeError, Warn
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.process.cancellation import run_uninterrupted
 
 LOCAL = "kubernetes.io~local-volume"
@@ -60,6 +64,9 @@ class PersistentVolumes:
 
     async def _local(self, pod: Object, bound: BoundVolume) -> Volume:
         uid, name = uid_of(pod), bound.name
+        claims, _, copy = annotations_of(pod).get(MOUNT_COPY, "").partition("/")
+        copy = copy if name_of(bound.claim) in claims.split(",") else ""
+        bound = bound._replace(read_only=bound.read_only or bool(copy))
         if bound.is_block:
             device = await run_uninterrupted(asyncio.to_thread(self._disks.device_of, bound.volume, uid))
             return Volume(device, bound.read_only, is_block=True)
@@ -68,7 +75,7 @@ class PersistentVolumes:
             return Volume(target, bound.read_only, is_own_disk=True)
         spec = bound.volume["spec"]
         try:
-            source = await run_uninterrupted(asyncio.to_thread(self._source, bound.volume))
+            source = await run_uninterrupted(asyncio.to_thread(self._source, bound.volume, copy))
         except VolumeError as error:
             raise MountError("MountVolume.NewMounter initialization", name, error) from error
         context = pod["spec"].get("securityContext") or {}
@@ -86,8 +93,14 @@ class PersistentVolumes:
         await run_uninterrupted(asyncio.to_thread(_bind_mount, source, target, options))
         return Volume(target, bound.read_only, is_own_disk=True)
 
-    def _source(self, volume: Object) -> Path:
-        """Return the directory that contains the volume's files. Blocking. Raises VolumeError or OSError."""
+    def _source(self, volume: Object, copy: str) -> Path:
+        """Return the directory with the volume's files, or with its copy. Blocking. Raises VolumeError or OSError."""
+        path = Path(volume["spec"]["local"]["path"])
+        if path.name == LOCAL_SUBVOLUME and (path.parent.parent / RESERVATIONS).is_dir():
+            store = Store(Pool(path.parent.parent))
+            return store.copy_files(path.parent.name, copy) if copy else store.files(path.parent.name)
+        if copy:
+            raise VolumeError(f"the annotation {MOUNT_COPY} names a volume that has no instant copies")
         location = local_volume_path(volume["spec"]["local"]["path"])
         return self._disks.files_of(volume) if is_disk(location) else location
 
@@ -108,7 +121,15 @@ class PersistentVolumes:
         image = directory / LOCAL_IMAGE
         if image.is_file() and device_of(image) is not None:
             return True
-        return any(point.samefile(directory) for point in self._local_mounts())
+        return bool(self.pods_with(directory))
+
+    def pods_with(self, directory: Path) -> list[str]:
+        """Return the UIDs of the pods that use this directory as a volume. Blocking."""
+        uids = []
+        for point in self._local_mounts():
+            with contextlib.suppress(FileNotFoundError):  # it was unmounted meanwhile
+                uids += [point.parts[-4]] if point.samefile(directory) else []
+        return uids
 
     def _local_mounts(self) -> list[Path]:
         points = [Path(point) for point in mounts_below(self._pods_dir)]

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from cluster.api.storage import annotations, snapshots
 from cluster.api.storage.claims import annotation, is_bound_to
-from cluster.api.storage.classes import LOCAL_PROVISIONER
+from cluster.api.storage.classes import LOCAL_PROVISIONER, LOCAL_SUBVOLUME
 from cluster.machinery.objects import Object, labels_of, name_of
 from cluster.node_autoscaler.local_data import host_path_nodes
 from cluster.settings import LOCAL_VOLUMES_DIR
@@ -49,7 +49,9 @@ def locations(
             yield Location(claim, frozenset(used[name_of(volume)]), source["path"], False)
         elif source := volume["spec"].get("local"):
             is_provisioned = annotation(volume, annotations.PROVISIONED_BY) == LOCAL_PROVISIONER
-            yield Location(claim, _pinned_to(volume, names), source["path"], is_provisioned)
+            # The link to a Btrfs volume leads nowhere until the kubelet has mounted their image.
+            path = source["path"].removesuffix(f"/{LOCAL_SUBVOLUME}") if is_provisioned else source["path"]
+            yield Location(claim, _pinned_to(volume, names), path, is_provisioned)
     for content in contents:
         if (host := snapshots.local_host(content)) and (handle := (content.get("status") or {}).get("snapshotHandle")):
             path = f"{LOCAL_VOLUMES_DIR}/{handle.partition('/')[2]}"

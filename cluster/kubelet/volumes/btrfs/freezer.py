@@ -1,0 +1,77 @@
+"""
+Freeze the cgroups of Pods for a moment. Blocking.
+
+Another process thaws them if the kubelet is killed or hangs, and a starting kubelet does if both were killed.
+"""
+
+import contextlib
+import subprocess
+import time
+from collections.abc import Collection, Iterator
+from pathlib import Path
+
+from cluster.clock import monotonic
+from cluster.kubelet.volumes.volume import VolumeError
+
+MAX_SECONDS = 10
+_V1 = "freezer.state"
+_GUARD = """\
+trap '' HUP INT TERM PIPE
+seconds=$1
+shift
+echo
+timeout -s KILL "$seconds" cat
+for file; do
+  case $file in */freezer.state) echo THAWED ;; *) echo 0 ;; esac >"$file"
+done
+"""
+
+
+@contextlib.contextmanager
+def frozen(freezers: Collection[Path], seconds: float = MAX_SECONDS) -> Iterator[None]:
+    """`freezers` are the cgroups' control files. Raises VolumeError unless they were frozen during the whole block."""
+    if not freezers:
+        yield
+        return
+    command = ["/bin/sh", "-c", _GUARD, "sh", str(seconds), *map(str, freezers)]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, start_new_session=True) as guard:
+        if guard.stdout is None or not guard.stdout.readline():
+            raise VolumeError("cannot start the process that thaws Pods")
+        try:
+            _freeze(freezers, seconds / 2)
+            yield
+            if guard.poll() is not None or not all(map(_is_frozen, freezers)):
+                raise VolumeError(f"the copy took more than {seconds:g} s, so its Pods were thawed")
+        finally:
+            thaw(freezers)
+
+
+def thaw(freezers: Collection[Path]) -> None:
+    for freezer in freezers:
+        _set(freezer, "THAWED", "0")
+
+
+def _freeze(freezers: Collection[Path], seconds: float) -> None:
+    """A process that waits for a disk or a server freezes only afterwards."""
+    began = monotonic()
+    while running := [freezer for freezer in freezers if not _is_frozen(freezer)]:
+        if monotonic() - began > seconds:
+            raise VolumeError(f"cannot freeze {running[0].parent.name} within {seconds:g} s")
+        for freezer in running:
+            _set(freezer, "FROZEN", "1")
+        time.sleep(0.001)
+
+
+def _set(freezer: Path, in_v1: str, in_v2: str) -> None:
+    with contextlib.suppress(FileNotFoundError):  # the Pod has ended
+        freezer.write_text(in_v1 if freezer.name == _V1 else in_v2)
+
+
+def _is_frozen(freezer: Path) -> bool:
+    try:
+        if freezer.name == _V1:
+            return freezer.read_text().strip() == "FROZEN"
+        return "frozen 1" in freezer.with_name("cgroup.events").read_text()
+    except FileNotFoundError:
+        return True

@@ -1,0 +1,235 @@
+"""
+The subvolumes of this node's volumes, and their instant copies. Blocking. Methods raise VolumeError or OSError.
+
+    volumes/NAME/current/files          what Pods mount
+    volumes/NAME/copies/COPY/files      a read-only copy, with its record beside it
+    work/RANDOM                         what is being prepared, or has been deleted
+
+Everything is prepared in `work`, and takes its place with one rename. So a kill at any step leaves only garbage there.
+"""
+
+import contextlib
+import datetime as dt
+import errno
+import logging
+import os
+import re
+import secrets
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+
+from cluster.kubelet.volumes.btrfs import subvolumes
+from cluster.kubelet.volumes.btrfs.pool import DIRECTORY, Pool
+from cluster.kubelet.volumes.mounts import read_mounts
+from cluster.kubelet.volumes.volume import VolumeError
+
+log = logging.getLogger(__name__)
+
+COPY_NAME = re.compile(r"[a-z0-9][a-z0-9-]{0,99}")
+FILES = "files"
+MAX_COPIES = 32
+_RECORD = "record.json"
+
+
+class Missing(VolumeError):
+    """The volume or the copy does not exist."""
+
+
+class HasFiles(VolumeError):
+    """The volume has files that would be deleted."""
+
+
+class Record(msgspec.Struct, frozen=True):
+    name: str
+    id: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
+    time: Annotated[dt.datetime, msgspec.Meta(tz=True)]
+    order: int = 0
+    """Higher in a copy that the volume got later."""
+
+
+def link_to(volume: str) -> Path:
+    """Return the target of the link in a volume's directory."""
+    return Path("..", DIRECTORY, "volumes", volume, "current", FILES)
+
+
+class Store:
+    def __init__(self, pool: Pool) -> None:
+        self.pool = pool
+        self._volumes, self._work = pool.path / "volumes", pool.path / "work"
+        self._in_progress: set[str] = set()
+        self._lock = threading.RLock()
+
+    def volumes(self) -> list[str]:
+        return _names_in(self._volumes)
+
+    def files(self, volume: str) -> Path:
+        return self._volume(volume) / "current" / FILES
+
+    def copy_files(self, volume: str, name: str) -> Path:
+        path = self._volume(volume) / "copies" / name / FILES
+        if not COPY_NAME.fullmatch(name) or not path.is_dir():
+            raise Missing(f"volume {volume} has no copy {name}")
+        return path
+
+    def record(self, volume: str, name: str) -> Record:
+        return _read(self.copy_files(volume, name).parent)
+
+    def find(self, volume: str, name: str) -> Record | None:
+        return next((record for record in self.copies(volume) if record.name == name), None)
+
+    def copies(self, volume: str) -> list[Record]:
+        with self._lock:
+            return sorted(map(_read, (self._volume(volume) / "copies").iterdir()), key=lambda record: record.order)
+
+    def begin(self) -> Path:
+        """Return a new directory, in which the caller creates the subvolume FILES. `end` must follow."""
+        name = secrets.token_hex(16)
+        self._in_progress.add(name)
+        (self._work / name).mkdir(0o700, parents=True)
+        return self._work / name
+
+    def end(self, work: Path) -> None:
+        """Leave the directory to `sweep`, unless it has been added."""
+        self._in_progress.discard(work.name)
+
+    @contextlib.contextmanager
+    def working(self) -> Iterator[Path]:
+        work = self.begin()
+        try:
+            yield work
+        finally:
+            self.end(work)
+
+    def create(self, volume: str) -> None:
+        """Create an empty volume, unless it exists."""
+        with self.working() as work:
+            subvolumes.create(work / FILES)
+            (work / FILES).chmod(0o777)
+            self.add_volume(volume, work)
+
+    def add_volume(self, volume: str, work: Path) -> None:
+        if (self._volumes / volume).is_dir():
+            return
+        with self.working() as new:
+            (new / "copies").mkdir()
+            work.rename(new / "current")
+            self._volumes.mkdir(exist_ok=True)
+            new.rename(self._volumes / volume)
+        subvolumes.sync(self.pool.path)
+
+    def delete(self, volume: str) -> None:
+        if self.pool.open():
+            self._discard(self._volumes / volume)
+
+    def require_place(self, volume: str) -> None:
+        if len(self.copies(volume)) >= MAX_COPIES:
+            raise VolumeError(f"volume {volume} already has {MAX_COPIES} copies")
+
+    def add_copy(self, volume: str, work: Path, record: Record) -> None:
+        """The subvolume in `work` must be read-only and on disk."""
+        with self._lock:
+            if self.has_copy(volume, record):
+                return
+            self.require_place(volume)
+            order = 1 + max((each.order for each in self.copies(volume)), default=0)
+            _write(work, msgspec.structs.replace(record, order=order))
+            copies = self._volume(volume) / "copies"
+            work.rename(copies / record.name)
+        _sync(copies)
+
+    def has_copy(self, volume: str, record: Record) -> bool:
+        existing = self.find(volume, record.name)
+        if existing is not None and existing.id != record.id:
+            raise VolumeError(f"volume {volume} has another copy with the name {record.name}")
+        return existing is not None
+
+    def drop(self, volume: str, name: str) -> None:
+        self._discard(self._volume(volume) / "copies" / name)
+
+    def share(self, source: str, name: str, target: str) -> None:
+        if self.has_copy(target, record := self.record(source, name)):
+            return
+        with self.working() as work:
+            subvolumes.snapshot(self.copy_files(source, name), work / FILES, read_only=True)
+            self.add_copy(target, work, record)
+
+    def began_as(self, volume: str, name: str) -> bool:
+        """Return whether the volume's files were activated from this copy."""
+        current = self.files(volume).parent
+        return (current / _RECORD).exists() and _read(current).id == self.record(volume, name).id
+
+    def activate(self, volume: str, name: str, *, replace: bool) -> None:
+        """No Pod may use the volume."""
+        files = self.files(volume)
+        if not replace and any(files.iterdir()):
+            raise HasFiles(f"volume {volume} already has files")
+        with self.working() as work:
+            subvolumes.snapshot(self.copy_files(volume, name), work / FILES, read_only=False)
+            _write(work, self.record(volume, name))
+            subvolumes.exchange(work, files.parent)
+        subvolumes.sync(self.pool.path)
+
+    def sweep(self) -> None:
+        """Delete the garbage that is neither mounted nor being sent."""
+        for name in _names_in(self._work):
+            if name in self._in_progress:
+                continue
+            try:
+                if not any(f"/work/{name}/" in mount.root for mount in read_mounts()):
+                    _remove(self._work / name)
+            except OSError as error:
+                if error.errno not in (errno.EPERM, errno.ENOENT):
+                    log.warning("cannot remove %s, will retry: %s", self._work / name, error)
+
+    def is_empty(self) -> bool:
+        return not (self.volumes() or _names_in(self._work) or self._in_progress)
+
+    def _volume(self, name: str) -> Path:
+        if not (self.pool.open() and (self._volumes / name).is_dir()):
+            raise Missing(f"this node has no Btrfs volume {name}")
+        return self._volumes / name
+
+    def _discard(self, path: Path) -> None:
+        with self._lock, contextlib.suppress(FileNotFoundError):
+            self._work.mkdir(0o700, exist_ok=True)
+            path.rename(self._work / secrets.token_hex(16))
+
+
+def _names_in(directory: Path) -> list[str]:
+    return sorted(entry.name for entry in directory.iterdir()) if directory.is_dir() else []
+
+
+def _remove(path: Path) -> None:
+    """Only the subvolumes have files that a container controls."""
+    if not path.is_dir():
+        path.unlink()
+    elif path.stat().st_ino == subvolumes.ROOT_INODE:
+        subvolumes.destroy(path)
+    else:
+        for entry in path.iterdir():
+            _remove(entry)
+        path.rmdir()
+
+
+def _read(directory: Path) -> Record:
+    try:
+        return msgspec.json.decode((directory / _RECORD).read_bytes(), type=Record)
+    except msgspec.DecodeError as error:
+        raise VolumeError(f"cannot read {directory / _RECORD}: {error}") from error
+
+
+def _write(directory: Path, record: Record) -> None:
+    (directory / _RECORD).write_bytes(msgspec.json.encode(record))
+    _sync(directory / _RECORD)
+
+
+def _sync(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,59 @@
+"""The Btrfs volumes of a running kubelet: what needs its Pods or its disk, and the work in the background."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterable, Awaitable, Callable
+from pathlib import Path
+
+from cluster.kubelet.volumes.btrfs import transfers
+from cluster.kubelet.volumes.btrfs.pool import Pool
+from cluster.kubelet.volumes.btrfs.store import Store
+from cluster.kubelet.volumes.btrfs.taking import Freezers, Snapshots
+from cluster.kubelet.volumes.local_copies import locked
+from cluster.kubelet.volumes.volume import InUse, VolumeError
+
+CHECK_SECONDS = 10.0
+
+
+class BtrfsVolumes:
+    def __init__(
+        self, root: Path, is_used: Callable[[Path], bool], freezers: Freezers, fit_pool: Callable[[], Awaitable[int]]
+    ) -> None:
+        """`fit_pool` resizes the pool, and returns the free bytes that a stream may use."""
+        self._root, self._is_used, self._fit_pool = root, is_used, fit_pool
+        self.store = Store(Pool(root))
+        self.snapshots = Snapshots(self.store, freezers)
+        self.changed = asyncio.Event()
+        """Set it when there is garbage."""
+
+    async def run(self) -> None:
+        """Delete garbage and resize the pool until cancelled."""
+        await asyncio.to_thread(self.snapshots.thaw_all)
+        while True:
+            self.changed.clear()
+            if await asyncio.to_thread(self.store.pool.open):
+                await asyncio.to_thread(self.store.sweep)
+                await self._fit_pool()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(CHECK_SECONDS):
+                    await self.changed.wait()
+
+    def activate(self, volume: str, name: str, *, replace: bool) -> None:
+        """Blocking. Raises InUse, VolumeError or OSError."""
+        if not replace and self.store.began_as(volume, name):
+            return
+        with locked(self._root / volume, exclusive=True):
+            if self._is_used(self.store.files(volume)):
+                raise InUse(f"a pod of this node uses volume {volume}")
+            self.store.activate(volume, name, replace=replace)
+
+    async def receive(self, transfer: transfers.Transfer, chunks: AsyncIterable[bytes]) -> None:
+        try:
+            await transfers.receive(self.store, transfer, chunks, self._require_room)
+        finally:
+            self.changed.set()
+
+    async def _require_room(self) -> int:
+        if (room := await self._fit_pool()) <= 0:
+            raise VolumeError(f"not enough free storage for the copy in {self._root}")
+        return room
