@@ -14,7 +14,8 @@ APT_PACKAGES := python3-venv iproute2 nftables libnftables1 openssh-client opens
 	debian-archive-keyring zstd ca-certificates curl procps e2fsprogs
 # Debian packages that the integration and machine tests run. etcd comes from the release bundle.
 TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static catatonit bind9 knot chromium tshark \
-	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients qemu-system-x86 qemu-utils dnsmasq-base iptables pebble restic
+	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients qemu-system-x86 qemu-utils dnsmasq-base iptables pebble restic \
+	tinyproxy-bin
 # What the long tests need to boot a virtual machine and to delay traffic between sites.
 SOAK_PACKAGES := qemu-user vde-switch vde-wirefilter
 # pytest, with cleanup of leftover processes.

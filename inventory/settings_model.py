@@ -40,25 +40,43 @@ class Registry:
     insecure: Annotated[bool, setting("Accept any certificate, and fall back to plain HTTP.")] = False
 
 
+_PROXY_ADDRESS = rf"([-A-Za-z0-9._~%:!*+]+@)?{ENDPOINT}/?"
+_NO_PROXY = setting(
+    "Destinations to reach directly, in addition to the cluster's own networks and domain.",
+    pattern=r"[-A-Za-z0-9.:/*\[\]]+",
+    pattern_help="a host, domain or network",
+)
+
+
+def _proxy_url(description: str, schemes: str = "http") -> Field:
+    example = "a URL such as http://proxy.example.com:3128"
+    return setting(description, pattern=rf"{schemes}://{_PROXY_ADDRESS}", pattern_help=example, hidden="url")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Proxy:
+    url: Annotated[
+        str, _proxy_url("An `http` proxy for HTTP and HTTPS. It may include a percent-encoded user and password.")
+    ]
+    no_proxy: Annotated[tuple[str, ...], _NO_PROXY] = ()
+    tenant_url: Annotated[
+        str,
+        _proxy_url(
+            "The proxy for the Pods that copy backups, which every user of the cluster can read. The default is `url` "
+            "without its user and password."
+        ),
+    ] = ""
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PullProxy:
     url: Annotated[
         str,
-        setting(
-            "The proxy for HTTP and HTTPS. It may include a percent-encoded user and password.",
-            pattern=rf"(https?|socks5)://([-A-Za-z0-9._~%:!*+]+@)?{ENDPOINT}/?",
-            pattern_help="a URL such as http://proxy.example.com:3128",
-            hidden="url",
+        _proxy_url(
+            "The proxy for HTTP and HTTPS. It may include a percent-encoded user and password.", "(https?|socks5)"
         ),
     ]
-    no_proxy: Annotated[
-        tuple[str, ...],
-        setting(
-            "Destinations to reach directly, in addition to the cluster's own networks and domain.",
-            pattern=r"[-A-Za-z0-9.:/*\[\]]+",
-            pattern_help="a host, domain or network",
-        ),
-    ] = ()
+    no_proxy: Annotated[tuple[str, ...], _NO_PROXY] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -222,7 +240,10 @@ class ClusterSettings:
             pattern_help="HOST or HOST:PORT as in image names, such as docker.io",
         ),
     ] = field(default_factory=dict)
-    pull_proxy: Annotated[PullProxy | None, setting("Proxy for image pulls.", shorthand="url")] = None
+    proxy: Annotated[Proxy | None, setting("Proxy for the hosts' connections to the outside.", shorthand="url")] = None
+    pull_proxy: Annotated[
+        PullProxy | None, setting("Proxy only for image pulls, which then do not use `proxy`.", shorthand="url")
+    ] = None
     image_archives: Annotated[
         tuple[str, ...], setting("Image archives (`docker save` or OCI) that every node keeps.")
     ] = ()

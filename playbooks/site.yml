@@ -36,3 +36,5 @@
           - "{{ federation_declaration if 'federation' in hanse_host.roles else omit }}"
         # Overrides users, owners and modes, and confines the units; see inventory/hardening.
         hardening: "{{ hanse_settings.hardening }}"
+        # Gives the proxy to the units that connect to the outside; see inventory/settings/proxy.py.
+        proxy: "{{ hanse_settings.proxy | default(omit) }}"

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from cluster.api.resources import EVENTS, NAMESPACES, PODS
+from cluster.api.resources import EVENTS, NAMESPACES, PODS, SECRETS
 from cluster.api.storage.claims import volume_mode
 from cluster.backups.claim_groups import ClaimGroup
 from cluster.backups.copy_pods import CopyPod, egress_policy
@@ -20,6 +20,8 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
 from cluster.machinery.status_errors import BadRequest, Forbidden, Invalid, NotFound
+from cluster.net import cluster_proxy
+from cluster.net.proxy_environment import proxy_for
 from cluster.settings import RESTIC_IMAGE
 
 UPSTREAM_IMAGE = "docker.io/restic/restic:0.19.1"
@@ -46,7 +48,8 @@ async def start_pods(
     hostname = f"{session.name}-{(await client.get(NAMESPACES, namespace))['metadata']['uid']}"
     image = image or await _default_image(client)
     if isinstance(repository.location, Bucket):
-        await _allow_egress(session, repository.location)
+        repository = replace(repository, location=(bucket := await _with_proxy(client, repository.location)))
+        await _allow_egress(session, replace(bucket, url=proxy_for(bucket.url, bucket.variables) or bucket.url))
     started = []
     for group in groups:
         plan = CopyPod(
@@ -85,6 +88,15 @@ async def _default_image(client: ApiClient) -> str:
     except NotFound:
         return UPSTREAM_IMAGE
     return RESTIC_IMAGE
+
+
+async def _with_proxy(client: ApiClient, bucket: Bucket) -> Bucket:
+    """Add the proxy that the cluster publishes for tenants, who can read everything that a copy Pod gets."""
+    try:
+        secret = await client.get(SECRETS, cluster_proxy.SECRET, namespace=cluster_proxy.FOR_TENANTS)
+    except (Forbidden, NotFound):  # without a proxy, the role that allows the request does not exist either
+        return bucket
+    return replace(bucket, variables={**bucket.variables, **cluster_proxy.variables_in(secret)})
 
 
 async def _allow_egress(session: Session, bucket: Bucket) -> None:

@@ -13,6 +13,7 @@ from aiohttp.abc import ResolveResult
 from yarl import URL
 
 from cluster.net.connection_errors import why
+from cluster.net.proxy_connections import connector_through, http_proxy
 from cluster.net.proxy_environment import proxy_for
 from cluster.net.server_verification import verifying_context
 
@@ -59,8 +60,8 @@ async def request(method: str, url: str, ca: str, body: bytes = b"") -> bytes | 
         target = URL(url, encoded=True)
         _require_permitted(target.host or "")
         tls = await asyncio.to_thread(verifying_context, cadata=ca) if target.scheme == "https" else True
-        proxy = proxy_for(url, os.environ) or None
-        connector = aiohttp.TCPConnector(ssl=tls, force_close=True, resolver=None if proxy else _Resolver())
+        proxy = proxy_for(url, os.environ)
+        connector = connector_through(proxy, ssl=tls, force_close=True, resolver=None if proxy else _Resolver())
         async with (
             asyncio.timeout(TIMEOUT),
             aiohttp.ClientSession(connector=connector) as session,
@@ -70,7 +71,7 @@ async def request(method: str, url: str, ca: str, body: bytes = b"") -> bytes | 
                 data=body or None,
                 headers={"Content-MD5": digest} if body else None,
                 allow_redirects=False,
-                proxy=proxy,
+                proxy=http_proxy(proxy),
             ) as response,
         ):
             if response.status == HTTPStatus.NOT_FOUND and method == "GET":

@@ -5,12 +5,15 @@ proxy_environment.py selects the proxy. Host names are resolved by the proxy.
 """
 
 import asyncio
+import os
 from typing import TYPE_CHECKING, Any
 
 import aiohttp
 from aiohttp.connector import NEEDS_CLEANUP_CLOSED
+from multidict import CIMultiDict, CIMultiDictProxy
 from yarl import URL
 
+from cluster.net.proxy_environment import proxy_for, proxy_login
 from cluster.net.server_verification import verifying_context
 
 if TYPE_CHECKING:
@@ -18,6 +21,7 @@ if TYPE_CHECKING:
 
     from aiohttp.client_proto import ResponseHandler
     from aiohttp.client_reqrep import ClientRequest
+    from aiohttp.connector import Connection
     from aiohttp.tracing import Trace
 
 
@@ -42,6 +46,12 @@ def connector_through(proxy: str, **options: Any) -> aiohttp.TCPConnector:
     return _SocksConnector(proxy, **options) if _is_socks(proxy) else _Connector(**options)
 
 
+def session_for(url: str, **options: Any) -> aiohttp.ClientSession:
+    """Return a session for a URL that may be outside the cluster. It uses the proxy of the environment."""
+    proxy = proxy_for(url, os.environ)
+    return aiohttp.ClientSession(connector=connector_through(proxy), proxy=http_proxy(proxy), **options)
+
+
 async def connect_through(proxy: str, host: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Open a raw TCP connection to a host through the proxy. Raises OSError."""
     from python_socks import ProxyError  # imported lazily: rarely needed
@@ -60,7 +70,24 @@ async def connect_through(proxy: str, host: str, port: int) -> tuple[asyncio.Str
 
 
 class _Connector(aiohttp.TCPConnector):
-    """Skips closed transports, because older Python versions raise when aborting a TLS transport closed twice."""
+    async def connect(
+        self,
+        req: "ClientRequest",
+        traces: list["Trace"],
+        timeout: aiohttp.ClientTimeout,  # noqa: ASYNC109 - aiohttp's signature
+    ) -> "Connection":
+        """aiohttp's errors quote the proxy's URL, and reach logs, Events and the clients of admission webhooks."""
+        if req.proxy and (login := proxy_login(str(req.proxy))):
+            req.proxy = req.proxy.with_user(None)
+            if req.is_ssl():
+                req.proxy_headers = CIMultiDict(login)
+            else:
+                req.headers.update(login)
+        try:
+            return await super().connect(req, traces, timeout)
+        except aiohttp.ClientHttpProxyError as error:
+            error.request_info = error.request_info._replace(headers=CIMultiDictProxy(CIMultiDict()))
+            raise
 
     def _cleanup_closed(self) -> None:
         self._forget_ended()
@@ -71,6 +98,7 @@ class _Connector(aiohttp.TCPConnector):
         return super()._close(abort_ssl=abort_ssl)
 
     def _forget_ended(self) -> None:
+        """Older Python versions raise when aborting a TLS transport that was closed twice."""
         self._cleanup_closed_transports = [
             transport
             for transport in self._cleanup_closed_transports

@@ -5,9 +5,10 @@ Users set these variables for kubectl. Python's rules differ: no CIDRs, no ports
 golang.org/x/net/http/httpproxy.
 """
 
+import base64
 import ipaddress
 from collections.abc import Mapping
-from urllib.parse import urlsplit
+from urllib.parse import unquote_to_bytes, urlsplit
 
 _PORTS = {"http": 80, "https": 443}
 
@@ -19,6 +20,15 @@ def proxy_for(url: str, environment: Mapping[str, str]) -> str:
     if not chosen or _bypasses_proxy(parts.hostname or "", parts.port or _PORTS.get(parts.scheme, 0), environment):
         return ""
     return chosen if "://" in chosen else f"http://{chosen}"
+
+
+def proxy_login(proxy: str) -> dict[str, str]:
+    """Return the header for the user and password in an HTTP proxy's URL, if it has any."""
+    parts = urlsplit(proxy)
+    if not (parts.username or parts.password):
+        return {}
+    login = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
+    return {"Proxy-Authorization": f"Basic {base64.b64encode(login).decode()}"}
 
 
 def _read_variable(environment: Mapping[str, str], name: str) -> str:

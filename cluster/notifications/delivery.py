@@ -9,6 +9,7 @@ import aiohttp
 from yarl import URL
 
 from cluster.clock import unix_time
+from cluster.net.proxy_connections import session_for
 from cluster.net.server_verification import verifying_context
 from cluster.notifications import messages
 from cluster.notifications.incidents import Incident
@@ -71,7 +72,7 @@ async def _request(receiver: Receiver, method: str, content: object, path: str =
         raise DeliveryError("ca.crt contains no certificate") from None
     try:
         async with (
-            aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=TIMEOUT)) as session,
+            session_for(receiver.url, timeout=aiohttp.ClientTimeout(total=TIMEOUT)) as session,
             session.request(method, url, json=content, ssl=tls, allow_redirects=False) as response,
         ):
             if not 200 <= response.status < 300:

@@ -9,6 +9,7 @@ import base64
 import contextlib
 import datetime as dt
 import hashlib
+import os
 import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -16,6 +17,8 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
+
+from cluster.net.proxy_environment import proxy_for
 
 SCHEME = "s3://"
 RETRY_DELAYS = (1.0, 1.0, 2.0, 4.0)
@@ -111,7 +114,9 @@ def new_client(endpoint: str, access: S3Access) -> Any:
     import boto3
     from botocore.config import Config
 
+    proxy = proxy_for(endpoint, os.environ)  # boto3 itself ignores the networks in NO_PROXY
     config = Config(
+        proxies=({"http": proxy, "https": proxy} if proxy else {}) if endpoint else None,
         connect_timeout=10,
         read_timeout=60,
         retries={"max_attempts": 3, "mode": "standard"},

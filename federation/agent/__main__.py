@@ -102,6 +102,7 @@ def _authority(member: ClientConfig) -> bytes:
 async def _run_until_stopped(options: argparse.Namespace, member: ClientConfig) -> None:
     from federation.agent.agent import run
     from federation.agent.login import AgentOptions
+    from federation.agent.proxy import run_with_cluster_proxy
 
     # Inside a Pod the address is the cluster's own Service IP, which is useless elsewhere.
     shown = options.member_server or (member.servers[0] if options.kubeconfig else "")
@@ -111,7 +112,10 @@ async def _run_until_stopped(options: argparse.Namespace, member: ClientConfig) 
         options.cluster, options.federation_server, options.token_file, pins, shown, authority, options.tunnel
     )
     notify_ready()
-    await run_until_signal(run(invited, member), "agent")
+    if options.kubeconfig or "HTTPS_PROXY" in map(str.upper, os.environ):
+        await run_until_signal(run(invited, member), "agent")
+    else:
+        await run_until_signal(run_with_cluster_proxy(member, lambda: run(invited, member)), "agent")
 
 
 if __name__ == "__main__":

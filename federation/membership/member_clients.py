@@ -4,6 +4,7 @@ API clients for member clusters, built from a Cluster and its Secret and cached 
 The Secret in `federation-system` holds either a `kubeconfig`, or a `token` for the address and CA in the Cluster.
 """
 
+import os
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -13,6 +14,7 @@ from cluster.client.kubeconfig import ClientConfig, KubeconfigError, parse_kubec
 from cluster.client.rest import ApiClient
 from cluster.machinery.base64_text import from_base64
 from cluster.machinery.objects import Object
+from cluster.net.cluster_proxy import member_proxy
 from cluster.net.dialled import Dial
 from federation.api.resources import CLUSTERS
 from federation.membership.agents import is_pull
@@ -60,12 +62,16 @@ def member_config(cluster: Object, secret: Object | None) -> ClientConfig:
         raise MemberError(f"Secret federation-system/{wanted} of cluster {name} not found: join the cluster again")
     data = secret.get("data") or {}
     if KUBECONFIG in data:
-        return _from_kubeconfig(name, _decode_secret_value(name, data, KUBECONFIG))
+        return _with_hosts_proxy(_from_kubeconfig(name, _decode_secret_value(name, data, KUBECONFIG)))
     if TOKEN not in data:
         raise MemberError(f"Secret federation-system/{wanted} of cluster {name} has neither `kubeconfig` nor `token`")
     authorities = _decode_secret_value(name, data, CA) if CA in data else _decode_secret_value(name, spec, "caBundle")
     token = _decode_secret_value(name, data, TOKEN).decode("ascii", "replace").strip()
-    return ClientConfig(servers=servers_of(spec), ca_data=authorities, token=token)
+    return _with_hosts_proxy(ClientConfig(servers=servers_of(spec), ca_data=authorities, token=token))
+
+
+def _with_hosts_proxy(config: ClientConfig) -> ClientConfig:
+    return config if config.proxy_url else replace(config, proxy_url=member_proxy(config.servers, os.environ))
 
 
 def _from_kubeconfig(name: str, text: bytes) -> ClientConfig:

@@ -8,6 +8,7 @@ import asyncio
 import base64
 import datetime as dt
 import json
+import os
 from dataclasses import dataclass
 
 from cluster.api import resources
@@ -16,6 +17,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
+from cluster.net.cluster_proxy import is_hosts_proxy
 from cluster.settings import SERVERS_EXTENSION
 from federation.api.kinds import SYSTEM_NAMESPACE
 
@@ -220,7 +222,7 @@ def kubeconfig_with(config: ClientConfig, token: str) -> bytes:
         cluster["insecure-skip-tls-verify"] = True
     if config.tls_server_name:
         cluster["tls-server-name"] = config.tls_server_name
-    if config.proxy_url:
+    if config.proxy_url and not is_hosts_proxy(config.proxy_url, os.environ):  # that one follows the inventory
         cluster["proxy-url"] = config.proxy_url
     return json.dumps(
         {

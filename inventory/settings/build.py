@@ -31,9 +31,8 @@ def reference_errors(cluster: Given, *, is_federation: bool) -> list[FieldError]
         if ("source" in file) == ("content" in file)
     ]
     if is_federation:
-        used = [
-            (*path, key) for path, layer in layers for key in layer if key in fields.NODE or key in fields.TOP_LEVEL
-        ]
+        unsupported = {*fields.NODE, *fields.TOP_LEVEL} - {"proxy"}
+        used = [(*path, key) for path, layer in layers for key in layer if key in unsupported]
         used += [("control_plane", key) for key in cluster.get("control_plane", {}) if key in fields.CONTROL_PLANE]
         errors += [FieldError(path, "this setting is not supported on a federation's hosts") for path in used]
     return errors

@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 from inventory.model import ClusterSpec, HostSpec, PodNetwork
 from inventory.settings.host_file import HEADER, STORED, HostFile, stored_name
+from inventory.settings.proxy import environment_file, variables
 from inventory.settings.quoting import toml_string
 from inventory.settings_model import Registry
 
@@ -93,11 +94,6 @@ def _trust(host: str, registries: Mapping[str, Registry]) -> list[str]:
 
 
 def proxy_files(spec: ClusterSpec) -> list[HostFile]:
-    """The file is private, because the URL may contain a password."""
-    proxy, network = spec.settings.pull_proxy, spec.network
-    if proxy is None:
+    if (proxy := spec.settings.pull_proxy) is None:
         return []
-    direct = ["localhost", "127.0.0.1", "::1", network.service_cidr, network.pod_cidr, ".svc", f".{network.domain}"]
-    values = {"HTTP_PROXY": proxy.url, "HTTPS_PROXY": proxy.url, "NO_PROXY": ",".join([*direct, *proxy.no_proxy])}
-    content = "".join(f"{name}={toml_string(value)}\n" for name, value in values.items())
-    return [HostFile(PROXY_ENVIRONMENT, HEADER + content, mode="0600")]
+    return [environment_file(PROXY_ENVIRONMENT, variables(spec, proxy.url, proxy.no_proxy))]

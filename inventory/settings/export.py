@@ -6,6 +6,7 @@ The operator's text is quoted here, so templates insert these values as they are
 - host, container_runtime, control_plane: `files` and `directories` for that role. A file's `source` is a file on the
   operator's machine.
 - offsite: `files`, and the path of the `config` among them. Only etcd hosts with `etcd.offsite` have it.
+- proxy: the environment `file`, and the `units` that read it. Only clusters with the setting `proxy` have it.
 - flags: service -> quoted arguments to append to its command line.
 - inputs: service -> the paths of files whose change requires a restart.
 - containerd: `plugin_directories` and `runtimes` (TOML), and `logins` (a file on the operator's machine, or "").
@@ -26,6 +27,7 @@ from inventory.field import variables_of
 from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.settings import containerd, control_plane, offsite
 from inventory.settings.host_file import HEADER, HostFile, stored_name
+from inventory.settings.proxy import service_environment
 from inventory.settings.quoting import systemd_word
 
 VERIFICATION_POLICY, ALLOWLIST = "imagePullCredentialsVerificationPolicy", "preloadedImagesVerificationAllowlist"
@@ -63,6 +65,7 @@ def settings_variable(
         **variables_of(spec.hardening),
         **variables_of(host.settings),
         **({"offsite": {**role(offsite_files), "config": offsite.CONFIG}} if offsite_files else {}),
+        **_proxy(spec),
         "host": role(own_files),
         "container_runtime": role(
             runtime_files, [{"path": path} for path in containerd.registry_directories(spec) if is_node]
@@ -82,6 +85,13 @@ def settings_variable(
         "sysctls": dict(host.settings.sysctls),
         "mounts": bind_mounts(host),
     }
+
+
+def _proxy(spec: ClusterSpec) -> dict[str, Any]:
+    if spec.settings.proxy is None:
+        return {}
+    file, units = service_environment(spec, spec.settings.proxy)
+    return {"proxy": {"file": asdict(file), "units": units}}
 
 
 def bind_mounts(host: HostSpec) -> dict[str, str]:

@@ -13,7 +13,7 @@ EQUIVALENTS = {
     "control_plane.feature_gates": ("kube_feature_gates", "kube_apiserver_feature_gates"),
     "control_plane.extra_args": ("kube_kubeadm_*_extra_args", "kube_apiserver_node_port_range", "etcd_extra_vars"),
     "registries": ("containerd_registries_mirrors", "containerd_registry_auth"),
-    "pull_proxy": ("http_proxy", "https_proxy", "no_proxy", "additional_no_proxy"),
+    "proxy": ("http_proxy", "https_proxy", "no_proxy", "additional_no_proxy"),
     "kubelet.maxPods": ("kubelet_max_pods",),
     "kubelet.podPidsLimit": ("kubelet_pod_pids_limit",),
     "kubelet.seccompDefault": ("kubelet_seccomp_default",),

@@ -41,6 +41,8 @@ class ActionModule(ActionBase):  # type: ignore[misc]  # ansible publishes no ty
         contents |= {path: content for role in roles for path, content in self._take_sources(role)}
         if hardening := arguments.get("hardening"):
             harden(roles, hardening)
+        if proxy := arguments.get("proxy"):
+            use_proxy(roles, proxy)
         state = arguments.get("state", "present")
         request = {"state": state, "roles": roles, "contents": contents, "check": bool(self._task.check_mode)}
         done = self._low_level_execute_command(
@@ -96,6 +98,15 @@ def harden(roles: list[dict[str, Any]], hardening: dict[str, Any]) -> None:
                 (rule for rule in hardening["files"] if fnmatch.fnmatch(file["path"], rule["match"])), None
             ):
                 file.update({key: rule[key] for key in ("mode", "owner") if key in rule}, show_diff=True)
+
+
+def use_proxy(roles: list[dict[str, Any]], proxy: dict[str, Any]) -> None:
+    """Add the environment file of the option `proxy` to the first role, and to the units that the option names."""
+    roles[0]["files"].append(proxy["file"])
+    for unit in (unit for role in roles for unit in role.get("units", []) if unit["name"] in proxy["units"]):
+        path = proxy["file"]["path"]
+        unit["content"] = unit["content"].replace("[Service]\n", f"[Service]\nEnvironmentFile={path}\n", 1)
+        unit["inputs"] = [*unit.get("inputs", []), path]
 
 
 def with_directives(unit: str, directives: dict[str, str]) -> str:

@@ -41,6 +41,7 @@ options:
   roles: {description: The declarations of the roles in the order of installation., type: list, elements: dict}
   contents: {description: Path to base64 content of files that are secret; filled in by the action., type: dict}
   hardening: {description: Overrides for the files and units of all roles; applied by the action., type: dict}
+  proxy: {description: An environment file and the units that read it; applied by the action., type: dict}
   role: {description: Name of the role that owns the files., type: str}
   users: {description: System users to create., type: list, elements: dict}
   directories: {description: Directories with mode, owner and group., type: list, elements: dict}
@@ -66,6 +67,7 @@ options:
       - Systemd units. C(inputs) names files whose change calls for a restart.
       - C(wanted_by) is the unit that starts it, C(multi-user.target) by default; if empty, the unit is not enabled.
       - C(start) also starts it now. This is for timers, which are stopped before they are removed.
+      - C(release) replaces O(release) for a unit that takes up a new release without a restart.
     type: list
     elements: dict
   release: {description: Digest of the release that the units run., type: str}
@@ -314,7 +316,7 @@ def write_files(params: dict[str, Any], installer: Installer) -> None:
     for link in params["links"]:
         installer.link(Path(link["path"]), link["target"])
     for unit in params["units"]:
-        installer.unit(unit, contents, params["release"])
+        installer.unit(unit, contents, unit.get("release", params["release"]))
     for path in reversed([p for p in earlier if p not in wanted]):
         installer.remove(Path(path))
     final = record_bytes(wanted, sent_pairs(params))

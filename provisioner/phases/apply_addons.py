@@ -3,6 +3,7 @@ The built-in objects that the apiserver does not create itself: the cluster DNS 
 network. In a federation, RBAC for its name servers.
 """
 
+import base64
 import contextlib
 from collections.abc import Mapping
 from typing import Any
@@ -13,11 +14,11 @@ from cluster.cli_support.grafana.login import QUERY_RULES
 from cluster.client.rest import ApiClient
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.status_errors import NotFound
+from cluster.net.cluster_proxy import FOR_SYSTEM, FOR_TENANTS, SECRET
 from cluster.pki import returning_nodes
 from inventory.model import ClusterSpec
-
-_CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")
-_CLUSTER_ROLE_BINDINGS = resources.named("clusterrolebindings.rbac.authorization.k8s.io")
+from inventory.settings.proxy import service_variables, tenant_variables
+from inventory.settings_model import Proxy
 
 _MONITORING = "hanse:prometheus"
 _MONITORING_VIEW = "hanse:prometheus-view"
@@ -86,6 +87,23 @@ def _cluster_addons(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]
         ),
         *(_returning_nodes() if spec.renews_all_certificates else ()),
         *(_monitoring() if spec.monitoring else ()),
+        *(_proxy(spec, spec.settings.proxy) if spec.settings.proxy else ()),
+    ]
+
+
+def _proxy(spec: ClusterSpec, proxy: Proxy) -> list[tuple[Resource, Mapping[str, Any]]]:
+    """Return the Secrets from which a federation's agent and backups learn the proxy."""
+
+    def secret(namespace: str, variables: Mapping[str, str]) -> tuple[Resource, Mapping[str, Any]]:
+        data = {name: base64.b64encode(value.encode()).decode() for name, value in variables.items()}
+        metadata = {"name": SECRET, "namespace": namespace}
+        return resources.SECRETS, {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data}
+
+    rules = [{"apiGroups": [""], "resources": ["secrets"], "resourceNames": [SECRET], "verbs": ["get"]}]
+    return [
+        secret(FOR_SYSTEM, service_variables(spec, proxy)),
+        secret(FOR_TENANTS, tenant_variables(spec, proxy)),
+        *_role_and_binding(SECRET, "system:authenticated", rules, kind="Group", namespace=FOR_TENANTS),
     ]
 
 
@@ -109,7 +127,11 @@ def _disabled_objects(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, An
     """Return the objects of disabled features, which are deleted."""
     if spec.federation:
         return []
-    return [*(() if spec.monitoring else _monitoring()), *(() if spec.renews_all_certificates else _returning_nodes())]
+    return [
+        *(() if spec.monitoring else _monitoring()),
+        *(() if spec.renews_all_certificates else _returning_nodes()),
+        *(() if spec.settings.proxy else _proxy(spec, Proxy(url=""))),
+    ]
 
 
 def _dns_service(spec: ClusterSpec) -> dict[str, Any]:
@@ -144,18 +166,20 @@ def _address_pool(spec: ClusterSpec) -> dict[str, Any]:
 
 
 def _role_and_binding(
-    name: str, subject: str, rules: list[dict[str, Any]], *, kind: str = "User"
+    name: str, subject: str, rules: list[dict[str, Any]], *, kind: str = "User", namespace: str = ""
 ) -> list[tuple[Resource, Mapping[str, Any]]]:
     group = "rbac.authorization.k8s.io"
-    role = {"apiVersion": f"{group}/v1", "kind": "ClusterRole", "metadata": {"name": name}, "rules": rules}
-    binding = {
+    role_kind = "Role" if namespace else "ClusterRole"
+    metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
+    role = {"apiVersion": f"{group}/v1", "kind": role_kind, "metadata": metadata, "rules": rules}
+    binding: dict[str, Any] = {
         "apiVersion": f"{group}/v1",
-        "kind": "ClusterRoleBinding",
-        "metadata": {"name": name},
-        "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": name},
+        "kind": f"{role_kind}Binding",
+        "metadata": metadata,
+        "roleRef": {"apiGroup": group, "kind": role_kind, "name": name},
         "subjects": [{"apiGroup": group, "kind": kind, "name": subject}],
     }
-    return [(_CLUSTER_ROLES, role), (_CLUSTER_ROLE_BINDINGS, binding)]
+    return [(resources.named(f"{obj['kind']}s.{group}".lower()), obj) for obj in (role, binding)]
 
 
 async def pending_addons(client: ApiClient, spec: ClusterSpec) -> list[str]:
@@ -193,7 +217,8 @@ async def _differences(client: ApiClient, spec: ClusterSpec) -> list[tuple[str, 
             differences.append(("update", resource, wanted))
     for resource, unwanted in _disabled_objects(spec):
         with contextlib.suppress(NotFound):
-            await client.get(resource, unwanted["metadata"]["name"])
+            metadata = unwanted["metadata"]
+            await client.get(resource, metadata["name"], namespace=metadata.get("namespace", ""))
             differences.append(("delete", resource, unwanted))
     return differences
 

@@ -3,15 +3,18 @@
 import base64
 import gzip
 import http.client
+import os
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
+from urllib.parse import urlsplit
 
 import orjson
 
 from cluster.log_shipper.outputs.base import RefusedError, RetryableError
 from cluster.log_shipper.record import Record, Source, gelf, nanoseconds, plain
 from cluster.machinery.log_receiver import Receiver
+from cluster.net.proxy_environment import proxy_for, proxy_login
 from cluster.net.server_verification import verifying_context
 
 TIMEOUT = 30.0
@@ -24,6 +27,9 @@ class HttpOutput:
 
     def __init__(self, receiver: Receiver) -> None:
         self._receiver = receiver
+        host, port = receiver.servers[0]
+        self._origin = f"{receiver.transport}://{f'[{host}]' if ':' in host else host}:{port}"
+        self._proxy = proxy_for(self._origin, os.environ)
         self._connection: http.client.HTTPConnection | None = None
         self._send: Callable[[Sequence[Record]], None] = {
             "http": self._plain,
@@ -96,6 +102,8 @@ class HttpOutput:
             headers["X-Scope-OrgID"] = tenant
         if len(body) > 1024 and self._receiver.kind != "gelf":
             body, headers["Content-Encoding"] = gzip.compress(body, 1), "gzip"
+        if self._proxy and self._receiver.transport == "http":  # most proxies allow tunnels only to HTTPS
+            path, headers = self._origin + path, headers | proxy_login(self._proxy)
         try:
             connection = self._connection or self._connect()
             self._connection = connection
@@ -111,10 +119,14 @@ class HttpOutput:
         raise RefusedError(message) if response.status in REFUSALS else RetryableError(message)
 
     def _connect(self) -> http.client.HTTPConnection:
-        host, port = self._receiver.servers[0]
+        server, proxy = self._receiver.servers[0], urlsplit(self._proxy)
+        host, port = (proxy.hostname, proxy.port or 80) if proxy.hostname else server
         if self._receiver.transport == "http":
             return http.client.HTTPConnection(host, port, timeout=TIMEOUT)
-        return http.client.HTTPSConnection(host, port, timeout=TIMEOUT, context=tls(self._receiver))
+        connection = http.client.HTTPSConnection(host, port, timeout=TIMEOUT, context=tls(self._receiver))
+        if self._proxy:
+            connection.set_tunnel(*server, proxy_login(self._proxy))
+        return connection
 
     def _auth_headers(self) -> Mapping[str, str]:
         try:

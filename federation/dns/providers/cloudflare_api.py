@@ -9,6 +9,7 @@ Source: Cloudflare's API reference, "Batch DNS Records", "List DNS Records" and 
 import asyncio
 import functools
 import itertools
+import os
 import ssl
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -17,6 +18,7 @@ from typing import Any, TypeVar
 import cloudflare
 import httpx
 
+from cluster.net.proxy_environment import proxy_for
 from federation.dns.edits import Edit, enclosing_zones, plain_record, values_of
 from federation.dns.providers.plain_zone import EditsRejected, Throttled
 from federation.dns.providers.provider import ProviderError
@@ -108,7 +110,7 @@ class CloudflareApi:
     async def _call(self, work: Callable[[Any], Result]) -> Result:
         def call() -> Result:
             # A repeated batch would not be idempotent. The token is read each time, so that it can be rotated.
-            token, http = read_token(self._token_file), cloudflare.DefaultHttpxClient(verify=_tls_context())
+            token, http = read_token(self._token_file), _http_client()
             with cloudflare.Cloudflare(api_token=token, timeout=TIMEOUT, max_retries=0, http_client=http) as client:
                 return work(client)
 
@@ -126,6 +128,12 @@ class CloudflareApi:
             raise ProviderError(f"cannot reach Cloudflare: {error.__cause__ or error}") from error
         except (KeyError, TypeError, ValueError) as error:
             raise ProviderError(f"Cloudflare sent an invalid response: {error!r}") from error
+
+
+def _http_client() -> httpx.Client:
+    """httpx cannot select the proxy itself, because it fails on an IPv6 network in NO_PROXY."""
+    proxy = proxy_for(os.environ.get("CLOUDFLARE_BASE_URL", "https://api.cloudflare.com"), os.environ)
+    return cloudflare.DefaultHttpxClient(verify=_tls_context(), trust_env=False, proxy=proxy or None)
 
 
 @functools.cache

@@ -12,6 +12,7 @@ from typing import Any
 
 import aiohttp
 
+from cluster.net.proxy_connections import session_for
 from federation.dns.edits import Edit, is_within, plain_record, values_of
 from federation.dns.providers.plain_zone import EditsRejected, Throttled
 from federation.dns.providers.provider import ProviderError
@@ -92,9 +93,10 @@ class WebhookApi:
         headers = {"Accept": MEDIA_TYPE, **({} if body is None else {"Content-Type": MEDIA_TYPE})}
         data = None if body is None else json.dumps(body).encode()
         try:
-            async with aiohttp.request(
-                method, self._url + path, data=data, headers=headers, timeout=TIMEOUT
-            ) as response:
+            async with (
+                session_for(self._url, timeout=TIMEOUT) as session,
+                session.request(method, self._url + path, data=data, headers=headers) as response,
+            ):
                 content = await response.read()
         except (aiohttp.ClientError, TimeoutError) as error:
             raise ProviderError(f"cannot reach the webhook at {self._url}: {str(error) or 'timed out'}") from error

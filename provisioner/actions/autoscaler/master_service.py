@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from inventory.model import HostSpec
+from inventory.settings.proxy import ENVIRONMENT as PROXY
 from provisioner.bundle import runtime
 from provisioner.bundle.architectures import Architecture, architecture_of
 from provisioner.bundle.autoscaler import program_digest, write_program
@@ -21,7 +22,7 @@ UNIT = "node-autoscaler"
 _UNIT_FILE = f"/etc/systemd/system/{UNIT}.service"
 _RUNTIME = f"/opt/hanse/current/{runtime.DIRECTORY}"
 _SERVICE = """\
-# Written by `provision` for release {release}.
+# Written by `provision` for release {release}. Time of the proxy setting: {proxy_time}.
 [Unit]
 Description=Node autoscaler of cluster {cluster}
 Wants=network-online.target
@@ -30,6 +31,7 @@ StartLimitIntervalSec=0
 
 [Service]
 Environment=HANSE_HOME={directory} HOME={directory} PYTHONPATH={directory}/programs/{program} PYTHONUTF8=1
+EnvironmentFile=-{proxy}
 ExecStart={runtime}/bin/python3 -P -m provisioner pools autoscale {cluster}
 Restart=always
 RestartSec=5
@@ -43,7 +45,8 @@ ReadWritePaths={directory}
 WantedBy=multi-user.target
 """
 _INSPECT = f"""
-uname -m; ls programs "clusters/$1/bundle" 2> /dev/null || true
+uname -m; stat -c %y {PROXY} 2> /dev/null || echo none
+ls programs "clusters/$1/bundle" 2> /dev/null || true
 ! systemctl -q is-active {UNIT} || cat {_UNIT_FILE}
 """
 _UNPACK = f"""
@@ -76,7 +79,7 @@ async def install(
 ) -> None:
     """Install the program and the release's archives, and start the service, unless that is done."""
     program, inspected = program_digest(), await _run(transport, _INSPECT, home.name)
-    machine, *present = inspected.splitlines()
+    machine, proxy_time, *present = inspected.splitlines()
     if program not in present:
         progress.line("install the node autoscaler", transport.host)
         with tempfile.NamedTemporaryFile(dir=home.path) as file:
@@ -90,7 +93,13 @@ async def install(
             chunks = file_chunks(bundle.archive(architecture))
             await _run(transport, _STORE_RELEASE, home.name, name, bundle.checksums[architecture], content=chunks)
     unit = _SERVICE.format(
-        cluster=home.name, directory=replicas.DIRECTORY, program=program, release=release, runtime=_RUNTIME
+        cluster=home.name,
+        directory=replicas.DIRECTORY,
+        program=program,
+        release=release,
+        runtime=_RUNTIME,
+        proxy=PROXY,
+        proxy_time=proxy_time,
     )
     if not inspected.endswith(unit):
         progress.line("start the node autoscaler", transport.host)

@@ -4,13 +4,13 @@ import re
 from collections.abc import Sequence
 
 from provisioner.errors import ProvisionError
-from provisioner.operations.packages.model import BOOT_TIME, Package
+from provisioner.operations.packages.model import BOOT_TIME, WITH_PROXY, Package
 from provisioner.transports.base import CommandResult, Transport
 
 # Inst libc6 [2.36-9] (2.36-9+deb12u10 Debian:12.10/stable [amd64]); a new package has no version in brackets.
 _LINE = re.compile(r"^Inst (?P<name>\S+) (?:\[(?P<before>[^\]\s]+)\] )?\((?P<after>\S+) ")
 _APT = (
-    "env", "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", "apt-get", "-q", "-y",
+    "env", "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", *WITH_PROXY, "apt-get", "-q", "-y",
     "-o", "DPkg::Lock::Timeout=60",
     "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold",
 )  # fmt: skip

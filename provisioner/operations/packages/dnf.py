@@ -5,12 +5,15 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from provisioner.errors import ProvisionError
-from provisioner.operations.packages.model import BOOT_TIME, Package
+from provisioner.operations.packages.model import BOOT_TIME, WITH_PROXY, Package
 from provisioner.transports.base import CommandResult, Transport
 
 # dnf continues on the next line after a long name.
 _UPDATE = re.compile(r"^(?P<name>\S+\.\w+)\s+(?P<after>\S+-\S+)\s+\S+ *$", re.MULTILINE)
-_DNF = ("env", "LC_ALL=C", "dnf", "--quiet", "--assumeyes", "--color=never", "--setopt=*.skip_if_unavailable=False")
+_DNF = (
+    "env", "LC_ALL=C", *WITH_PROXY, "dnf",
+    "--quiet", "--assumeyes", "--color=never", "--setopt=*.skip_if_unavailable=False",
+)  # fmt: skip
 _RPM_FORMAT = r"%{NAME}.%{ARCH} %|EPOCH?{%{EPOCH}:}|%{VERSION}-%{RELEASE} %{INSTALLTIME}\n"
 _TEMPORARY_CACHE = "/var/lib/hanse/dnf-cache"
 _UPDATES_AVAILABLE = 100  # exit code of `dnf check-update`

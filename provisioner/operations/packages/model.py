@@ -4,10 +4,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from inventory.settings.proxy import ENVIRONMENT
 from provisioner.transports.base import Transport
 
 BOOT_TIME = 'date -d "$(LC_ALL=C TZ=UTC systemctl show --property=UserspaceTimestamp --value)" +%s'
 """Shell command that prints when systemd started. Before systemd 251, systemctl cannot print Unix time itself."""
+WITH_PROXY = ("sh", "-c", f'set -a; [ ! -e {ENVIRONMENT} ] || . {ENVIRONMENT}; exec "$@"', "sh")
+"""Runs the command that follows with the inventory's proxy, whose password therefore is in no command line."""
 
 
 @dataclass(frozen=True, slots=True)
