@@ -4,8 +4,8 @@ import ipaddress
 import re
 from dataclasses import dataclass
 
-NODE_LOCAL_NETWORKS = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "::/127", "fe80::/10", "fd00:ec2::/32")
-"""Loopback, link-local and instance metadata addresses, which belong to the node and not to any tenant."""
+from cluster.net.destinations import may_contact
+
 _URL = re.compile(
     r"(https?)://(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.-]+|\$(?:host|http_host|best_http_host)|\$\{host\})"
     r"(?::([0-9]{1,5}))?(?:$|/|\?|\$request_uri)"
@@ -40,6 +40,4 @@ def is_node_local(destination: Destination) -> bool:
     """Return whether the destination is known to be on the node. HAProxy checks DNS names after resolving them."""
     if not destination.is_address:
         return destination.host.rpartition(".")[2] == "localhost"
-    address = ipaddress.ip_address(destination.host)
-    address = getattr(address, "ipv4_mapped", None) or address
-    return any(address in ipaddress.ip_network(network) for network in NODE_LOCAL_NETWORKS)
+    return not may_contact(destination.host)

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 
 from cluster.api.endpoint_slices import service_of
-from cluster.ingress.destinations import NODE_LOCAL_NETWORKS
 from cluster.ingress.gateway.references import Grants
 from cluster.ingress.limits import MAX_EXTERNAL_ADDRESSES
 from cluster.ingress.routes import Endpoint
 from cluster.machinery.objects import Key, Object, key_of
+from cluster.net.destinations import FORBIDDEN_NETWORKS
 from cluster.net.families import Network
 
 _MAPPED = "::ffff:0:0/96"
@@ -44,7 +44,7 @@ class ClusterAddresses:
     own: Collection[str] = ()
     """The addresses of this node's interfaces."""
     pod_networks: Collection[str] = ()
-    node_local: Collection[str] = NODE_LOCAL_NETWORKS
+    node_local: Collection[str] = FORBIDDEN_NETWORKS
     grants: Grants = field(default_factory=Grants)
 
 

@@ -15,6 +15,7 @@ from cluster.net.node_addresses import node_ips
 AUTO, LOAD_BALANCER, EXTERNAL_IPS, NODES = "Auto", "LoadBalancer", "ExternalIPs", "Nodes"
 MAX_NODES = 8
 """Maximum nodes per member in a response: enough to survive failures, few enough to fit many members in UDP."""
+_MAX_REPORTED = 64
 _NO_BALANCING = "node.kubernetes.io/exclude-from-external-load-balancers"
 
 
@@ -82,7 +83,7 @@ def node_addresses(
     chosen = [node for node in usable if _NO_BALANCING not in (node["metadata"].get("labels") or {})] or usable
     chosen = sorted(chosen, key=lambda node: str(node["metadata"]["name"]))
     for addresses_of in (external_ips, node_ips):
-        per_node = [own for node in chosen if (own := _in_families(addresses_of(node), families))]
+        per_node = [own for node in chosen if (own := one_per_family(addresses_of(node), families))]
         if per_node:
             return tuple(dict.fromkeys(address for own in per_node[:MAX_NODES] for address in own))
     return ()
@@ -93,9 +94,12 @@ def external_ips(node: Mapping[str, Any]) -> list[str]:
     return [entry["address"] for entry in listed if entry.get("type") == "ExternalIP"]
 
 
-def _in_families(candidates: Iterable[str], families: Sequence[str]) -> list[str]:
-    addresses = filter(is_address, candidates)
-    return [address for address in addresses if not families or f"IPv{ip_address(address).version}" in families]
+def one_per_family(reported: Sequence[str], families: Sequence[str] = ()) -> list[str]:
+    """Return the first address of each family. A kubelet can report thousands."""
+    first: dict[str, str] = {}
+    for address in filter(is_address, reported[:_MAX_REPORTED]):
+        first.setdefault(f"IPv{ip_address(address).version}", address)
+    return [address for family, address in first.items() if not families or family in families]
 
 
 def _usable(node: Object) -> bool:

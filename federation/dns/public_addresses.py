@@ -35,7 +35,8 @@ def forwarded(
     if exposure is None or not exposure.nodes:
         return exposure
     by_entry = ([str(ip_address(entry))] if is_address(entry) else resolve(entry) for entry in public)
-    return exposure._replace(nodes=frozenset(address for addresses in by_entry for address in addresses))
+    nodes = frozenset(address for addresses in by_entry for address in addresses)
+    return exposure._replace(nodes=nodes, unconfirmed=frozenset())
 
 
 def is_private(address: str) -> bool:

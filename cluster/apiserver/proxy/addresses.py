@@ -9,27 +9,14 @@ import ipaddress
 import socket
 
 from cluster.machinery.status_errors import BadRequest
+from cluster.net.destinations import may_contact
 
 REFUSED = "address not allowed"
 
 
-def is_allowed(address: str) -> bool:
-    """
-    Return False for loopback, link-local (used by cloud metadata), multicast, unspecified and broadcast addresses.
-    """
-    try:
-        ip = ipaddress.ip_address(address)
-    except ValueError:
-        return False
-    if isinstance(ip, ipaddress.IPv6Address) and ip.ipv4_mapped is not None:
-        ip = ip.ipv4_mapped
-    rejected = ip.is_loopback or ip.is_link_local or ip.is_multicast or ip.is_unspecified
-    return not rejected and str(ip) != "255.255.255.255"
-
-
 def check(address: str) -> str:
     """Return the address. Raises BadRequest if it is not allowed."""
-    if not is_allowed(address):
+    if not may_contact(address):
         raise BadRequest(REFUSED)
     return address
 

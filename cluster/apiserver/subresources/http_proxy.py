@@ -21,6 +21,7 @@ from cluster.apiserver.subresources.kubelet_proxy import KubeletProxy
 from cluster.apiserver.verbs import Verbs
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, BadRequest, ServiceUnavailable
+from cluster.net.destinations import may_contact
 from cluster.net.server_verification import unverified_context
 
 
@@ -84,7 +85,7 @@ class HttpProxy:
                 if (endpoint.get("conditions") or {}).get("ready") is False:
                     continue
                 address = str((endpoint.get("addresses") or [""])[0])
-                if addresses.is_allowed(address) and self._belongs_to_pod(namespace, endpoint, address):
+                if may_contact(address) and self._belongs_to_pod(namespace, endpoint, address):
                     yield address, int(numbers[0])
 
     def _belongs_to_pod(self, namespace: str, endpoint: Object, address: str) -> bool:

@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.ingress.destinations import NODE_LOCAL_NETWORKS
 from cluster.ingress.haproxy.quoting import HERE
 from cluster.ingress.options import DEFAULT_TIMEOUT, MAX_HEADER_BYTES
+from cluster.net.destinations import FORBIDDEN_NETWORKS
 
 NOWHERE = "nowhere"
 BY_SERVICE = "service"
@@ -35,7 +35,7 @@ class HaproxySettings:
     user: str = ""
     """User that the workers run as. If empty, the user that starts HAProxy."""
     name_server_port: int = 53
-    forbidden_destinations: tuple[str, ...] = NODE_LOCAL_NETWORKS
+    forbidden_destinations: tuple[str, ...] = FORBIDDEN_NETWORKS
     """Networks that the name of an external authentication server must not resolve to."""
 
     def listening(self, port: int) -> str:

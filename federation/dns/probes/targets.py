@@ -2,7 +2,8 @@
 Decides which addresses and ports of a member the federation's hosts probe. Pure.
 
 Tenants choose external IPs, and many load balancers copy an address or hostname from the Service into its status. So an
-address is probed only if it is a Node's, or if an administrator has listed its network on the Cluster.
+address is probed only if it is a Node's, or if an administrator has listed its network on the Cluster. Such a list also
+limits the addresses that only a Node's own kubelet reports.
 """
 
 from collections.abc import Mapping, Sequence
@@ -10,6 +11,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import NamedTuple
 
 from cluster.machinery.objects import Object
+from cluster.net.destinations import may_contact
 
 NETWORKS = "federation.hanse.io/probe-networks"
 """Cluster annotation: the comma-separated networks of its load balancers and external IPs."""
@@ -18,14 +20,8 @@ PROBES, APPLICATION_PROBES = "probes", "applicationProbes"
 MAX_PROBES = 1024
 """For one DNSRecordSet."""
 
-_NEVER = tuple(
-    ip_network(cidr)
-    for cidr in (
-        *("0.0.0.0/8", "224.0.0.0/3", "ff00::/8", "::/128"),  # not the address of one host
-        *("169.254.0.0/16", "fe80::/10", "fd00:ec2::/32", "100.100.100.200/32", "168.63.129.16/32"),  # cloud metadata
-        *("::ffff:0:0/96", "64:ff9b::/96"),  # other spellings of IPv4 addresses
-        *("192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24", "2001:db8::/32", "3fff::/20"),  # documentation
-    )
+_DOCUMENTATION = tuple(
+    map(ip_network, ("192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24", "2001:db8::/32", "3fff::/20"))
 )
 
 
@@ -52,6 +48,9 @@ class Exposure(NamedTuple):
     """The TCP port that clients connect to, by the Service's port or by protocol. The first is the default."""
     nodes: frozenset[str] = frozenset()
     """The addresses of the Nodes, if the member opens these ports on them."""
+    unconfirmed: frozenset[str] = frozenset()
+    """Those of `nodes` for which no operator vouches."""
+    federation_hosts: frozenset[str] = frozenset()
 
 
 def probes_of(record_set: Object | None, field: str = PROBES) -> tuple[Probe, ...]:
@@ -77,7 +76,7 @@ def plan_probes(
         listed = []
         reasons.append(f"the annotation {NETWORKS} of Cluster {wanted.cluster} is invalid: {error}")
     for address in dict.fromkeys(addresses):
-        if why := _refusal(address, exposure, listed):
+        if why := _refusal(address, exposure, listed, is_limited=bool(networks)):
             reasons.append(f"{address} ({wanted.cluster}) is not probed: {why}")
         else:
             probes.append(wanted._replace(address=address, port=port))
@@ -86,11 +85,7 @@ def plan_probes(
 
 def is_reserved(text: str) -> bool:
     """Return whether nothing can permit probes of this address."""
-    try:
-        address = ip_address(text)
-    except ValueError:
-        return True
-    return "%" in text or any(address in network for network in _NEVER)
+    return not may_contact(text, loopback=True) or any(ip_address(text) in network for network in _DOCUMENTATION)
 
 
 def _port(wanted: Probe, ports: Mapping[int | str, int]) -> int | None:
@@ -99,13 +94,18 @@ def _port(wanted: Probe, ports: Mapping[int | str, int]) -> int | None:
     return wanted.port if wanted.port in ports.values() else ports.get(wanted.port)
 
 
-def _refusal(text: str, exposure: Exposure, listed: Sequence[IPv4Network | IPv6Network]) -> str:
+def _refusal(text: str, exposure: Exposure, listed: Sequence[IPv4Network | IPv6Network], *, is_limited: bool) -> str:
     if is_reserved(text):
         return "the address is reserved"
     address = ip_address(text)
-    if text in exposure.nodes and not address.is_loopback:
+    is_node = text in exposure.nodes and not address.is_loopback
+    if (is_node and text not in exposure.unconfirmed) or ip_network(text) in listed:
         return ""
-    # 0.0.0.0/0 does not open the federation's own hosts.
+    if str(address) in exposure.federation_hosts and not address.is_loopback:
+        return "it is the address of one of the federation's hosts"
+    if is_node and not is_limited:
+        return ""
+    # 0.0.0.0/0 does not include loopback.
     if any(address in network and network.is_loopback == address.is_loopback for network in listed):
         return ""
     return f"an administrator must list its network in the Cluster's annotation {NETWORKS}"

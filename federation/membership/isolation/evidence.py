@@ -8,7 +8,6 @@ members are the ones that are cut off. A member alone proves nothing, because it
 import asyncio
 import socket
 from collections.abc import Callable, Iterable
-from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from cluster.backups.kinds import SCHEDULES
@@ -16,6 +15,7 @@ from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from cluster.net.destinations import may_contact
 from federation.dns.probes.attempt import attempt
 from federation.dns.probes.targets import Probe, is_reserved
 from federation.membership.health import PROBE_INTERVAL, UNREACHABLE_AFTER
@@ -45,7 +45,7 @@ async def accepts_connections(endpoint: Endpoint) -> bool:
         async with asyncio.timeout(PROBE_INTERVAL):
             found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
         addresses = {str(entry[4][0]) for entry in found}
-        remote = [address for address in addresses if not (is_reserved(address) or ip_address(address).is_loopback)]
+        remote = [address for address in addresses if may_contact(address) and not is_reserved(address)]
         return "" in await asyncio.gather(*(attempt(Probe(port=port, address=address)) for address in remote))
     except (OSError, UnicodeError):
         return False

@@ -8,8 +8,10 @@ from collections.abc import Callable, Mapping
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
+from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Key, Object
-from federation.dns.addresses import facts_of
+from cluster.net.destinations import may_contact
+from federation.dns.addresses import MAX_NODES, facts_of
 from federation.multicluster.gateway.manifest import DEPLOYMENTS, KINDS, key_in
 from federation.multicluster.gateway.settings import KEY, NAME, Link, Peer, peers_of
 from federation.multicluster.member import MulticlusterMember, on_any_change
@@ -20,6 +22,8 @@ log = logging.getLogger(__name__)
 
 READY = "ServiceGatewayReady"
 """The Cluster's condition. It exists for as long as the member may have objects of a gateway."""
+MAX_HOSTS = 2 * MAX_NODES
+"""The member reports them, and they are in the Secret of every other gateway."""
 
 
 class Installation:
@@ -83,7 +87,8 @@ class Installation:
         if spec.get("addresses") or service is None:
             return tuple(spec.get("addresses") or ())
         facts = facts_of(service, (), self.member.nodes())
-        return (*facts.addresses, *facts.hostnames)
+        hostnames = [name for name in facts.hostnames if not dns_subdomain(name)]
+        return (*filter(may_contact, facts.addresses), *hostnames)[:MAX_HOSTS]
 
     def port(self, spec: Object) -> int:
         """Return the port that is open, which differs from the wanted one if the member rejects that."""

@@ -12,6 +12,7 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from cluster.machinery.names import dns_subdomain
+from cluster.net.destinations import may_contact
 from federation.multicluster.gateway.settings import TLS_PORT, Credentials, Peer, domain_of
 from federation.multicluster.proxy.routes import Route, Target
 
@@ -113,14 +114,14 @@ def _outbound(own: Listening, peer: Peer, ports: Mapping[int, str], tls: str) ->
     # HAProxy verifies the certificate for the server name, and for `verifyhost` in checks, which send none.
     options = f"{tls} no-ssl-reuse sni var(sess.route) verifyhost check.{domain} check inter 2s fall 2 rise 1"
     for number, host in enumerate(peer.hosts):
-        if (lookup := _lookup_options(host)) is not None:
+        if (lookup := _lookup_options(host, own)) is not None:
             yield f"  server host-{number} {host}:{peer.port} {options}{lookup}"
 
 
-def _lookup_options(host: str) -> str | None:
+def _lookup_options(host: str, own: Listening) -> str | None:
     """Return None for an unusable host. Another member reports it, and must not be able to break this gateway."""
     try:
-        address = ip_address(host)
+        ip_address(host)
     except ValueError:
         return None if dns_subdomain(host) else " resolvers cluster resolve-prefer ipv4 init-addr libc,none"
-    return None if address.is_link_local or address.is_unspecified or "%" in host else ""
+    return "" if may_contact(host, loopback=ip_address(own.address).is_loopback) else None

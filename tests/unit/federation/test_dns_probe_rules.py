@@ -6,7 +6,9 @@ import ssl
 
 import pytest
 
+from cluster.pki.vouching import LABEL, address_label
 from cluster.single_process.identity import ensure_identity
+from federation.dns.addresses import node_addresses
 from federation.dns.endpoints import MemberFacts
 from federation.dns.policies import read_policy
 from federation.dns.probes.attempt import attempt
@@ -42,8 +44,24 @@ def test_external_ips_need_an_administrator_even_if_they_are_those_of_nodes():
     assert ports(exposure, networks="fd00::/8, 10.0.0.0/24") == [80]
 
 
+def test_an_address_that_only_a_kubelet_reports_can_be_limited():
+    reported = [{"type": "ExternalIP", "address": f"10.9.{number // 256}.{number % 256}"} for number in range(1, 9000)]
+    status = {
+        "addresses": [*NODES[0]["status"]["addresses"], *reported],
+        "conditions": [{"type": "Ready", "status": "True"}],
+    }
+    nodes = [{"metadata": {"name": "n", "labels": {LABEL: address_label(NODE)}}, "status": status}]
+    exposure = ingress_exposure({"spec": {}}, nodes)
+    assert (exposure.nodes, node_addresses(nodes)) == ({NODE, "10.9.0.1"}, ("10.9.0.1",))
+    assert [ports(exposure, "10.9.0.1", listed) for listed in ("", "10.9.0.0/16", "10.1.0.0/16")] == [[80], [80], []]
+    assert ports(exposure, NODE, "10.1.0.0/16") == [80]
+    exposure = exposure._replace(federation_hosts=frozenset(["10.9.0.1"]))
+    assert [ports(exposure, "10.9.0.1", listed) for listed in ("", "0.0.0.0/0", "10.9.0.1/32")] == [[], [], [80]]
+
+
 @pytest.mark.parametrize(
-    "address", ["127.0.0.1", "::1", "169.254.0.1", "::ffff:10.0.0.1", "192.0.2.1", "2001:db8::1", "0.0.0.0", "a.test"]
+    "address",
+    ["127.0.0.1", "::1", "169.254.0.1", "::ffff:169.254.0.1", "192.0.2.1", "2001:db8::1", "0.0.0.0", "a.test"],
 )
 def test_no_probe_is_planned_for_a_reserved_address(address):
     assert ports(Exposure({80: 80}, frozenset([address])), address, "0.0.0.0/0,::/0") == []
