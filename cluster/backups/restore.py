@@ -112,6 +112,9 @@ async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
                 record = await read_volume_record(restic, records[chosen], request.secrets)
             else:
                 record = await read_record(restic, records[chosen])
+            # Whoever can write to the bucket can exchange two repositories that have the same password.
+            if (written_for := name_of(record.namespace)) != request.source_namespace:
+                raise BackupError(f"backup {chosen.name} is of namespace {written_for}", "Move it back to that name.")
         except BackupError as error:
             located = BackupError(f"in {repository.location}, {error.why}", error.next_step, error.reason)
             raise UnusableBackup(located, list(records), chosen) from error

@@ -13,12 +13,14 @@ from aiohttp.abc import ResolveResult
 from yarl import URL
 
 from cluster.net.connection_errors import why
+from cluster.net.destinations import may_contact
 from cluster.net.proxy_connections import connector_through, http_proxy
 from cluster.net.proxy_environment import proxy_for
 from cluster.net.server_verification import verifying_context
 
 TIMEOUT = 5.0  # seconds
 MAX_BYTES = 1024
+_STAMP = ("Last-Modified", "X-Amz-Version-Id")
 
 
 class BucketError(Exception):
@@ -26,10 +28,8 @@ class BucketError(Exception):
 
 
 def is_permitted(address: str) -> bool:
-    """A tenant chooses the URL, and must not reach what only the host can: its loopback and metadata services."""
-    parsed = ipaddress.ip_address(address)
-    parsed = getattr(parsed, "ipv4_mapped", None) or parsed
-    return not (parsed.is_loopback or parsed.is_link_local or parsed.is_unspecified or parsed.is_multicast)
+    """A tenant chooses the URL. Raises ValueError for a name."""
+    return may_contact(str(ipaddress.ip_address(address)))
 
 
 class _Resolver(aiohttp.ThreadedResolver):
@@ -52,8 +52,12 @@ def _require_permitted(host: str) -> None:
     raise BucketError(f"the address {host} is not permitted for a bucket")
 
 
-async def request(method: str, url: str, ca: str, body: bytes = b"") -> bytes | None:
-    """Return the start of the response, or None if a GET finds no object. Raises BucketError."""
+async def request(method: str, url: str, ca: str, body: bytes = b"", *, stamped: bool = False) -> bytes | None:
+    """
+    Return the start of the response, or None if a GET finds no object. Raises BucketError.
+
+    `stamped` appends the server's record of the write, so that a copy of an earlier object differs from that object.
+    """
     # Buckets with Object Lock reject uploads without this header.
     digest = base64.b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()
     try:
@@ -81,7 +85,8 @@ async def request(method: str, url: str, ca: str, body: bytes = b"") -> bytes | 
             content = b""
             while len(content) < MAX_BYTES and (more := await response.content.read(MAX_BYTES - len(content))):
                 content += more
-            return content
+            stamp = " ".join(response.headers.get(name, "") for name in _STAMP)
+            return content + stamp.encode(errors="replace") if stamped else content
     except TimeoutError as error:
         raise BucketError(f"the bucket did not answer within {TIMEOUT:g} s") from error
     except OSError as error:

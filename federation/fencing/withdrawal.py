@@ -21,31 +21,37 @@ class Withdrawal:
     _lease: tuple[bytes | None, float] | None = None
     """The lease object, and when it was first seen."""
     _is_renewed: bool = False
-    _revoked: float | None = None
-
-    @property
-    def is_revoked(self) -> bool:
-        return self._revoked is not None
+    is_revoked: bool = False
+    """No renewal succeeds while the revocation is in the bucket."""
+    _revocation: tuple[bytes, float] | None = None
+    """The revocation object, and when it was first seen."""
 
     def saw(self, content: bytes | None, requested: float, answered: float) -> None:
-        """A node must write the object before its lease ends, so one that is unchanged for longer has no holder."""
+        """
+        A node must write the object before its lease ends, so one that is unchanged for longer has no holder.
+
+        Others can write to the bucket too. So the content includes the server's record of the write, and a missing
+        object proves nothing.
+        """
         if self._lease is None or self._lease[0] != content:
             self._is_renewed, self._lease = self._lease is not None, (content, answered)
-        elif requested - self._lease[1] >= WAIT_SECONDS:
+        elif content is not None and requested - self._lease[1] >= WAIT_SECONDS:
             self.is_expired = True
 
-    def revoked(self, answered: float) -> None:
-        """No renewal succeeds once the revocation is in the bucket."""
-        self._revoked = answered
-
-    def passed(self, now: float) -> None:
-        self.is_expired |= self._revoked is not None and now - self._revoked >= WAIT_SECONDS
+    def saw_revocation(self, content: bytes | None, requested: float, answered: float) -> None:
+        """A revocation that was deleted for a moment has not stopped the nodes, so it must be the same object."""
+        if content is None:
+            self.is_revoked, self._revocation = False, None
+        elif self._revocation is None or self._revocation[0] != content:
+            self._revocation = content, answered
+        elif requested - self._revocation[1] >= WAIT_SECONDS:
+            self.is_expired = True
 
     def reasons(self, cluster: str, now: float) -> tuple[str, str]:
         """Return why the application may still run, and why waiting may not change that."""
         if self.is_expired:
             return "", ""
-        if self.error and not self.is_revoked and now - self.began >= WAIT_SECONDS:
+        if self.error and now - self.began >= WAIT_SECONDS:
             return "", f"the federation cannot tell whether {cluster} has stopped the application: {self.error}"
         if self._is_renewed and not self.is_revoked:
             return f"the nodes of {cluster} still renew their lease in the bucket", ""

@@ -1,5 +1,6 @@
 """The presigned URLs of a lease work with a server that checks signatures, and are those of Amazon's SDK."""
 
+import asyncio
 import base64
 import datetime as dt
 from unittest import mock
@@ -44,6 +45,13 @@ async def test_a_node_needs_no_keys_and_reaches_only_its_objects(endpoint, monke
     for content, clock_error in ((b"one", dt.timedelta(hours=23)), (b"two", dt.timedelta(days=-4))):
         await bucket.request("PUT", objects.url("PUT", LEASE, now + clock_error), "", content)
         assert await bucket.request("GET", objects.url("GET", LEASE, now), "") == content
+
+    stamps = set()
+    for _ in range(2):  # a replayed object is not the same object
+        await asyncio.sleep(1.1)
+        await bucket.request("PUT", objects.url("PUT", LEASE, now), "", b"two")
+        stamps |= {await bucket.request("GET", objects.url("GET", LEASE, now), "", stamped=True) for _ in range(2)}
+    assert len(stamps) == 2
 
     wrong_key = term_objects(repository, secret(AWS_SECRET_ACCESS_KEY="wrong"), "shop", "db-1")
     for url in (

@@ -143,7 +143,6 @@ class ApplicationGuard:
         stored = grants_of(self._stored).get(self._schedule)
         if withdrawal.is_expired or not (self._has_left or (stored and stored.withdrawn == withdrawal.id)):
             return
-        withdrawal.passed(monotonic())
         is_known = self._phase == READY or self._has_left
         revokes = must_revoke(self._replacement(), self.evidence(), is_reachable=is_known, is_probed=self._grant.probed)
         try:
@@ -151,8 +150,13 @@ class ApplicationGuard:
             withdrawal.saw(content, requested, monotonic())
             if revokes and not withdrawal.is_revoked and not withdrawal.is_expired:
                 await self._request("PUT", REVOCATION, b"revoked\n")
-                withdrawal.revoked(monotonic())
+                withdrawal.is_revoked = True
                 log.info("revoked the lease of cluster %s for %s", self.cluster, self._schedule)
+            if withdrawal.is_revoked:
+                requested, revocation = monotonic(), await self._request("GET", REVOCATION)
+                withdrawal.saw_revocation(revocation, requested, monotonic())
+            elif content is None:
+                await self._request("PUT", LEASE, b"unused\n")
         except BucketError as error:
             withdrawal.error = str(error)
         else:
@@ -168,4 +172,4 @@ class ApplicationGuard:
         if secret is None:
             raise BucketError(f"the federation has no Secret {repository.get('secretName')}")
         objects = term_objects(repository["url"], secret, namespace, self._grant.term)
-        return await bucket.request(method, objects.url(method, name, utc_now()), objects.bucket.ca, body)
+        return await bucket.request(method, objects.url(method, name, utc_now()), objects.bucket.ca, body, stamped=True)

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 from collections.abc import Iterator, Mapping
 from unittest import mock
 
@@ -16,8 +17,9 @@ from tests.federations.simulated.data_sites import Site, current_site
 def simulated_network(storage: Storage, sites: Mapping[str, Site], *, has_probes: bool) -> Iterator[None]:
     """With `has_probes`, the application has an address in each site, as it does with an Ingress. None is dialed."""
     objects: dict[str, bytes] = {}
+    writes = itertools.count()
 
-    async def request(method: str, url: str, _ca: str, body: bytes = b"") -> bytes | None:
+    async def request(method: str, url: str, _ca: str, body: bytes = b"", *, stamped: bool = False) -> bytes | None:
         await asyncio.sleep(0)
         if storage.is_down or ((site := current_site()) and site.name in storage.cut_off_nodes):
             await asyncio.sleep(bucket.TIMEOUT)
@@ -26,7 +28,7 @@ def simulated_network(storage: Storage, sites: Mapping[str, Site], *, has_probes
             return objects.get(url.partition("?")[0])
         if storage.is_read_only:
             raise bucket.BucketError("the bucket answered a PUT request with HTTP status 403")
-        objects[url.partition("?")[0]] = body
+        objects[url.partition("?")[0]] = body + str(next(writes)).encode()
         return b""
 
     async def listed(own: answers.Answers) -> list[Probe]:

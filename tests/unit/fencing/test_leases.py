@@ -56,7 +56,8 @@ def test_the_bucket_extends_a_lease_but_does_not_revive_one():
 
 @pytest.mark.parametrize("seed", range(200))
 def test_no_lease_is_held_once_the_withdrawal_has_expired(seed):
-    """Each step of a request takes any time, and the bucket refuses writes now and then."""
+    """Each step of a request takes any time, and the bucket refuses writes now and then. Another writer deletes and
+    replays objects, and the server stamps each write."""
     chance, now, objects = random.Random(seed), 0.0, {}
     lease, withdrawal = Lease(fence(), deadline=LEASE_SECONDS), Withdrawal("id", now)
     revokes = chance.random() < 0.5
@@ -81,16 +82,23 @@ def test_no_lease_is_held_once_the_withdrawal_has_expired(seed):
             yield
             withdrawal.saw(content, requested, now)
             if revokes and not withdrawal.is_revoked and chance.random() < 0.1:
-                objects["revocation"] = b""
+                objects["revocation"] = chance.randbytes(8)
                 yield
-                withdrawal.revoked(now)
-            withdrawal.passed(now)
+                withdrawal.is_revoked = True
+            if withdrawal.is_revoked:
+                requested = now
+                yield
+                content = objects.get("revocation")
+                yield
+                withdrawal.saw_revocation(content, requested, now)
 
     actors, weights = (node(), federation()), (1, 1)
     for _ in range(600):
         now += chance.expovariate(1)
         weights = chance.choice(((1, 1), (0, 1), (1, 0))) if chance.random() < 0.02 else weights
         next(chance.choices(actors, weights)[0])
+        if seed % 2 and not withdrawal.is_expired:
+            objects.pop("lease" if seed % 4 == 1 else "revocation", None)
         assert not (withdrawal.is_expired and lease.is_held(now))
 
 

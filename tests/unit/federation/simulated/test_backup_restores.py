@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -191,3 +192,13 @@ async def test_schedule_and_backups_of_0_2_0_are_continued(tmp_path, is_replaced
 
         assert east.reason("Continuous") == ("ClaimReplaced" if is_replaced else "Continuous")
         assert saved(bucket).keys() & before.keys() == (before.keys() if is_replaced else set())
+
+
+async def test_repository_under_the_name_of_another_namespace_is_rejected(tmp_path):
+    async with backup_sites(tmp_path, "east") as (bucket, east):
+        await east.start_database()
+        await east.schedule()
+        [(location, repository)] = bucket.repositories.items()
+        bucket.repositories[location.replace(RESTORE.source_namespace, "bank")] = repository
+        with pytest.raises(BackupError, match="is of namespace shop"):
+            await restore_application(east.client, replace(RESTORE, source_namespace="bank"), print)
