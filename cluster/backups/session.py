@@ -46,7 +46,7 @@ class Session:
         return {
             "generateName": f"{self.name}-",
             "namespace": self.namespace,
-            "labels": {SESSION: self.name},
+            "labels": {SESSION: self.name, f"{SESSION}-uid": uid},  # no Pod can have this label in advance
             "ownerReferences": [{"apiVersion": LEASES.api_version, "kind": LEASES.kind, "name": self.name, "uid": uid}],
         }
 

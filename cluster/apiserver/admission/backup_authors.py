@@ -26,9 +26,12 @@ TO_REPLACE_DATA = (*_TO_RESTORE, *_TO_STOP, *_TO_SET_ASIDE, *_TO_REPLACE_SECRETS
 class BackupAuthors(Plugin):
     name = "BackupAuthors"
     operations = frozenset({CREATE, UPDATE})
-    resources = frozenset({kinds.SCHEDULES.qualified, kinds.RESTORES.qualified, LEASES.qualified})
+    resources = frozenset({kinds.SCHEDULES.qualified, kinds.RESTORES.qualified, LEASES.qualified, PODS.qualified})
 
     async def validate(self, request: AdmissionRequest) -> None:
+        if request.resource.qualified == PODS.qualified:
+            await self._check_session_label(request)
+            return
         if request.subresource or request.obj is None:
             return
         try:
@@ -38,6 +41,16 @@ class BackupAuthors(Plugin):
         if missing := await missing_permission(self.plugin_context.authorizer, request.user, request.namespace, needed):
             why = f'user "{request.user.name}" cannot {missing} in the namespace "{request.namespace}"'
             raise refuse(request, f"the backup controller acts for its author, and {why}")
+
+    async def _check_session_label(self, request: AdmissionRequest) -> None:
+        """The temporary NetworkPolicy of a copy selects this label, and fencing exempts it."""
+        session = labels_of(request.obj).get(kinds.SESSION) if request.obj else None
+        if session is None or (request.old and labels_of(request.old).get(kinds.SESSION) == session):
+            return
+        needed = [("create", kinds.NETWORK_POLICIES, "")]
+        if missing := await missing_permission(self.plugin_context.authorizer, request.user, request.namespace, needed):
+            why = f'user "{request.user.name}" cannot {missing}'
+            raise refuse(request, f"the label {kinds.SESSION} is reserved for the Pods of backups, and {why}")
 
 
 async def missing_permission(

@@ -5,7 +5,8 @@ from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.apiserver.requests import ObjectReader
-from cluster.machinery.objects import Object
+from cluster.backups.kinds import SESSION
+from cluster.machinery.objects import Object, labels_of
 from cluster.machinery.status_errors import forbidden
 from federation.api import resources as own
 from federation.api.refs import Ref, placement_key, ref_of_template
@@ -55,6 +56,8 @@ def overridden(reader: ObjectReader, pod: Object, member: Member) -> Object:
     result = override(pod, member, overrides_for(pod, map(override_policy_of, stored)))
     if result.fault:
         raise forbidden("", "pods", metadata["name"], result.fault)
+    if labels_of(result.obj).get(SESSION) != labels_of(pod).get(SESSION):  # admission has seen only the original
+        raise forbidden("", "pods", metadata["name"], f"an override cannot set the label {SESSION}")
     return result.obj
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from cluster.api import resources
+from cluster.apiserver.admission.backup_authors import BackupAuthors
 from cluster.apiserver.admission.plugin import PluginContext
 from cluster.apiserver.authorization.authorizer import build_authorizer
 from cluster.apiserver.requests import AdmissionRequest, UserInfo
@@ -71,3 +72,20 @@ async def test_override_of_a_schedule_needs_the_same_permissions():
     await validate(granting(EDIT))
     with pytest.raises(ApiError, match="cannot get secrets"):
         await validate(granting(EDIT, without="secrets"))
+
+
+async def test_only_authors_of_network_policies_can_label_a_pod_like_a_copy():
+    async def validate(rules, old=None, **fields):
+        objects = granting(rules, **fields)
+        plugin = BackupAuthors(PluginContext(objects, objects, build_authorizer(["RBAC"], objects)))
+        await plugin.validate(write(resources.PODS, labeled, old))
+
+    labeled = {"metadata": {"labels": {SESSION: "hanse-backup"}}}
+    await validate(EDIT)
+    await validate(RULES["system:controller:backup-controller"])
+    await validate([], labeled)
+    for old in (None, {"metadata": {}}, {"metadata": {"labels": {SESSION: "other"}}}):
+        with pytest.raises(ApiError, match="reserved for the Pods of backups"):
+            await validate(EDIT, old, without="networkpolicies")
+    with pytest.raises(ApiError, match="cannot create networkpolicies"):
+        await validate(RULES["system:controller:replicaset-controller"])
