@@ -1,5 +1,5 @@
 """
-Imports the Services that one member exports into all members, as a ServiceImport, an address and EndpointSlices.
+Imports the Services that one member exports into the members that their namespace may use.
 
 The endpoints of an unreachable member are removed. They are kept while a member's state is unknown or the federation is
 isolated. Pull-mode members are reached through their tunnels. The logic is in federation.multicluster.
@@ -10,12 +10,13 @@ import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from cluster.api.resources import NAMESPACES
 from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, labels_of, name_of
 from cluster.machinery.status_errors import ApiError
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.health import READY, SUSPECT
@@ -24,12 +25,13 @@ from federation.membership.ownership.mark import RESTORED, hold_of, sequence_of
 from federation.multicluster.gateway.conditions import gateway_conditions
 from federation.multicluster.gateway.controller import GatewayController
 from federation.multicluster.gateway.topology import Topology
-from federation.multicluster.imported import has_only_tcp, imported, overlap_conditions
+from federation.multicluster.imported import has_only_tcp, imported, overlap_conditions, unreachable_conditions
 from federation.multicluster.kinds import NETWORK
-from federation.multicluster.member import MulticlusterMember, phase_of
+from federation.multicluster.member import MulticlusterMember, on_any_change, phase_of
 from federation.multicluster.merge import Condition, Export, Merged, merge
 from federation.multicluster.pod_networks import PodNetworks
 from federation.multicluster.writing import apply_import, clear
+from federation.placement.tenancy.allowed_clusters import may_use
 
 log = logging.getLogger(__name__)
 
@@ -38,6 +40,9 @@ WRITE_SECONDS = 5.0
 """Timeout for writes to one member. A slow member is retried later and does not delay the others."""
 RETRY = 5.0  # seconds
 INITIAL_SYNC_TIMEOUT = 10.0  # maximum seconds to wait at startup for members' exports
+_NOT_ALLOWED = Condition(
+    "Ready", "False", "ClusterNotAllowed", "the federation does not allow the namespace this cluster"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,19 +77,30 @@ class ServiceImportController:
         self._isolated, self._was_isolated = isolated, False
         self._watched: dict[str, _Watched] = {}
         self._phases: dict[str, str] = {}
+        self._labels: dict[str, object] = {}
         self._held: set[str] = set()
         """Members to which nothing may be written. Their exports still count."""
         self._pod_networks = PodNetworks({})
         self._wake = asyncio.Event()
         self._controller = Controller("imports", self.reconcile, workers=4)
+        self._namespaces = Informer(self._federation, NAMESPACES, metadata_only=True)
         self._gateways = GatewayController(
-            self._federation, clusters, secrets, self._current_pod_networks, self._enqueue_all
+            self._federation, clusters, secrets, self._namespaces, self._current_pod_networks, self._enqueue_all
         )
+        on_any_change(self._namespaces, self._namespace_changed)
         for informer in (clusters, secrets):
             informer.add_handler(self._wake_up, lambda _, new: self._wake_up(new), self._wake_up)
 
     def _wake_up(self, _: Object) -> None:
         self._wake.set()
+
+    def _namespace_changed(self, namespace: Object) -> None:
+        self._enqueue_all("" if name_of(namespace) == SYSTEM_NAMESPACE else name_of(namespace))
+
+    def _allows(self, key: Key, name: str) -> bool:
+        """A namespace of the same name in another cluster may belong to someone else."""
+        cluster = self._clusters.get(Key("", name))
+        return cluster is not None and may_use(self._namespaces.get(Key("", key.namespace)), cluster)
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -93,6 +109,8 @@ class ServiceImportController:
             await self._clusters.wait_synced()
             await self._secrets.wait_synced()
             async with self._federation, asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._namespaces.run(), name="namespaces for imports")
+                await self._namespaces.wait_synced()
                 await self._sync_watches(clients, tasks)
                 waits = [asyncio.create_task(watched.view.synced.wait()) for watched in self._watched.values()]
                 if waits:
@@ -116,8 +134,9 @@ class ServiceImportController:
                 await self._sync_watch(name, cluster, clients, tasks)
         await clients.close_unused(present)
         held = {name for name, cluster in present.items() if hold_of(cluster) or sequence_of(cluster) == RESTORED}
-        if (phases, held, self._isolated()) != (self._phases, self._held, self._was_isolated):
-            self._phases, self._held, self._was_isolated = phases, held, self._isolated()
+        labels: dict[str, object] = {name: labels_of(cluster) for name, cluster in present.items()}
+        if (phases, labels, held, self._isolated()) != (self._phases, self._labels, self._held, self._was_isolated):
+            self._phases, self._labels, self._held, self._was_isolated = phases, labels, held, self._isolated()
             self._enqueue_all()
         views = {name: watched.view for name, watched in self._watched.items()}
         self._gateways.follow(views, {view.name for view in self._writable()}, tasks)
@@ -178,11 +197,16 @@ class ServiceImportController:
             watched.view.watch_nodes()
         topology = self._gateways.topology()
         importers = [view for view in reachable if view.has_namespace(key.namespace)]
-        paths = {export.cluster: self._path_conditions(export, importers, topology) for export in merged.members}
+        paths = {export.cluster: self._path_conditions(key, export, importers, topology) for export in merged.members}
         reported = [
             self._update_export_status(view, key, [*merged.conditions[view.name], *paths.get(view.name, ())])
             for view in reachable
             if view.name in merged.conditions
+        ]
+        reported += [
+            self._update_export_status(view, key, [_NOT_ALLOWED])
+            for view in reachable
+            if not self._allows(key, view.name)
         ]
         work = [self._sync_import(view, key, merged, unknown, topology) for view in reachable if view.synced.is_set()]
         done = await asyncio.gather(*reported, *work)
@@ -190,11 +214,17 @@ class ServiceImportController:
         return Requeue(min(waits)) if waits else None
 
     def _path_conditions(
-        self, export: Export, importers: list[MulticlusterMember], topology: Topology
+        self, key: Key, export: Export, importers: list[MulticlusterMember], topology: Topology
     ) -> list[Condition]:
         carried = {view.name: self._gateways.carried(export, view, topology) for view in importers}
-        direct = {view.name: view.network for view in importers if not (carried[view.name] and has_only_tcp(export))}
-        return [*overlap_conditions(export, direct, topology.pods), *gateway_conditions(export, carried, topology)]
+        direct = {
+            view.name: view.network
+            for view in importers
+            if self._allows(key, view.name) and not (carried[view.name] and has_only_tcp(export))
+        }
+        closed = {name: why for name in direct if (why := topology.why_only_gateways(export, name))}
+        reachability = unreachable_conditions(closed) or overlap_conditions(export, direct, topology.pods)
+        return [*reachability, *gateway_conditions(export, carried, topology)]
 
     def _current_pod_networks(self) -> PodNetworks:
         """Return the Pod networks that are known."""
@@ -208,6 +238,8 @@ class ServiceImportController:
         exports, unknown = list[Export](), set[str]()
         for name, phase in self._phases.items():
             watched = self._watched.get(name)
+            if not self._allows(key, name):
+                continue
             if watched is None:
                 unknown |= {name} if phase in (READY, SUSPECT) or self._isolated() else set()
             elif not self._is_healthy(name) and not self._isolated():
@@ -227,6 +259,9 @@ class ServiceImportController:
         """Update the import in one member. Return the seconds until a retry, or None."""
         try:
             async with asyncio.timeout(WRITE_SECONDS):
+                if not self._allows(key, view.name):
+                    await clear(view, key)
+                    return None
                 if merged.spec is None:
                     exporting = {entry["cluster"] for entry in _exporting_clusters(view.imports.get(key))}
                     if not exporting & unknown:
@@ -237,7 +272,8 @@ class ServiceImportController:
                     carried = {
                         export.cluster: self._gateways.carried(export, view, topology) for export in merged.members
                     }
-                    wanted = imported(key, merged, view.name, view.network, topology.pods, carried)
+                    closed = [one.cluster for one in merged.members if topology.why_only_gateways(one, view.name)]
+                    wanted = imported(key, merged, view.name, view.network, topology.pods, carried, closed)
                     await apply_import(view, key, wanted, keep=unknown)
                 return None
         except (ApiError, TimeoutError) as error:

@@ -6,11 +6,12 @@ points: load balancer, external IPs or node ports. Pod IPs from overlapping Pod 
 members with Service gateways, the endpoints of TCP ports are the gateway Pods. Pure.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 
 from cluster.machinery.objects import Key, Object
+from cluster.net.destinations import may_contact
 from federation.dns.addresses import facts_of, wants_nodes
 from federation.multicluster.kinds import (
     CLUSTER_LABEL,
@@ -69,15 +70,26 @@ class Imported:
 
 
 def imported(
-    key: Key, merged: Merged, cluster: str, network: str, pods: PodNetworks, carried: Mapping[str, Carried | None]
+    key: Key,
+    merged: Merged,
+    cluster: str,
+    network: str,
+    pods: PodNetworks,
+    carried: Mapping[str, Carried | None],
+    only_gateways: Collection[str] = (),
 ) -> Imported:
-    """Build the objects for `cluster`. `merged.spec` must be set. `carried` is by exporting cluster."""
+    """
+    Build the objects for `cluster`. `merged.spec` must be set.
+
+    `carried` is by exporting cluster. The exporting clusters in `only_gateways` get no other path.
+    """
     spec = merged.spec or {}
     service = _service(key, spec) if spec["type"] == "ClusterSetIP" else None
     parent = service["metadata"]["name"] if service else ""
     slices: list[Object] = []
     for export in merged.members:
-        own = list(_slices(key, export, _reach(export, cluster, network, pods), parent))
+        reach = _Reach() if export.cluster in only_gateways else _reach(export, cluster, network, pods)
+        own = list(_slices(key, export, reach, parent))
         if gateway := carried.get(export.cluster):
             own = own if gateway.is_switching else _without_ports(own, _names(tcp_ports(export.service)))
             own += _gateway_slices(key, export, gateway, parent)
@@ -107,6 +119,15 @@ def overlap_conditions(export: Export, importers: Mapping[str, str], pods: PodNe
         "cluster IP, `federate service-gateway enable`"
     )
     return [Condition("EndpointsReachable", "False", "OverlappingPodNetworks", message)]
+
+
+def unreachable_conditions(reasons: Mapping[str, str]) -> list[Condition]:
+    """Return a condition for the importers that lack some ports, because they may use only gateways for a reason."""
+    if not reasons:
+        return []
+    why = "; ".join(dict.fromkeys(reasons.values()))
+    message = f"what no gateway carries is not imported into {cluster_list(sorted(reasons))}: {why}"
+    return [Condition("EndpointsReachable", "False", "GatewayRequired", message)]
 
 
 def cluster_list(names: Sequence[str]) -> str:
@@ -216,7 +237,8 @@ def _from_outside(service: Object, export: Export) -> list[tuple[str, list[str],
         if port.get(number)
     ]
     families = (("IPv4", 4), ("IPv6", 6))
-    split = [(name, [a for a in facts.addresses if ip_address(a).version == version]) for name, version in families]
+    addresses = list(filter(may_contact, facts.addresses))
+    split = [(name, [a for a in addresses if ip_address(a).version == version]) for name, version in families]
     return [(name, endpoints, ports) for name, endpoints in split if endpoints]
 
 

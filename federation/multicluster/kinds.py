@@ -22,6 +22,9 @@ MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
 SERVICE_NAME = "kubernetes.io/service-name"
 NETWORK = "federation.hanse.io/network"
 """Cluster label. Pods can reach each other only across clusters with the same value."""
+UNENCRYPTED = "federation.hanse.io/unencrypted-imports"
+"""Annotation of the federation's Namespace `federation-system`."""
+ALLOW, FORBID = "Allow", "Forbid"
 
 __all__ = ["CLUSTER_LABEL", "SERVICE_LABEL"]
 

@@ -2,11 +2,13 @@
 
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, refuse
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.owners import COLLECTED, is_collected, owners_of
 from federation.api.resources import CLUSTERS
 from federation.apiserver.extensions import API_SERVICES, CALLED, WEBHOOK_CONFIGURATIONS
 from federation.apiserver.views.member_request import TIMEOUT_ANNOTATION, annotated_timeout
+from federation.multicluster.kinds import ALLOW, FORBID, UNENCRYPTED
 from federation.placement.members import member_of
 from federation.placement.tenancy.allowed_clusters import allowed_clusters, restriction_of
 from federation.placement.tenancy.quota_shares import CLUSTER, FEDERATION, SCOPE, SHARES
@@ -35,6 +37,7 @@ class FederationAnnotations(Plugin):
         kind = request.resource.qualified
         if kind == "namespaces":
             self._check_allowed_clusters(request)
+            _check_unencrypted_imports(request)
         elif kind == CLUSTERS.qualified:
             _check_response_timeout(request)
         elif kind == "resourcequotas":
@@ -54,6 +57,12 @@ class FederationAnnotations(Plugin):
             request.warnings.append(f"these allowed clusters are not members: {', '.join(unknown)}")
         if not any(map(allowed.matches, members)):
             request.warnings.append("no member cluster is allowed, so nothing in the namespace is placed or moved")
+
+
+def _check_unencrypted_imports(request: AdmissionRequest) -> None:
+    _require_one_of(request, UNENCRYPTED, ALLOW, FORBID)
+    if annotation_of(request.obj, UNENCRYPTED) and name_of(request.obj or {}) != SYSTEM_NAMESPACE:
+        raise refuse(request, f"annotation {UNENCRYPTED} is only for the namespace {SYSTEM_NAMESPACE}")
 
 
 def _check_response_timeout(request: AdmissionRequest) -> None:

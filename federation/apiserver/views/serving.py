@@ -60,8 +60,7 @@ from federation.apiserver.views.view_request import CLUSTER_LABEL, CLUSTER_PARAM
 from federation.apiserver.views.watches import MergedWatch
 from federation.membership.agents import is_pull
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
-from federation.placement.members import member_of
-from federation.placement.tenancy.allowed_clusters import allowed_clusters
+from federation.placement.tenancy.allowed_clusters import allowed_clusters, may_use
 
 VIEWS = frozenset(
     {
@@ -140,7 +139,7 @@ class MemberViews:
         everywhere = Attributes(call.user, verb, route.group, route.version, route.resource, route.subresource)
         if (await self._authorizer.authorize(everywhere)).allowed:
             return request
-        inside = {member.name for member in map(member_of, self._clusters()) if allowed.matches(member)}
+        inside = {cluster["metadata"]["name"] for cluster in self._clusters() if may_use(namespace, cluster)}
         return replace(request, clusters=tuple(name for name in request.clusters if name in inside))
 
     async def run(self) -> None:

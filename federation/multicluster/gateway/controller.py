@@ -46,7 +46,7 @@ class GatewayController:
     Call `run` in a task, and `follow` whenever the members change.
 
     Args:
-        clusters, secrets: federation informers, run by the caller.
+        clusters, secrets, namespaces: federation informers, run by the caller.
         pods: returns the members' Pod networks.
         resync: called with a namespace whose imports may have changed, or with "" for all namespaces.
     """
@@ -56,12 +56,13 @@ class GatewayController:
         federation: ApiClient,
         clusters: Informer,
         secrets: Informer,
+        namespaces: Informer,
         pods: Callable[[], PodNetworks],
         resync: Callable[[str], None],
     ) -> None:
         self._federation, self._clusters, self._secrets = federation, clusters, secrets
         self._pods, self._resync = pods, resync
-        self._namespaces = Informer(federation, resources.NAMESPACES, metadata_only=True)
+        self._namespaces = namespaces
         self._enabled: dict[str, Object] = {}
         self._writable: dict[str, MulticlusterMember] = {}
         self._installations: dict[str, Installation] = {}
@@ -69,17 +70,12 @@ class GatewayController:
         self._inputs: object = None
         self._is_used = asyncio.Event()
         self._controller = Controller("service-gateways", self._reconcile, workers=4)
-        on_any_change(self._namespaces, lambda namespace: resync(namespace["metadata"]["name"]))
         on_any_change(secrets, lambda secret: self.enqueue_all() if key_of(secret) == AUTHORITY else None)
 
     async def run(self) -> None:
         """Run until cancelled."""
         await self._is_used.wait()
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._namespaces.run())
-            await self._namespaces.wait_synced()
-            self._resync("")
-            await self._controller.run()
+        await self._controller.run()
 
     def follow(
         self, members: Mapping[str, MulticlusterMember], writable: Collection[str], tasks: asyncio.TaskGroup
@@ -126,9 +122,7 @@ class GatewayController:
     def is_known(self, name: str) -> bool:
         """Return whether `carried` is reliable for this importer. A resync follows when it is."""
         installation = self._installations.get(name)
-        return name not in self._enabled or bool(
-            installation and installation.is_listed and self._namespaces.has_synced
-        )
+        return name not in self._enabled or bool(installation and installation.is_listed)
 
     def carried(self, export: Export, importer: MulticlusterMember, topology: Topology) -> Carried | None:
         """Return how the importer's gateway carries an export, or None if it does not."""

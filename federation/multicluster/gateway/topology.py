@@ -1,20 +1,21 @@
 """Decides which exports the Service gateways carry between which members, and on which ports. Pure."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from cluster.machinery.names import dns_label
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, annotations_of, key_of
 from cluster.shares.limits import GATEWAY_IMPORTS, REASON
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.multicluster.gateway.settings import Link
+from federation.multicluster.kinds import ALLOW, UNENCRYPTED
 from federation.multicluster.merge import Export, tcp_ports
 from federation.multicluster.pod_networks import PodNetworks
 from federation.multicluster.port_limits import MAX_PORTS
-from federation.placement.members import member_of
 from federation.placement.rendering.node_ports import free_port
-from federation.placement.tenancy.allowed_clusters import allowed_clusters
+from federation.placement.tenancy.allowed_clusters import may_use
 
 CLIENT_NAMESPACES = "federation.hanse.io/client-namespaces"
 """ServiceExport annotation: the namespaces, separated by commas, whose Pods may connect through a gateway."""
@@ -22,6 +23,8 @@ LINK_PORTS = range(10_000, 30_000)
 # These limits keep a gateway's Secret writable, so that no export can block a renewal or the removal of a member.
 MAX_LINKS = 1500
 MAX_CLIENTS_LENGTH = 253
+_REFUSALS = ("ClusterNotAllowed", "TooManyPorts", REASON)
+"""The obstacles that are decisions. The others are things that a gateway cannot do."""
 
 
 class Obstacle(NamedTuple):
@@ -40,17 +43,28 @@ class Topology:
     """Looks up a Namespace of the federation."""
 
     def connects(self, exporter: str, importer: str) -> bool:
-        """Return whether these members use their gateways. Those that share a network do not."""
+        """Return whether these members use their gateways. Those that share a network do only if they must."""
         have_gateways = exporter != importer and exporter in self.clusters and importer in self.clusters
-        return have_gateways and not self.pods.is_routed(exporter, importer)
+        return have_gateways and (self.requires_encryption or not self.pods.is_routed(exporter, importer))
+
+    @property
+    def requires_encryption(self) -> bool:
+        return annotations_of(self.namespace(Key("", SYSTEM_NAMESPACE)) or {}).get(UNENCRYPTED, ALLOW) != ALLOW
 
     def allows(self, namespace: str, *clusters: str) -> bool:
-        """Return whether a namespace may use all of these clusters. An invalid restriction allows none."""
-        try:
-            allowed = allowed_clusters(self.namespace(Key("", namespace)))
-        except ValueError:
-            return False
-        return allowed is None or all(allowed.matches(member_of(self.clusters[name])) for name in clusters)
+        """Return whether a namespace may use all of these clusters, which have gateways."""
+        return all(may_use(self.namespace(Key("", namespace)), self.clusters[name]) for name in clusters)
+
+    def why_only_gateways(self, export: Export, importer: str) -> str:
+        """Return why the export must not take an unencrypted path to another member, or an empty string."""
+        if export.cluster == importer:
+            return ""
+        if self.requires_encryption:
+            return "the federation forbids unencrypted imports"
+        if why := why_clients_need_gateways(export.export, self.pods.is_routed(export.cluster, importer)):
+            return why
+        obstacle = self.obstacle(export, importer) if self.connects(export.cluster, importer) else None
+        return obstacle.message if obstacle and obstacle.reason in _REFUSALS else ""
 
     def obstacle(self, export: Export, importer: str) -> Obstacle | None:
         """Return why the gateways of two connected members carry no port of this export."""
@@ -67,8 +81,7 @@ class Topology:
             return Obstacle("HeadlessService", "a headless Service needs a shared Pod network")
         if export.service and export.service["spec"].get("internalTrafficPolicy") == "Local":
             return Obstacle("LocalTrafficPolicy", "the Service has internalTrafficPolicy: Local")
-        clients = _client_namespaces(export)
-        if any(map(dns_label, clients)) or len(",".join(clients)) > MAX_CLIENTS_LENGTH:
+        if not _are_valid(_client_namespaces(export.export)):
             message = (
                 f"annotation {CLIENT_NAMESPACES} must be a comma-separated list of namespaces, "
                 f"of at most {MAX_CLIENTS_LENGTH} characters"
@@ -80,8 +93,19 @@ class Topology:
         return self.connects(export.cluster, importer) and self.obstacle(export, importer) is None
 
 
-def _client_namespaces(export: Export) -> tuple[str, ...]:
-    text = (export.export["metadata"].get("annotations") or {}).get(CLIENT_NAMESPACES)
+def why_clients_need_gateways(service_export: Object, is_routed: bool) -> str:
+    """On a shared network, the exporter's NetworkPolicies see the clients' own addresses instead."""
+    clients = _client_namespaces(service_export)
+    is_refused = clients and not (is_routed and _are_valid(clients))
+    return f"only gateways enforce the annotation {CLIENT_NAMESPACES}" if is_refused else ""
+
+
+def _are_valid(clients: Sequence[str]) -> bool:
+    return not any(map(dns_label, clients)) and len(",".join(clients)) <= MAX_CLIENTS_LENGTH
+
+
+def _client_namespaces(service_export: Object) -> tuple[str, ...]:
+    text = annotations_of(service_export).get(CLIENT_NAMESPACES)
     return () if text is None else tuple(sorted({name.strip() for name in text.split(",")}))
 
 
@@ -110,5 +134,5 @@ def links_to(exports: Iterable[Export], before: Iterable[Link], taken: dict[int,
                 taken[listen] = key.namespace
                 used[key.namespace] += 1
             if listen is not None:
-                links.append(Link(key.namespace, key.name, number, listen, _client_namespaces(export)))
+                links.append(Link(key.namespace, key.name, number, listen, _client_namespaces(export.export)))
     return links

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from cluster.machinery.labels import Selector
 from cluster.machinery.memo import MIB, memoized
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, labels_of, name_of
 from cluster.machinery.status_errors import BadRequest
 from federation.placement.affinity import Affinity
 from federation.placement.members import Member
@@ -34,6 +34,15 @@ def allowed_clusters(namespace: Object | None) -> Affinity | None:
     """Return the allowed clusters, or None if the namespace is unrestricted. Raises ValueError."""
     restriction = restriction_of(namespace)
     return None if restriction == UNRESTRICTED else _parse(*restriction)
+
+
+def may_use(namespace: Object | None, cluster: Object) -> bool:
+    """Return whether the federation's Namespace allows a Cluster. An invalid restriction allows none."""
+    try:
+        allowed = allowed_clusters(namespace)
+    except ValueError:
+        return False
+    return allowed is None or allowed.matches(Member(name_of(cluster), labels_of(cluster)))
 
 
 @memoized("allowed_clusters", 2 * MIB)
