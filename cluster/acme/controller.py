@@ -141,6 +141,7 @@ class CertificateController:
         elif refusal := _namespace_refusal(request, issuer) or self._solver.refusal(request, issuer):
             outcome = Outcome("Refused", refusal)
         elif issued is not None and issued.is_current(request.hosts, issuer["spec"]["server"], unix_time()):
+            await self._solver.record(request, issuer, issued)
             outcome = Outcome(ISSUED, valid_until(issued), issued.renews)
         else:
             return await self._replace(request, issuer, issued)

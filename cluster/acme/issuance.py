@@ -113,6 +113,8 @@ class Issuance:
         request, renews = self.request, renewal_time(chain, unix_time())
         secret = with_certificate(request, self.secret, chain, order.key, self.account.server, renews)
         try:
+            if issued := issued_in({"kind": "Secret", **secret}):
+                await self.solver.record(request, self.issuer, issued)
             await write_secret(self.client, secret)
         except ApiError as error:  # the order is kept, so the next attempt downloads the same certificate
             raise AcmeError(f"cannot write the Secret: {error}") from error

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from cluster.acme.orders import Challenge
 from cluster.acme.requests import Request
+from cluster.acme.tls_secrets import Issued
 from cluster.machinery.objects import Object
 
 UNREACHABLE_GRACE = 60.0
@@ -23,6 +24,9 @@ class Solver(Protocol):
 
     async def check(self, request: Request, issuer: Object) -> None:
         """Make the checks that need I/O, before an order is created. Raises AcmeError."""
+
+    async def record(self, request: Request, issuer: Object, issued: Issued) -> None:
+        """Called before a namespace gets a certificate, and while it has it. Raises ApiError."""
 
     async def publish(self, challenges: Sequence[tuple[Request, Challenge]]) -> None:
         """Publish these challenges, and remove all others."""

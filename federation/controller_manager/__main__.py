@@ -152,6 +152,7 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
             epoch,
             options.dns_name_servers,
             options.dns_zone_server,
+            [str(url.host) for _, url in options.other_host],
         )
         tasks.create_task(run_certificate_controller(client, dns, options.dns_zone_server), name="certificates")
         if options.dns_zone:

@@ -3,32 +3,56 @@ Decides which namespace owns a DNS name. Pure.
 
 A generated Service name belongs to the namespace that it contains. Any other name belongs to the namespace with the
 oldest DNSPolicy, Ingress or HTTPRoute that lists it, whether or not that currently has addresses. A wildcard claims
-every name below it, unless a cluster-scoped policy lists it.
+every name below it, unless a cluster-scoped policy lists it. A certificate keeps a claim until it expires.
 """
 
 import json
 import re
 from collections.abc import Collection, Iterable
+from typing import Any
 
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, key_of, labels_of
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.dns.ownership import PREFIX as OWNER_PREFIX
 from federation.dns.recordsets import CHALLENGE_PREFIX
 
 SINCE = "federation.hanse.io/hosts-since"
 """Annotation that the API server maintains: a JSON object with the time at which each host was added."""
+CERTIFIED = "federation.hanse.io/certified-for"
+"""Label of a ConfigMap in the system namespace: the namespace that has a valid certificate for the host in it."""
 NAME_SERVER = "it is the name of one of the zone's name servers"
 _UNDATED = "9999"
-"""The time of a wildcard without a record. It claimed nothing when it was stored, so it must not take others' hosts."""
+"""The time of a wildcard or TLS host without a record. It claimed nothing when it was stored, so it takes nothing."""
+_RECORD = "ConfigMap"
 _NUMBERED_SERVER = re.compile(r"ns[1-9][0-9]*")
 
 
+def routed_hosts(obj: Object | None) -> list[str]:
+    """Return the hosts that a DNSPolicy, Ingress or HTTPRoute wants published. The object need not be valid."""
+    rules = (rule.get("host") for rule in _entries(obj, "rules") if isinstance(rule, dict))
+    return _normalized((*_entries(obj, "hosts"), *_entries(obj, "hostnames"), *rules))
+
+
 def listed_hosts(obj: Object | None) -> list[str]:
-    """Return the hosts of a DNSPolicy, Ingress or HTTPRoute, in lower case. The object need not be valid."""
+    """Return the hosts that an object claims. As in a member's ingress, an Ingress also claims its TLS hosts."""
+    if obj is not None and CERTIFIED in labels_of(obj) and key_of(obj).namespace == SYSTEM_NAMESPACE:
+        return _normalized([(obj.get("data") or {}).get("host")])
+    secured = (host for entry in _entries(obj, "tls") for host in _entries({"spec": entry}, "hosts"))
+    return _normalized((*routed_hosts(obj), *secured))
+
+
+def claimant_of(obj: Object) -> str:
+    """Return the namespace for which an object claims hosts."""
+    namespace = key_of(obj).namespace
+    return labels_of(obj).get(CERTIFIED, namespace) if namespace == SYSTEM_NAMESPACE else namespace
+
+
+def _entries(obj: Object | None, field: str) -> list[Any]:
     spec = (obj or {}).get("spec")
-    if not isinstance(spec, dict):
-        return []
-    lists = [listed if isinstance(listed := spec.get(field), list) else [] for field in ("hosts", "hostnames", "rules")]
-    names = (*lists[0], *lists[1], *(rule.get("host") for rule in lists[2] if isinstance(rule, dict)))
+    return listed if isinstance(spec, dict) and isinstance(listed := spec.get(field), list) else []
+
+
+def _normalized(names: Iterable[object]) -> list[str]:
     return list(dict.fromkeys(name.rstrip(".").lower() for name in names if name and isinstance(name, str)))
 
 
@@ -39,9 +63,9 @@ def claim_times(obj: Object | None) -> dict[str, str]:
         recorded = dict(json.loads((metadata.get("annotations") or {}).get(SINCE) or "{}"))
     except (ValueError, TypeError, RecursionError):
         recorded = {}
-    created = metadata.get("creationTimestamp") or ""
+    created, routed = metadata.get("creationTimestamp") or "", set(routed_hosts(obj))
     return {
-        host: str(recorded.get(_record_key(host)) or (_UNDATED if is_wildcard(host) else created))
+        host: str(recorded.get(record_key(host)) or (_UNDATED if is_wildcard(host) or host not in routed else created))
         for host in listed_hosts(obj)
     }
 
@@ -52,14 +76,14 @@ def updated_record(obj: Object, old: Object | None, now: str) -> str | None:
     times = {host: now if (since := before.get(host, now)) == _UNDATED else since for host in listed_hosts(obj)}
     if times == before and _record_of(obj) == _record_of(old):
         return None
-    return json.dumps({_record_key(host): at for host, at in times.items()}, separators=(",", ":"), sort_keys=True)
+    return json.dumps({record_key(host): at for host, at in times.items()}, separators=(",", ":"), sort_keys=True)
 
 
 def _record_of(obj: Object | None) -> object:
     return (((obj or {}).get("metadata") or {}).get("annotations") or {}).get(SINCE)
 
 
-def _record_key(host: str) -> str:
+def record_key(host: str) -> str:
     """Return `.example.com` for `*.example.com`. An entry with the asterisk is not a claim on the names below it."""
     return host.removeprefix("*")
 
@@ -135,10 +159,21 @@ class HostClaims:
                 if generated != {namespace}:
                     reasons[name] = f"the name {name} is reserved for the Services of another namespace"
             elif (owner := self._owner(name)) not in (None, namespace) and not (by_administrator and owner == ""):
-                reasons[name] = f"the name {name} belongs to {f'namespace {owner}' if owner else 'a ClusterDNSPolicy'}"
+                reasons[name] = f"the name {name} belongs to {self._title_of_owner(name)}"
             elif owner and (older := self._older_overlap(name, owner)):
-                reasons[name] = f"the name {name} overlaps {older}, which belongs to namespace {self._owner(older)}"
+                reasons[name] = f"the name {name} overlaps {older}, which belongs to {self._title_of_owner(older)}"
         return reasons
+
+    def since(self, name: str, namespace: str) -> str | None:
+        """Return the time of the namespace's oldest claim on the name."""
+        times = (time for key, time in self._by_name.get(name, {}).items() if key[0] == namespace and time != _UNDATED)
+        return min(times, key=lambda time: time.removesuffix("Z"), default=None)
+
+    def _title_of_owner(self, name: str) -> str:
+        if not (owner := self._owner(name)):
+            return "a ClusterDNSPolicy"
+        is_listed = any(key[0] == owner and key[1] != _RECORD for key in self._by_name[name])
+        return f"namespace {owner}" + ("" if is_listed else ", whose certificate for it has not expired")
 
     def _is_name_server(self, name: str) -> bool:
         if self._name_servers is None:

@@ -16,6 +16,7 @@ from cluster.acme.orders import Challenge
 from cluster.acme.requests import Request, title_of, wildcard_for
 from cluster.acme.solver import Probe, first_obstacle
 from cluster.acme.sources import Sources
+from cluster.acme.tls_secrets import Issued
 from cluster.api import resources
 from cluster.api.acme.http_challenges import CONFIG_MAP, INGRESS_PORT, MAX_BYTES, HttpChallenge, challenge_data
 from cluster.api.gateway_api.kinds import GATEWAY_CLASSES, managed_class_names
@@ -83,6 +84,9 @@ class HttpSolver:
 
     async def check(self, request: Request, issuer: Object) -> None:
         """Only the certificate authority can tell whether the hosts lead to this cluster."""
+
+    async def record(self, request: Request, issuer: Object, issued: Issued) -> None:
+        """A certificate reserves no host in a cluster."""
 
     async def publish(self, challenges: Sequence[tuple[Request, Challenge]]) -> None:
         served = dict.fromkeys(

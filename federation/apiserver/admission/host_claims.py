@@ -10,12 +10,15 @@ from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, refuse
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, labels_of
 from federation.api import resources as own
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.apiserver.admission.annotations import set_annotation
 from federation.dns.host_claims import (
+    CERTIFIED,
     NAME_SERVER,
     SINCE,
+    claimant_of,
     covers,
     generated_for,
     is_numbered_server,
@@ -68,16 +71,21 @@ class HostClaimTimes(Plugin):
 
     def _overlapping(self, host: str, namespace: str) -> str:
         """Return a host of another namespace that covers this one or is covered by it, or an empty string."""
-        claimants = (obj for resource in (own.DNS_POLICIES, _INGRESSES) for obj in self.reader.list(resource))
-        hosts = (other for obj in claimants if _namespace_of(obj) != namespace for other in listed_hosts(obj))
+        claimants = (*self.reader.list(own.DNS_POLICIES), *self.reader.list(_INGRESSES), *self._certified())
+        hosts = (other for obj in claimants if claimant_of(obj) != namespace for other in listed_hosts(obj))
         return next((other for other in hosts if covers(host, other) or covers(other, host)), "")
 
     def _hosts_of_others(self, namespace: str) -> Iterator[tuple[str, bool]]:
         """Yield each host of other namespaces, and whether it may be relative to the zone."""
         for resource in (*_POLICIES, _INGRESSES):
             for obj in self.reader.list(resource):
-                if _namespace_of(obj) != namespace:
+                if claimant_of(obj) != namespace:
                     yield from ((host, resource in _POLICIES) for host in listed_hosts(obj))
+        for obj in self._certified():
+            yield from ((host, False) for host in listed_hosts(obj) if claimant_of(obj) != namespace)
+
+    def _certified(self) -> list[Object]:
+        return [obj for obj in self.reader.list(resources.CONFIG_MAPS, SYSTEM_NAMESPACE) if CERTIFIED in labels_of(obj)]
 
 
 def claim_times_plugin(name: str, servers: tuple[str, ...] | None = None) -> type[Plugin]:
@@ -88,10 +96,6 @@ def claim_times_plugin(name: str, servers: tuple[str, ...] | None = None) -> typ
         name_servers = servers
 
     return Named
-
-
-def _namespace_of(obj: Object) -> str:
-    return obj["metadata"].get("namespace") or ""
 
 
 def _is_same(host: str, one_relative: bool, other: str, other_relative: bool) -> bool:

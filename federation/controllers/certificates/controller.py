@@ -1,5 +1,6 @@
 """Automatic HTTPS in a federation. Each certificate is issued once, and its Secret is propagated like any template."""
 
+import asyncio
 from collections.abc import Sequence
 
 from cluster.acme.controller import CertificateController
@@ -22,4 +23,6 @@ async def run_certificate_controller(shared: ApiClient, options: DnsOptions, ser
         solver = DnsSolver(client, sources, options, await federation_uid(client), addresses)
         controller = CertificateController(client, sources, solver, group=GROUP, namespace=SYSTEM_NAMESPACE)
         on_any_change(solver.record_sets, lambda _: controller.publish_again())
-        await controller.run([solver.record_sets, *solver.policies])
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(solver.certified.run(), name="certified hosts")
+            await controller.run([solver.record_sets, *solver.policies, solver.certified.informer])

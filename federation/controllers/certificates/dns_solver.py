@@ -10,15 +10,17 @@ from cluster.acme.orders import AcmeError, Challenge
 from cluster.acme.requests import Request
 from cluster.acme.solver import first_obstacle
 from cluster.acme.sources import Sources
+from cluster.acme.tls_secrets import Issued
 from cluster.api.gateway_api.kinds import HTTP_ROUTES
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.clock import unix_time
+from cluster.clock import unix_time, utc_now
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
-from cluster.machinery.timestamps import parse_time
+from cluster.machinery.timestamps import format_micro_time, parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTER_DNS_POLICIES, DNS_POLICIES, DNS_RECORD_SETS
+from federation.controllers.certificates.certified_hosts import CertifiedHosts
 from federation.controllers.certificates.host_rights import TRUST_HINT, HostRights
 from federation.controllers.certificates.name_servers import probe, zone_servers
 from federation.controllers.dns.controller import DnsOptions
@@ -38,7 +40,7 @@ ANYCAST_DELAY = 60.0
 
 
 class DnsSolver:
-    """`servers` are the embedded name servers and their secondaries. The caller runs `policies` and `record_sets`."""
+    """`servers` are the embedded name servers and their secondaries. The caller runs the informers."""
 
     challenge_type = "dns-01"
 
@@ -52,7 +54,8 @@ class DnsSolver:
         self._rights: tuple[int, HostRights] | None = None
         self.record_sets = Informer(client, DNS_RECORD_SETS, namespace=SYSTEM_NAMESPACE)
         self.policies = (Informer(client, DNS_POLICIES), Informer(client, CLUSTER_DNS_POLICIES))
-        for informer in self.policies:
+        self.certified = CertifiedHosts(client)
+        for informer in (*self.policies, self.certified.informer):
             sources.follow(informer)
 
     def is_delivered(self, obj: Object) -> bool:
@@ -65,14 +68,13 @@ class DnsSolver:
         for host in () if _is_trusted(request, issuer) else request.hosts:
             if reason := rights.refusal(host, request.secret.namespace):
                 return f"{reason}; {TRUST_HINT}"
-            if self._is_external and host == f"*.{self._options.zone}":
-                return f"{host} includes the names in the zone that the federation does not manage; {TRUST_HINT}"
         return next(filter(None, map(rights.obstacle, request.hosts)), "")
 
     def _current_rights(self) -> HostRights:
         sources, options = self._sources, self._options
         if self._rights is None or self._rights[0] != sources.revision:
-            claimants = [obj for informer in (*self.policies, sources.ingresses) for obj in informer.list()]
+            informers = (*self.policies, sources.ingresses, self.certified.informer)
+            claimants = [obj for informer in informers for obj in informer.list()]
             claimants += sources.gateway_api.list(HTTP_ROUTES)
             reserved = () if self._is_external else options.name_servers
             self._rights = sources.revision, HostRights(options.federation, options.zone, reserved, claimants)
@@ -90,6 +92,15 @@ class DnsSolver:
         for host, existing in observed.items():
             if existing.owner.federation != self._uid if existing.owner else existing.group:
                 raise AcmeError(f"{host} has DNS records that the federation does not manage; {TRUST_HINT}")
+
+    async def record(self, request: Request, issuer: Object, issued: Issued) -> None:
+        namespace, now = request.secret.namespace, format_micro_time(utc_now())
+        if _is_trusted(request, issuer):
+            await self.certified.release(namespace)
+            return
+        rights = self._current_rights()
+        since = {host: rights.since(host, namespace) or now for host in issued.hosts}
+        await self.certified.keep(namespace, since, issued.expires)
 
     async def publish(self, challenges: Sequence[tuple[Request, Challenge]]) -> None:
         wanted = {

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable
 
 from cluster.acme.requests import wildcard_for
 from cluster.machinery.objects import Object, key_of
-from federation.dns.host_claims import SINCE, HostClaims, covers, generated_for, listed_hosts
+from federation.dns.host_claims import SINCE, HostClaims, claimant_of, covers, generated_for, routed_hosts
 from federation.dns.ownership import owner_name
 from federation.dns.recordsets import CHALLENGE_PREFIX
 
@@ -15,7 +15,7 @@ _NEWEST = "9999-12"
 
 
 class HostRights:
-    """`claimants` are all DNS policies, Ingresses and HTTPRoutes."""
+    """`claimants` are all DNS policies, Ingresses, HTTPRoutes and records of certified hosts."""
 
     def __init__(
         self, federation: str, zone: str, name_servers: Collection[str] | None, claimants: Iterable[Object]
@@ -25,8 +25,8 @@ class HostRights:
         self._listed: set[str] = set()
         self._of_administrator: set[str] = set()
         for obj in claimants:
-            self._claims.put(obj["kind"], *key_of(obj), obj)
-            hosts = listed_hosts(obj)
+            self._claims.put(obj["kind"], claimant_of(obj), key_of(obj).name, obj)
+            hosts = routed_hosts(obj)
             if obj["kind"].endswith("DNSPolicy"):
                 hosts = [host if self._is_in_zone(host) else f"{host}.{zone}" for host in hosts]
             self._listed.update(hosts)
@@ -54,6 +54,9 @@ class HostRights:
             )
         return ""
 
+    def since(self, host: str, namespace: str) -> str | None:
+        return self._claims.since(host, namespace)
+
     def refusal(self, host: str, namespace: str) -> str:
         """Return why the host is not the namespace's own, or an empty string. A free name is treated as a new claim."""
         since = json.dumps({host.removeprefix("*"): _NEWEST})
@@ -62,4 +65,6 @@ class HostRights:
         self._claims.put("", namespace, "", None)
         # In DNS the specific name wins, but a wildcard certificate is valid for it too.
         covered = min((name for name in self._of_administrator if wildcard_for(name) == host), default="")
-        return reason or (covered and f"{host} includes {covered}, which belongs to a ClusterDNSPolicy")
+        if not reason and covered:
+            return f"{host} includes {covered}, which belongs to a ClusterDNSPolicy"
+        return reason or (f"{host} includes every other namespace's future hosts" if host == f"*.{self._zone}" else "")

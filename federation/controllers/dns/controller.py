@@ -9,6 +9,8 @@ import logging
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+import psutil
+
 from cluster.api import resources
 from cluster.api.gateway_api.kinds import HTTP_ROUTES
 from cluster.client.informer import Informer
@@ -16,6 +18,7 @@ from cluster.client.rest import ApiClient
 from cluster.client.served_kinds import ServedKinds
 from cluster.machinery.status_errors import ApiError
 from federation.api.resources import CLUSTER_DNS_POLICIES, DNS_POLICIES, DNS_RECORD_SETS, PLACEMENTS
+from federation.controllers.certificates.certified_hosts import certified_hosts
 from federation.controllers.dns.hostnames import Hostnames
 from federation.controllers.dns.member_services import MemberServices
 from federation.controllers.dns.member_view import INGRESSES
@@ -43,6 +46,8 @@ class DnsOptions:
     """The names of the embedded name servers. None stands for ns1, ns2 and so on."""
     zone_servers: Sequence[Secondary] = ()
     """The embedded name servers and their secondaries."""
+    other_hosts: Sequence[str] = ()
+    """The addresses of the federation's other hosts."""
 
     @property
     def is_public_zone(self) -> bool:
@@ -55,11 +60,11 @@ class DnsOptions:
 async def run_dns_controller(client: ApiClient, watching: ClusterStatusController, options: DnsOptions) -> None:
     """Run until cancelled. Raises OptionsError or KeyFileError if the provider options are invalid."""
     kinds = (resources.SERVICES, PLACEMENTS, DNS_POLICIES, CLUSTER_DNS_POLICIES, DNS_RECORD_SETS, INGRESSES)
-    own = [Informer(client, kind) for kind in kinds]
-    services, placements, policies, cluster_policies, record_sets, ingresses = own
+    own = [*(Informer(client, kind) for kind in kinds), certified_hosts(client)]
+    services, placements, policies, cluster_policies, record_sets, ingresses, certified = own
     routes = ServedKinds(client, (HTTP_ROUTES,), lambda route: publish.route_changed(route))
     shared = (watching.clusters, policies, cluster_policies, record_sets)
-    sources = Sources(services, placements, *shared, ingresses, routes)
+    sources = Sources(services, placements, *shared, ingresses, routes, certified)
     members = MemberServices(watching.clusters, watching.secrets, client.config)
     servers = options.name_servers if options.provider.kind == EMBEDDED else ()
     settings = PublishSettings(
@@ -69,6 +74,7 @@ async def run_dns_controller(client: ApiClient, watching: ClusterStatusControlle
         name_servers=servers,
         is_plain_zone=options.provider.kind in PLAIN_PROVIDERS,
         is_public_zone=options.is_public_zone,
+        hosts=frozenset({*options.other_hosts, *_own_addresses()}),
     )
     provider = provider_of(options.provider, settings.uid, options.epoch)
     hostnames = Hostnames()
@@ -92,6 +98,10 @@ async def run_dns_controller(client: ApiClient, watching: ClusterStatusControlle
         if provider is not None:
             tasks.create_task(provider.run(), name="DNS provider")
             tasks.create_task(_check(provider), name="DNS provider check")
+
+
+def _own_addresses() -> list[str]:
+    return [entry.address for interface in psutil.net_if_addrs().values() for entry in interface]
 
 
 async def _check(provider: Provider) -> None:

@@ -6,7 +6,7 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of
 from federation.controllers.dns.conditions import set_conditions
-from federation.dns.host_claims import HostClaims
+from federation.dns.host_claims import HostClaims, claimant_of
 from federation.dns.policies import DEFAULT, policy_for
 from federation.dns.recordsets import RecordSet
 from federation.dns.routes import route_of
@@ -16,7 +16,7 @@ OWNED = "NamesOwned"
 
 
 class NameOwners:
-    """Follows the claims of DNS policies and Ingresses. `changed` is called when a name changes owners."""
+    """Follows the claims of the `claimants`. `changed` is called when a name changes owners."""
 
     def __init__(
         self, client: ApiClient, claims: HostClaims, claimants: Iterable[Informer], changed: Callable[[], None]
@@ -29,7 +29,7 @@ class NameOwners:
 
     def _follow(self, informer: Informer) -> None:
         def note(obj: Object) -> None:
-            if self._claims.put(informer.resource.kind, *key_of(obj), informer.get(key_of(obj))):
+            if self._claims.put(informer.resource.kind, claimant_of(obj), key_of(obj).name, informer.get(key_of(obj))):
                 self._changed()
 
         informer.add_handler(note, lambda _, new: note(new), note)

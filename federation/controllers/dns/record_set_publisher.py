@@ -91,6 +91,8 @@ class PublishSettings:
     is_plain_zone: bool = False
     """The provider batches concurrent changes, and would leave a name empty while it swaps addresses and a CNAME."""
     is_public_zone: bool = False
+    hosts: frozenset[str] = frozenset()
+    """The addresses of the federation's own hosts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,11 +108,12 @@ class Sources:
     ingresses: Informer
     routes: ServedKinds
     """HTTPRoutes, if the federation serves them."""
+    certified_hosts: Informer
 
     @property
     def informers(self) -> tuple[Informer, ...]:
         own = (self.services, self.ingresses, self.placements, self.clusters)
-        return (*own, self.policies, self.cluster_policies, self.record_sets)
+        return (*own, self.policies, self.cluster_policies, self.record_sets, self.certified_hosts)
 
     @property
     def synced(self) -> bool:
@@ -163,7 +166,7 @@ class RecordSetPublisher:
         self._brake = (float("-inf"), False)
         """The cached result of the mass-deletion check, as (expiry, result)."""
         self._controller = Controller("publish-dns", self.reconcile, workers=32 if settings.is_plain_zone else 2)
-        claimants = (sources.policies, sources.cluster_policies, sources.ingresses)
+        claimants = (sources.policies, sources.cluster_policies, sources.ingresses, sources.certified_hosts)
         claims = HostClaims(settings.federation, settings.domain, settings.name_servers)
         self._owners = NameOwners(client, claims, claimants, self.enqueue_all)
         self._results = ProbeResults(client, sources.record_sets, self._controller.enqueue)
@@ -355,6 +358,7 @@ class RecordSetPublisher:
 
     def _exposure(self, cluster: str, key: Key, policy: DnsPolicy) -> Exposure | None:
         exposure = self._members.exposure(cluster, key, policy.addresses)
+        exposure = exposure and exposure._replace(federation_hosts=self._settings.hosts)
         if not (public := public_addresses(self._sources.clusters.get(Key("", cluster)) or {})):
             return exposure
         return forwarded(exposure, public, lambda hostname: self._resolve(hostname, ""))

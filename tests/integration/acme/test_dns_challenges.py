@@ -9,6 +9,7 @@ import dns.asyncresolver
 import pytest
 from cryptography import x509
 
+from cluster.acme.sources import INGRESSES
 from cluster.acme.tls_secrets import hosts_of
 from cluster.api.gateway_api.kinds import GATEWAYS
 from cluster.api.resources import SECRETS
@@ -67,6 +68,13 @@ async def test_wildcards_and_gateways_get_certificates_for_their_own_hosts(tmp_p
             await user.sees("team/shared", "Refused", "belongs to namespace shop")
             await user.sees_event("Gateway", "team/shared", "CertificateRefused")
             assert ca.orders() == 1
+
+            # The namespace may have kept the key.
+            for kind in (INGRESSES, SECRETS):
+                await user.client.delete(kind, "web", namespace="shop")
+            await user.sees("team/shared", "Refused", "shop, whose certificate for it has not expired")
+            await user.apply(secure_ingress("shop/web", SHOP))
+            await user.sees("shop/web", "Issued")
 
             await user.apply(ca.issuer("pebble", namespaces=["team"], dns={"trustedNamespaces": ["team"]}))
             await user.sees("team/shared", "Issued")

@@ -43,3 +43,7 @@ def test_challenge_must_be_in_the_zone_and_hide_no_wildcard() -> None:
     assert "would hide it" in rights.obstacle("new.apps.zone.test")
     assert "too long" in rights.obstacle(f"{'a' * 64}.zone.test")
     assert not any(map(rights.obstacle, ("zone.test", "*.apps.zone.test", "late.apps.zone.test")))
+
+
+def test_first_tenant_gets_no_certificate_for_the_whole_zone() -> None:
+    assert "future hosts" in HostRights("world", "zone.test", None, []).refusal("*.zone.test", "shop")

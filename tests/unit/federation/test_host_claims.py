@@ -59,3 +59,13 @@ def test_apex_gets_the_addresses_of_a_load_balancer_instead_of_a_cname():
     member = MemberFacts("east", hostnames=("lb.example.net",), ready=1, resolved=("192.0.2.1",))
     records = decide(FederatedService("shop", "web", "prod", ZONE, (ZONE, WILDCARD)), [member], now=0).records
     assert {(record.name, record.type) for record in records} == {(ZONE, "A"), (WILDCARD, "CNAME")}
+
+
+def test_tls_hosts_are_claims_but_those_of_an_earlier_release_take_nothing():
+    old = {"metadata": {"creationTimestamp": "2020-01-01T00:00:00Z"}, "spec": {"tls": [{"hosts": [HOST]}, None]}}
+    claims = claimed(("b", HOST))
+    claims.put("Ingress", "a", "web", old)
+    assert claims.refused([HOST], "b") == {}
+    record = updated_record(old, None, "2025-01-01T00:00:00Z")
+    claims.put("Ingress", "a", "web", {**old, "metadata": {"annotations": {SINCE: record}}})
+    assert claims.refused([HOST], "b") == {HOST: f"the name {HOST} belongs to namespace a"}

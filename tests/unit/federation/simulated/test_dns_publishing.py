@@ -21,6 +21,7 @@ from cluster.client.served_kinds import ServedKinds
 from cluster.machinery.objects import Key
 from federation.api.kinds import GROUP
 from federation.api.resources import DNS_RECORD_SETS
+from federation.controllers.certificates.certified_hosts import certified_hosts
 from federation.controllers.dns.member_view import INGRESSES
 from federation.controllers.dns.record_set_publisher import (
     PublishSettings,
@@ -72,7 +73,7 @@ class Members:
 async def publishing(client: ApiClient, members: Members) -> AsyncIterator[None]:
     kinds = (resources.SERVICES, PLACEMENTS, CLUSTERS, POLICIES, CLUSTER_POLICIES, DNS_RECORD_SETS, INGRESSES)
     routes = ServedKinds(client, (HTTP_ROUTES,), lambda route: publish.route_changed(route))
-    sources = Sources(*(Informer(client, resource) for resource in kinds), routes)
+    sources = Sources(*(Informer(client, resource) for resource in kinds), routes, certified_hosts(client))
     publish = RecordSetPublisher(PublishSettings("fed", "uid-1", "example.com"), client, sources, members)
     tasks = [asyncio.create_task(each.run()) for each in (*sources.informers, routes, publish)]
     try:
