@@ -36,12 +36,16 @@ class Affinity:
     """The affinityName of an ordered group."""
     allowed: "Affinity | None" = None
     """The clusters to which the object's namespace is restricted."""
+    refusal: str = ""
+    """Why no cluster is selected."""
 
     def matches(self, member: Member) -> bool:
         return self.why_not(member) is None
 
     def why_not(self, member: Member) -> str | None:
         """Return a user-facing reason why the cluster is not selected, or None if it is."""
+        if self.refusal:
+            return self.refusal
         if self.allowed is not None and not self.allowed.matches(member):
             return "not among the clusters allowed for the namespace"
         if member.name in self.exclude:

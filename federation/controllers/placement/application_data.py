@@ -183,7 +183,7 @@ class ApplicationData:
     def following(self, info: TemplateInfo) -> Following | str | None:
         """Return where the object's data is, the reason why it must wait, or None if it follows no data."""
         before = info.before
-        if self.policies.schedules_using(info.ref):
+        if self.policies.confined(info.ref, info.template, info.policy, before) is not None:
             return None
         if not info.policy.failover.backup_schedule:
             # Removing the policy must not send the application back to older data.

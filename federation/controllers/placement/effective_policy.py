@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
 from cluster.api.acme.names import is_managed_secret
-from cluster.backups.kinds import SCHEDULES
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.objects import Object
 from federation.api.refs import Ref
+from federation.controllers.placement.confined_secrets import confined, secrets_of, user_kinds
 from federation.controllers.placement.policy_index import PolicyIndex
 from federation.controllers.templates import Templates
 from federation.placement.affinity import Affinity
@@ -52,25 +52,22 @@ class EffectivePolicies:
         if (ref.group, ref.kind) == QUOTA and is_federation_wide(template):
             # A tenant's workloads may tolerate any taint, and must not run without their quota.
             policy = replace(policy, tolerations=({"operator": "Exists"},))
-        if is_managed_secret(template):
+        if (own := self.confined(ref, template, policy, before)) is not None:
+            policy = own
+        elif is_managed_secret(template):
             policy = _with_standbys(policy, self._members().values())
-        if users := self.schedules_using(ref):
-            groups = [group for user in users for group in user.affinities]
-            names = frozenset(
-                name for name, member in self._members().items() if any(group.matches(member) for group in groups)
-            )
-            affinities = (Affinity(names=names),) if names else users[0].affinities
-            policy = replace(policy, affinities=affinities, spread=(), tolerations=({"operator": "Exists"},))
         return restricted(policy, namespace, self._members(), holders)
 
-    def schedules_using(self, ref: Ref) -> list[PropagationPolicy]:
-        """Return the policies of the applications whose repository this Secret opens. Only their clusters get it."""
+    def confined(
+        self, ref: Ref, template: Object, policy: PropagationPolicy, before: Record | None
+    ) -> PropagationPolicy | None:
+        """Return the policy of a Secret that only the clusters of its users get, and otherwise None."""
         if (ref.group, ref.kind) != ("", "Secret"):
-            return []
-        schedules = self._templates.list_kind(SCHEDULES.group, SCHEDULES.kind, ref.namespace)
-        users = (schedule for schedule in schedules if schedule["spec"]["repository"]["secretName"] == ref.name)
-        policies = ((self._index.policy_for(schedule), name_of(schedule)) for schedule in users)
-        return [policy for policy, name in policies if policy.failover.backup_schedule == name]
+            return None
+        candidates = (obj for kind in user_kinds(template) for obj in self._templates.list_kind(*kind, ref.namespace))
+        users = [(obj, self._index.policy_for(obj)) for obj in candidates if ref.name in secrets_of(obj)]
+        assigned = [assignment.cluster for assignment in before.clusters] if before is not None else []
+        return confined(template, policy, users, self._members().values(), assigned)
 
     def _selected(self, ref: Ref, template: Object, before: Record | None) -> PropagationPolicy:
         metadata = template["metadata"]

@@ -7,6 +7,7 @@ from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.controllers.assignments import clusters_of
+from federation.controllers.placement.confined_secrets import USER_KINDS, secrets_of
 from federation.controllers.placement.dependencies import Dependencies
 from federation.controllers.placement.fleet import LEAVING, Fleet
 from federation.controllers.placement.policy_index import Policy, PolicyIndex
@@ -67,9 +68,16 @@ class Triggers:
         elif change is Change.CHANGED:
             self._changed(ref)
         (self._enqueue if change in (Change.CHANGED, Change.DELETED) else self._enqueue_slow)(ref)
+        self._enqueue_secrets_of(ref)
         if (ref.group, ref.kind) == NAMESPACE:
             self._namespace_changed(ref)
             self._restriction_changed(ref.name)
+
+    def _enqueue_secrets_of(self, ref: Ref) -> None:
+        """The policy of a user decides which standbys get its Secrets."""
+        user = self._templates.get(ref) if (ref.group, ref.kind) in USER_KINDS else None
+        for name in secrets_of(user) if user is not None else ():
+            self._enqueue_slow(Ref("", "Secret", ref.namespace, name))
 
     def _restriction_changed(self, name: str) -> None:
         """Enqueue a namespace's templates when its allowed clusters change."""
@@ -100,6 +108,7 @@ class Triggers:
     def policy_changed(self, policy: Policy) -> None:
         for ref in self._related.selected_by(policy):
             self._enqueue_slow(ref)
+            self._enqueue_secrets_of(ref)
             for dependency in self._dependencies.needed_by(ref):
                 if (dependency.group, dependency.kind) not in (NAMESPACE, DEFINITION):
                     self._enqueue_slow(dependency)
