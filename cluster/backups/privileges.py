@@ -70,11 +70,11 @@ async def namespace_administrator(client: ApiClient, namespace: str) -> AsyncIte
 
 
 def _binding(namespace: str) -> Object:
-    """The label keeps it out of backups and moves."""
+    """The label keeps it out of backups and moves, and a federation does not propagate this name."""
     return {
         "apiVersion": _BINDINGS.api_version,
         "kind": _BINDINGS.kind,
-        "metadata": {"generateName": f"{_BINDING}-", "namespace": namespace, "labels": {SESSION: _BINDING}},
+        "metadata": {"generateName": "hanse:restore-", "namespace": namespace, "labels": {SESSION: _BINDING}},
         "roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": "admin"},
         "subjects": [{"apiGroup": RBAC, "kind": "User", "name": USER}],
     }

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from cluster.backups.errors import BackupError
 from cluster.cli_support.options import ASK_BECOME_PASS
 from cluster.clock import monotonic
 from cluster.machinery.status_errors import ApiError
@@ -29,6 +30,7 @@ from federation.membership.ownership.mark import hold_of
 from federation.migration.recovery import run
 from federation.migration.recovery.forecast import Forecast, forecast
 from federation.migration.recovery.preferences import Preference, parse_preference
+from federation.migration.recovery.privileges import privileged_adoptions
 from federation.migration.recovery.survey import Survey, survey
 
 RESUME_SECONDS, POLL_SECONDS = 30.0, 0.3
@@ -93,6 +95,9 @@ def restore(name: str, file: Path, sure: bool, ask_become_pass: bool, as_json: b
     help="With --adopt: use its version where members differ. OBJECT is [NAMESPACE/]KIND/NAME.",
 )
 @click.option("--prune", is_flag=True, help="With --overwrite: delete copies that the federation does not know.")
+@click.option(
+    "--privileged", is_flag=True, help="With --adopt: also adopt objects beyond a namespace administrator's rights."
+)
 @YES
 @FEDERATION
 @JSON
@@ -101,6 +106,7 @@ def recover(
     overwrite: bool,
     prefer: tuple[str, ...],
     prune: bool,
+    privileged: bool,
     sure: bool,
     federation: str | None,
     as_json: bool,
@@ -128,6 +134,8 @@ def recover(
                 click.echo(f"--prune keeps {ref}, which Pods still use. Delete it after their rollout.", err=True)
             if not (choice and result.held):
                 return result, expected, []
+            if adopt and not privileged:
+                await _reject_privileged(members, result, prefer)
             if not (sure or as_json):
                 confirm(_CONSEQUENCES[choice])
             if adopt:
@@ -137,10 +145,11 @@ def recover(
             return result, expected, await _resumed(members, sorted(result.held))
 
     with report_errors(as_json):
-        if (adopt and overwrite) or (prefer and not adopt) or (prune and not overwrite):
+        if (adopt and overwrite) or ((prefer or privileged) and not adopt) or (prune and not overwrite):
             raise WrongInputError(
                 "these options cannot be combined",
-                why="the choices are --adopt, optionally with --prefer, and --overwrite, optionally with --prune",
+                why="the choices are --adopt, optionally with --prefer or --privileged, and --overwrite, optionally "
+                "with --prune",
                 next_step="Run `federate recover` without options to see the differences.",
             )
         try:
@@ -152,11 +161,20 @@ def recover(
                 next_step="Apply the OverridePolicies that explain this, or choose a version with --prefer CLUSTER, "
                 "or for one object with --prefer KIND/NAME=CLUSTER.",
             ) from error
-        except ApiError as error:
+        except (ApiError, BackupError) as error:
             raise FederateError(
                 "the recovery did not finish", why=str(error), next_step="Fix the error and run the command again."
             ) from error
         _print_result(surveyed, expected, choice, resumed, as_json)
+
+
+async def _reject_privileged(members: Fleet, surveyed: Survey, prefer: Sequence[str]) -> None:
+    if refs := await privileged_adoptions(members.federation, surveyed, prefer):
+        raise FederateError(
+            "nothing was adopted",
+            why=f"these objects exceed the role admin or the Pod Security level baseline: {', '.join(map(str, refs))}",
+            next_step="Apply your own manifests for them first. If you trust all members, use --privileged.",
+        )
 
 
 def _preferences(texts: Sequence[str]) -> list[Preference]:

@@ -180,7 +180,7 @@ class Commands:
             response = await client.request(method, path, **arguments)
             is_renewal = b"/spec/renewTime" in (arguments.get("body") or b"")
             is_question = "dryRun" in (arguments.get("params") or {}) or path.endswith("reviews")
-            is_temporary = "/rolebindings" in path and b"hanse-restore-" in (arguments.get("body") or path.encode())
+            is_temporary = "/rolebindings" in path and b"restore-" in (arguments.get("body") or path.encode())
             if method != "GET" and not (is_question or is_renewal or is_temporary):
                 self._writes_left -= 1
                 if self._writes_left <= 0:
