@@ -1,15 +1,20 @@
 """`federate upgrade`: upgrade the federation's control plane, and optionally its members."""
 
+import asyncio
+
 import click
 from click.core import ParameterSource
 
 from cluster.cli_support.options import ASK_BECOME_PASS
 from cluster.cli_support.upgrade_options import IGNORE_REMOVED_APIS, KUBERNETES
+from cluster.machinery.status_errors import ApiError
 from federation.cli.frame import JSON, print_json, progress_printer, report_errors
-from federation.errors import WrongInputError
+from federation.errors import FederateError, WrongInputError
 from federation.host import home as homes
+from federation.host.fleet import fleet
 from federation.host.lifecycle import upgrades
 from federation.host.lifecycle.fleet_upgrade import FleetPlan, plan_fleet, upgrade_fleet
+from federation.host.lifecycle.guard_checks import guard_warnings
 from federation.host.lifecycle.member_upgrade import Pace
 
 _MEMBER_OPTIONS = ("drain_seconds", "soak_seconds", "timeout_seconds", "allow_undrained")
@@ -92,8 +97,11 @@ def upgrade(
             else:
                 is_skipped = dry_run and not upgrades.needs_upgrade(home, options, report)
                 plan = FleetPlan(None if is_skipped else options, is_federation_last=False)
+            warnings = asyncio.run(_warnings(home)) if plan.federation and not back else []
+            for warning in () if as_json and dry_run else warnings:
+                report(f"warning: {warning}")
             if dry_run:
-                _print_plan(home.name, plan, as_json)
+                _print_plan(home.name, plan, warnings, as_json)
             else:
                 _print_result(home.name, plan, upgrade_fleet(home, plan, report), as_json)
 
@@ -109,12 +117,23 @@ def _check_options(options: upgrades.UpgradeOptions, *, has_members: bool) -> No
             raise WrongInputError("nothing was upgraded", why=why, next_step="Remove it, or add --members.")
 
 
-def _print_plan(name: str, plan: FleetPlan, as_json: bool) -> None:
+async def _warnings(home: homes.Home) -> list[str]:
+    """An upgrade can be the repair of a federation that does not respond."""
+    try:
+        async with fleet(home) as members:
+            return await guard_warnings(members, home.require().dns_zone)
+    except (FederateError, ApiError) as error:
+        return [f"the federation's objects were not checked: {error}"]
+
+
+def _print_plan(name: str, plan: FleetPlan, warnings: list[str], as_json: bool) -> None:
     own = [f"upgrade federation {name}"] if plan.federation else []
     members = [f"drain, upgrade and check cluster {member}" for member in plan.members]
     steps = [*members, *own] if plan.is_federation_last else [*own, *members]
     if as_json:
-        print_json({"federation": name, "steps": steps, "members": plan.members, "skipped": plan.skipped})
+        print_json(
+            {"federation": name, "steps": steps, "members": plan.members, "skipped": plan.skipped, "warnings": warnings}
+        )
         return
     for line in (*(steps or ["Nothing to do."]), *_skipped(plan)):
         click.echo(line)

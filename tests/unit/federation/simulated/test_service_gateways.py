@@ -3,6 +3,7 @@
 import asyncio
 import datetime as dt
 import random
+import re
 import uuid
 from functools import partial
 
@@ -13,8 +14,10 @@ from cluster.api import resources
 from cluster.api.printers.formats import condition
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import Invalid
+from cluster.machinery.status_errors import Forbidden, Invalid
 from federation.api.resources import CLUSTERS
+from federation.host.fleet import Fleet
+from federation.host.lifecycle.guard_checks import guard_warnings
 from federation.membership.leave import leave
 from federation.multicluster.gateway import controller, topology
 from federation.multicluster.gateway.certificates import AUTHORITY
@@ -22,7 +25,7 @@ from federation.multicluster.gateway.installation import READY
 from federation.multicluster.gateway.manifest import KINDS, NETWORK_POLICIES
 from federation.multicluster.gateway.settings import KEY, NAME, Link, Peer, credentials_of, peers_of
 from federation.multicluster.gateway.topology import CLIENT_NAMESPACES
-from federation.multicluster.kinds import EXPORTS, IMPORTED, THROUGH_GATEWAY
+from federation.multicluster.kinds import EXPORTS, IMPORTED, THROUGH_GATEWAY, UNENCRYPTED
 from federation.multicluster.writing import delete
 from federation.placement.tenancy.allowed_clusters import NAMES
 from tests.federations.simulated.exports import PORT, Lab, Member, with_namespace
@@ -131,7 +134,8 @@ async def test_export_gets_a_link_that_survives_a_restart_of_the_federation(lab:
 async def test_service_that_no_gateway_can_carry_says_why(lab: Lab, spec: Object, reason: str) -> None:
     await lab.a.serve("web", POD, **spec)
     await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("False", reason))
-    assert await lab.a.condition("web", "EndpointsReachable") == ("False", "OverlappingPodNetworks")
+    why = "GatewayRequired" if reason == "TooManyPorts" else "OverlappingPodNetworks"
+    assert await lab.a.condition("web", "EndpointsReachable") == ("False", why)
     assert (await lab.b.addresses("web"), await links(lab.b)) == ([], [])
 
 
@@ -160,6 +164,66 @@ async def test_tenant_limits_its_clients_and_is_limited_to_its_clusters(lab: Lab
     await until_equal(lambda: lab.a.condition("web", "GatewayReady"), ("False", "ClusterNotAllowed"))
     await until_equal(partial(grants, lab.a), False)
     await until_equal(partial(links, lab.b), [])
+
+
+async def warnings(lab: Lab) -> str:
+    """Return what the dry run of an upgrade prints for the namespace."""
+    clusters = {name: await lab.stack.api.get(CLUSTERS, name) for name in NODES}
+    found = await guard_warnings(Fleet(lab.stack.api, clusters, {"a": lab.a, "b": lab.b}), "")
+    return "; ".join(warning for warning in found if lab.a.namespace in warning)
+
+
+async def test_cluster_that_a_namespace_may_not_use_neither_exports_nor_imports(lab: Lab) -> None:
+    await configure(lab.stack, "b", None)
+    for member in (lab.b, lab.a):
+        await member.serve("web", POD, type="NodePort")
+    await until_equal(lambda: lab.a.addresses("web"), sorted([POD, NODES["b"]]))
+    await lab.stack.stop_manager()
+    metadata = {"name": lab.a.namespace, "annotations": {NAMES: "a"}}
+    await lab.stack.api.create(resources.NAMESPACES, {"metadata": metadata})
+    assert re.fullmatch("ServiceExport .* in b will be ignored.* in b will be deleted[^;]*", await warnings(lab))
+    await lab.stack.start_manager()
+    await until_equal(lambda: lab.b.condition("web", "Ready"), ("False", "ClusterNotAllowed"))
+    await settle()
+    assert (await lab.a.addresses("web"), await lab.b.addresses("web"), await lab.b.imported("web")) == (
+        [POD],
+        [],
+        None,
+    )
+
+
+@pytest.mark.parametrize(("clients", "gateway"), [("front; back", {}), ("front", None)])
+async def test_restricted_export_takes_no_open_path(lab: Lab, clients: str, gateway: Object | None) -> None:
+    await configure(lab.stack, "b", None)
+    await lab.a.serve("web", POD, type="NodePort")
+    await until_equal(lambda: lab.b.addresses("web"), [NODES["a"]])
+    await lab.stack.stop_manager()
+    await configure(lab.stack, "b", gateway)
+    annotated = {"metadata": {"annotations": {CLIENT_NAMESPACES: clients}}}
+    await lab.a.client.patch(EXPORTS, "web", annotated, namespace=lab.a.namespace)
+    assert "in b will lose its endpoints in a" in await warnings(lab)
+    await lab.stack.start_manager()
+    await until_equal(lambda: lab.a.condition("web", "EndpointsReachable"), ("False", "GatewayRequired"))
+    await until_equal(lambda: lab.b.addresses("web"), [])
+
+
+async def test_federation_can_forbid_unencrypted_imports(lab: Lab) -> None:
+    async def annotate(value: str | None) -> None:
+        patch = {"metadata": {"annotations": {UNENCRYPTED: value}}}
+        await lab.stack.api.patch(resources.NAMESPACES, KEY.namespace, patch)
+
+    await lab.a.serve("web", POD, type="NodePort", ports=[PORT, {"name": "udp", "port": 53, "protocol": "UDP"}])
+    await connect(lab.b)
+    await until_equal(lambda: lab.b.addresses("web"), [GATEWAY_POD, NODES["a"]])
+    with pytest.raises(Forbidden, match="must be Allow or Forbid"):
+        await annotate("forbid")
+    await annotate("Forbid")
+    await until_equal(lambda: lab.b.addresses("web"), [GATEWAY_POD])
+    await until_equal(lambda: lab.a.condition("web", "EndpointsReachable"), ("False", "GatewayRequired"))
+    await configure(lab.stack, "b", None)
+    await until_equal(lambda: lab.b.addresses("web"), [])
+    await annotate(None)
+    await until_equal(lambda: lab.b.addresses("web"), [NODES["a"]])
 
 
 async def test_disabling_removes_everything_and_an_import_keeps_its_path_until_the_gateway_works(lab: Lab) -> None:

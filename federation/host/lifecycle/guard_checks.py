@@ -1,0 +1,161 @@
+"""Names the objects that the guards and limits of this release would treat differently than the running one does."""
+
+import asyncio
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from cluster.acme.requests import certificates_over_limits, requests_of
+from cluster.api import resources
+from cluster.api.acme.kinds import issuers_in
+from cluster.api.gateway_api.kinds import GATEWAYS
+from cluster.api.resources import Resource
+from cluster.backups.kinds import SCHEDULES, SESSION, WORKLOADS
+from cluster.backups.selection import list_all
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
+from cluster.machinery.status_errors import ApiError, NotFound
+from federation.api import resources as own
+from federation.api.kinds import GROUP
+from federation.api.refs import ref_of, ref_of_template
+from federation.controllers.placement.confined_secrets import confined, secrets_of, user_kinds
+from federation.dns.addresses import external_ips, one_per_family
+from federation.dns.probes.exposure import ingress_exposure
+from federation.dns.probes.reports import probes_over_limits
+from federation.dns.probes.targets import APPLICATION_PROBES, NETWORKS, PROBES, listed_networks, plan_probes, probes_of
+from federation.host.fleet import Fleet
+from federation.multicluster.gateway.topology import CLIENT_NAMESPACES, why_clients_need_gateways
+from federation.multicluster.kinds import CLUSTER_LABEL, EXPORTS, IMPORTED, NETWORK, THROUGH_GATEWAY
+from federation.multicluster.port_limits import exports_over_limits
+from federation.placement.members import member_of
+from federation.placement.policies import policy_for, propagation_policy_of
+from federation.placement.record import record_of
+from federation.placement.tenancy.allowed_clusters import may_use
+from federation.placement.workloads import group_kind, pod_template
+
+MEMBER_SECONDS = 20.0
+_INGRESSES = resources.named("ingresses.networking.k8s.io")
+
+
+@dataclass(frozen=True, slots=True)
+class _Member:
+    cluster: Object
+    services: list[Object]
+    exports: list[Object]
+    nodes: list[Object]
+    imported_slices: list[Object]
+
+
+async def guard_warnings(fleet: Fleet, zone: str) -> list[str]:
+    """Only reads. Raises ApiError if the federation cannot be read."""
+    federation = fleet.federation
+    warnings = [f"cluster {name} was not checked: {why}" for name, why in fleet.errors.items()]
+    members: dict[str, _Member] = {}
+
+    async def read(name: str, client: ApiClient) -> None:
+        try:
+            async with asyncio.timeout(MEMBER_SECONDS):
+                services, exports, nodes = [
+                    await _list(client, kind) for kind in (resources.SERVICES, EXPORTS, resources.NODES)
+                ]
+                slices = await list_all(client, resources.ENDPOINT_SLICES, selector=IMPORTED)
+            members[name] = _Member(fleet.clusters[name], services, exports, nodes, slices)
+        except (ApiError, TimeoutError) as error:
+            warnings.append(f"cluster {name} was not checked: {str(error) or 'it does not respond'}")
+
+    await asyncio.gather(*(read(name, member.client) for name, member in fleet.members.items()))
+    namespaces = {name_of(obj): obj for obj in await _list(federation, resources.NAMESPACES)}
+    servers, record_sets = await _list(federation, _INGRESSES, GATEWAYS), await _list(federation, own.DNS_RECORD_SETS)
+    for name, member in sorted(members.items()):
+        has_gateway = "serviceGateway" in member.cluster["spec"]
+        warnings += exports_over_limits(name, member.services, member.exports, has_gateway=has_gateway)
+        warnings += dict.fromkeys((*_of_imports(member, members, namespaces), *_of_nodes(member, record_sets)))
+    return [
+        *warnings,
+        *probes_over_limits(record_sets),
+        *certificates_over_limits(servers),
+        *_of_wildcards(servers, await _list(federation, issuers_in(GROUP)), zone),
+        *await _of_secrets(fleet, [*servers, *await _list(federation, SCHEDULES)]),
+        *(
+            f"the Pods of {ref_of(workload)} will be rejected, because the label {SESSION} is reserved"
+            for workload in await _list(federation, *WORKLOADS)
+            if SESSION in labels_of(pod_template(workload) or {})
+        ),
+    ]
+
+
+async def _list(client: ApiClient, *kinds: Resource) -> list[Object]:
+    """An earlier release does not serve all kinds."""
+    objects = []
+    for kind in kinds:
+        try:
+            objects += await list_all(client, kind)
+        except NotFound:
+            continue
+    return objects
+
+
+def _of_imports(member: _Member, members: Mapping[str, _Member], namespaces: Mapping[str, Object]) -> Iterator[str]:
+    name = name_of(member.cluster)
+    for key in map(key_of, member.exports):
+        if not may_use(namespaces.get(key.namespace), member.cluster):
+            yield f"ServiceExport {key} in {name} will be ignored, because its namespace may not use that cluster"
+    for endpoint_slice in member.imported_slices:
+        labels = labels_of(endpoint_slice)
+        key, exporter = Key(key_of(endpoint_slice).namespace, labels[IMPORTED]), members.get(labels[CLUSTER_LABEL])
+        if not may_use(namespaces.get(key.namespace), member.cluster):
+            yield f"ServiceImport {key} in {name} will be deleted, because its namespace may not use that cluster"
+        elif exporter is not None and exporter is not member and THROUGH_GATEWAY not in labels:
+            network = labels_of(member.cluster).get(NETWORK)
+            is_routed = bool(network) and network == labels_of(exporter.cluster).get(NETWORK)
+            if any(key_of(obj) == key and why_clients_need_gateways(obj, is_routed) for obj in exporter.exports):
+                yield (
+                    f"ServiceImport {key} in {name} will lose its endpoints in {name_of(exporter.cluster)}, "
+                    f"because no gateway enforces the export's annotation {CLIENT_NAMESPACES}"
+                )
+
+
+def _of_nodes(member: _Member, record_sets: Sequence[Object]) -> Iterator[str]:
+    name, exposure = name_of(member.cluster), ingress_exposure({"spec": {}}, member.nodes)
+    for node in member.nodes:
+        if omitted := sorted(set(external_ips(node)).difference(one_per_family(external_ips(node)))):
+            yield f"Node {name_of(node)} in {name} will not be published as {omitted[0]}: only its first address counts"
+    probes = (probe for obj in record_sets for field in (PROBES, APPLICATION_PROBES) for probe in probes_of(obj, field))
+    for probe in probes:
+        if probe.cluster == name and probe.address in exposure.unconfirmed:
+            planned, _ = plan_probes(probe._replace(port=0), [probe.address], exposure, listed_networks(member.cluster))
+            if not planned:
+                yield f"the Node address {probe.address} will not be probed: add it to {NETWORKS} of Cluster {name}"
+
+
+def _of_wildcards(servers: Sequence[Object], issuers: Iterable[Object], zone: str) -> Iterator[str]:
+    trusted = {name_of(obj): (obj["spec"].get("dns") or {}).get("trustedNamespaces") or () for obj in issuers}
+    for key, request in requests_of(servers).items():
+        if f"*.{zone}" in request.hosts and key.namespace not in trusted.get(request.issuer, ()):
+            yield (
+                f"certificate {key} for *.{zone} will not be renewed: add its namespace to "
+                f"spec.dns.trustedNamespaces of CertificateIssuer {request.issuer}"
+            )
+
+
+async def _of_secrets(fleet: Fleet, candidates: Sequence[Object]) -> list[str]:
+    stored = await _list(fleet.federation, own.PROPAGATION_POLICIES, own.CLUSTER_PROPAGATION_POLICIES)
+    policies, members = list(map(propagation_policy_of, stored)), list(map(member_of, fleet.clusters.values()))
+    records = {ref_of_template(obj): record_of(obj) for obj in await _list(fleet.federation, own.PLACEMENTS)}
+    warnings = []
+    for secret in await _list(fleet.federation, resources.SECRETS):
+        if (record := records.get(ref_of(secret))) is None:
+            continue
+        users = [
+            (obj, policy_for(obj, policies))
+            for obj in candidates
+            if key_of(obj).namespace == key_of(secret).namespace and group_kind(obj) in user_kinds(secret)
+            if name_of(secret) in secrets_of(obj)
+        ]
+        assigned = {assignment.cluster for assignment in record.clusters}
+        policy = confined(secret, policy_for(secret, policies), users, members, assigned)
+        if policy is not None and (lost := sorted(assigned - policy.affinities[0].names)):
+            warnings.append(
+                f"Secret {key_of(secret)} will be deleted in {', '.join(lost)}, unless a federated workload uses it "
+                "there or a policy selects it by name"
+            )
+    return warnings
