@@ -22,6 +22,7 @@ ENVIRONMENT = {
     "AWS_DEFAULT_REGION": ACCESS.region,
     "AWS_EC2_METADATA_DISABLED": "true",
 }
+SECOND_KEYS = {"AWS_ACCESS_KEY_ID": "second", "AWS_SECRET_ACCESS_KEY": "second-secret-of-the-test"}
 
 
 def offsite_settings(folder: Path, endpoint: str, secret: str = ACCESS.secret_access_key) -> dict[str, str]:
@@ -38,7 +39,8 @@ def seaweedfs(folder: Path, address: str) -> Iterator[str]:
         CondaForge(("seaweedfs",), with_dependencies=False, keep=("bin",)).install(folder / "root")
         program = str(folder / "root" / CONDA_PREFIX.lstrip("/") / "bin" / "weed")
     key = {"accessKey": ACCESS.access_key_id, "secretKey": ACCESS.secret_access_key}
-    identity = {"name": "test", "credentials": [key], "actions": ["Admin", "Read", "Write", "List"]}
+    second = dict(zip(key, SECOND_KEYS.values(), strict=True))
+    identity = {"name": "test", "credentials": [key, second], "actions": ["Admin", "Read", "Write", "List"]}
     (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
     names = [f"{part}.port{suffix}" for part in ("master", "volume", "filer", "s3") for suffix in ("", ".grpc")]
     ports = dict(zip(names, free_ports(len(names)), strict=True))

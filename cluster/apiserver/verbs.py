@@ -1,5 +1,6 @@
 """The verb handlers: pass an authenticated and authorized request to the registry and build the response."""
 
+from collections.abc import Callable
 from functools import partial
 
 import orjson
@@ -8,7 +9,7 @@ from aiohttp import web
 from cluster.api.custom_resource import CustomResource
 from cluster.api.resources import Resource
 from cluster.apiserver import patches, responses, rules, write_options
-from cluster.apiserver.authorization.authorizer import forbidden_error
+from cluster.apiserver.authorization.authorizer import UnionAuthorizer, forbidden_error
 from cluster.apiserver.call import Call
 from cluster.apiserver.limits import threads
 from cluster.apiserver.negotiation import OBJECT, WATCHED, not_acceptable
@@ -136,8 +137,24 @@ class Verbs:
             raise BadRequest("fieldSelector metadata.name doesn't match requested name")
         kind = self._projector.watched(kind, route.namespace, matches, view)
         return await self.watcher.serve(
-            call.http, call.user, kind, route.namespace, options, matches, view, call.include
+            call.http, call.user, kind, route.namespace, options, matches, view, call.include, self._revocation(call)
         )
+
+    def _revocation(self, call: Call) -> Callable[[], bool] | None:
+        if not isinstance(self._authorizer, UnionAuthorizer):
+            return None
+        route = call.route
+        watched = Attributes(
+            call.user,
+            "watch",
+            route.group,
+            route.version,
+            route.resource,
+            namespace=route.namespace,
+            name=route.name,
+            field_selector=list_options.parse(route).field_selector,
+        )
+        return self._authorizer.revocation_check(watched)
 
     # Writes.
 

@@ -37,7 +37,7 @@ _SYSTEM_NAMESPACES = frozenset({"kube-system", "kube-node-lease"})
 
 
 class MemberAuthorizer:
-    """Implements `cluster.apiserver.authorization.authorizer.UserAuthorizer`."""
+    """Implements `cluster.apiserver.authorization.authorizer.UserAuthorizer` and `Revoking`."""
 
     def __init__(self, reader: ObjectReader) -> None:
         self._reader = reader
@@ -47,6 +47,9 @@ class MemberAuthorizer:
         return agents.GROUP in groups or agents.BOOTSTRAPPERS in groups or agents.RETURNING in groups
 
     async def authorize(self, attributes: Attributes) -> Decision:
+        return self.decide(attributes)
+
+    def decide(self, attributes: Attributes) -> Decision:
         a = attributes
         if a.verb.startswith("impersonate"):
             return _deny("an agent may not impersonate")

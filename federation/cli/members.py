@@ -6,10 +6,11 @@ from pathlib import Path
 import click
 
 from cluster.settings import FEDERATION_AGENT_IMAGE
-from federation.cli.frame import FEDERATION, JSON, print_json, report_errors
+from federation.cli.frame import FEDERATION, JSON, format_columns, print_json, report_errors
 from federation.errors import WrongInputError
 from federation.host import cordon as sparing, home as homes, members
 from federation.host.members import InviteResult
+from federation.membership.exposure import Exposed
 from federation.membership.member_dns import advice
 from federation.membership.ownership.claim import Claim
 
@@ -197,9 +198,15 @@ def taint(cluster: str, taints: tuple[str, ...], federation: str | None, as_json
 @click.command()
 @click.argument("cluster")
 @click.option("--force", is_flag=True, help="Unregister the cluster even if it is unreachable.")
+@click.option(
+    "--stolen",
+    is_flag=True,
+    help="Unregister it without contacting it, list the Secrets that it could read, and renew those certificates.",
+)
+@click.option("--dry-run", is_flag=True, help="With --stolen: only list the Secrets.")
 @FEDERATION
 @JSON
-def leave(cluster: str, force: bool, federation: str | None, as_json: bool) -> None:
+def leave(cluster: str, force: bool, stolen: bool, dry_run: bool, federation: str | None, as_json: bool) -> None:
     """
     Unregister a member cluster. Its workloads are kept, and the federation's credentials are removed from it.
 
@@ -207,6 +214,11 @@ def leave(cluster: str, force: bool, federation: str | None, as_json: bool) -> N
     """
 
     with report_errors(as_json):
+        if stolen:
+            _expel(homes.select_home(federation), cluster, dry_run=dry_run, as_json=as_json)
+            return
+        if dry_run:
+            raise WrongInputError("nothing was changed", why="--dry-run needs --stolen", next_step="Add it.")
         left = asyncio.run(members.leave(homes.select_home(federation), cluster, force=force))
         if as_json:
             print_json({"cluster": cluster, "left": True, "remains": left.remains, "keeps": left.keeps})
@@ -214,3 +226,19 @@ def leave(cluster: str, force: bool, federation: str | None, as_json: bool) -> N
         click.echo(f"Cluster {cluster} has left.")
         for line in (*left.remains, *left.keeps):
             click.echo(f"  {line}")
+
+
+def _expel(home: homes.Home, cluster: str, *, dry_run: bool, as_json: bool) -> None:
+    secrets: list[Exposed] = []
+
+    def report(exposed: list[Exposed]) -> None:
+        secrets.extend(exposed)
+        for line in format_columns([("NAMESPACE", "SECRET", "CONTENT", "SOURCE"), *exposed]):
+            click.echo(line, err=as_json)
+
+    asyncio.run(members.expel(home, cluster, dry_run=dry_run, report=report))
+    if as_json:
+        print_json({"cluster": cluster, "left": not dry_run, "secrets": [secret._asdict() for secret in secrets]})
+    elif not dry_run:
+        click.echo(f"Cluster {cluster} has left. The certificates are being renewed.")
+        click.echo("Replace the other Secrets: see `provision runbook show federation_member_stolen`.")

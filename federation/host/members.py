@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import datetime as dt
 import shutil
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
@@ -27,6 +27,7 @@ from federation.membership import invite as inviting, join as joining, leave as 
 from federation.membership.agent_manifest import agent_objects, arguments, manifest
 from federation.membership.bootstrap_tokens import LIFETIME
 from federation.membership.corefile import MemberDnsError, MemberDnsSettings
+from federation.membership.exposure import Exposed, list_exposed, renew_certificates
 from federation.membership.health import READY
 from federation.membership.member_dns import configure
 from federation.membership.ownership.claim import NO_CLAIM, Claim, release
@@ -241,6 +242,31 @@ async def leave(home: Home, name: str, *, force: bool) -> LeaveResult:
             ) from error
     shutil.rmtree(_invitation(home, name), ignore_errors=True)  # the token is no longer valid
     return LeaveResult(remains, keeps)
+
+
+async def expel(home: Home, name: str, *, dry_run: bool, report: Callable[[list[Exposed]], None]) -> None:
+    """Unregister a stolen member. `report` is called first, because the list is gone then. Raises FederateError."""
+    home.require()
+    async with client(home) as federation:
+        try:
+            await federation.get(CLUSTERS, name)
+            report(exposed := await list_exposed(federation, name))
+            if not dry_run:
+                await leaving.expel(federation, name)
+                shutil.rmtree(_invitation(home, name), ignore_errors=True)
+                await renew_certificates(federation, exposed)
+        except NotFound as error:
+            raise WrongInputError(
+                f"cluster {name} cannot leave",
+                why="it is not a member",
+                next_step="List the members with `federate status`.",
+            ) from error
+        except ApiError as error:
+            raise UnreachableError(
+                f"the removal of cluster {name} did not finish",
+                why=str(error),
+                next_step="Run the command again. If the cluster is gone, renew the listed certificates yourself.",
+            ) from error
 
 
 async def give_up_all(home: Home) -> None:

@@ -105,6 +105,13 @@ async def leave(
     return left
 
 
+async def expel(federation: ApiClient, name: str) -> None:
+    """Unregister a member without asking it anything. Its data fails over. Raises ApiError, such as NotFound."""
+    cluster = await federation.get(CLUSTERS, name)
+    await _set_phase(federation, name, LEAVING)
+    await _delete_cluster(federation, cluster)
+
+
 async def _clean_up(
     federation: ApiClient, member: ApiClient, name: str, called: str, keeps: Callable[[str], None]
 ) -> list[str]:

@@ -182,6 +182,7 @@ POOL = {
     "tutorial-services": _soak("tutorial_services", covers=("tests/tutorial_services.py",)),
     "fleet-upgrade-histories": _soak("upgrade_histories", covers=("federation/host/lifecycle/",)),
     "site-loss": _soak("site_loss", covers=_DATA, on_hosts=True),
+    "stolen-member": _soak("stolen_member", covers=("federation/membership/", "playbooks/runbooks/"), on_hosts=True),
     "federation-chaos": _soak("federation_chaos", covers=_PLACEMENT),
     "federation-dns": _soak("federation_dns", "federation_dns_attacks", covers=_DNS),
     "upstream-member": _soak("upstream_member", covers=("federation/",)),

@@ -5,10 +5,10 @@ The chain is used for requests, impersonation and access reviews.
 """
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from cluster import text_file
 from cluster.apiserver.authorization.node import NodeAuthorizer, PodsOn
@@ -143,6 +143,13 @@ class UserAuthorizer(Protocol):
         """Authorize a request. Called only for users that this authorizer handles."""
 
 
+@runtime_checkable
+class Revoking(Protocol):
+    """A UserAuthorizer whose users must not keep an open watch when they lose their access."""
+
+    def decide(self, attributes: Attributes) -> Decision: ...
+
+
 class UnionAuthorizer:
     """The server's authorizer chain. Members of system:masters are allowed before any authorizer runs."""
 
@@ -181,6 +188,13 @@ class UnionAuthorizer:
             if decision.reason:
                 reasons.append(decision.reason)
         return Decision(False, "\n".join(reasons))
+
+    def revocation_check(self, attributes: Attributes) -> Callable[[], bool] | None:
+        """Return a function that tells whether a running request has lost its permission, if it can lose it."""
+        first = self._first
+        if first is None or not first.handles(attributes.user) or not isinstance(first, Revoking):
+            return None
+        return lambda: first.decide(attributes).denied
 
     def allow_now(self, attributes: Attributes) -> Decision | None:
         """

@@ -212,6 +212,14 @@ class WatchStream:
             self.deliver(change)
 
 
+def _deliver_unless(is_revoked: Callable[[], bool], stream: WatchStream, change: Change) -> None:
+    """A deletion can end the permission itself, and shows nothing that the client has not seen."""
+    if stream.done.is_set() or (change.type != DELETED and is_revoked()):
+        stream.end()
+    else:
+        stream.deliver(change)
+
+
 class Watcher:
     """Serves watches from the cache."""
 
@@ -258,10 +266,11 @@ class Watcher:
         matches: Matches,
         view: View,
         include: str = "",
+        is_revoked: Callable[[], bool] | None = None,
     ) -> web.StreamResponse:
         """Stream events until the watch times out, the client disconnects or the server stops."""
         with self._budgets.watching(user) as budget:
-            return await self._stream(request, budget, kind, namespace, options, matches, view, include)
+            return await self._stream(request, budget, kind, namespace, options, matches, view, include, is_revoked)
 
     async def _stream(
         self,
@@ -273,6 +282,7 @@ class Watcher:
         matches: Matches,
         view: View,
         include: str,
+        is_revoked: Callable[[], bool] | None,
     ) -> web.StreamResponse:
         state = options.send_initial_events is True or (
             options.send_initial_events is None and options.resource_version in ("", "0")
@@ -290,7 +300,8 @@ class Watcher:
         reading = _start_websocket_reader(response, stream.done)
         try:
             async with asyncio.timeout(options.timeout_seconds or random.uniform(MIN_SECONDS, MAX_SECONDS)):  # noqa: S311
-                stops.append(subscribe(kind.cache, matches, stream.deliver, stream.end))
+                deliver = stream.deliver if is_revoked is None else partial(_deliver_unless, is_revoked, stream)
+                stops.append(subscribe(kind.cache, matches, deliver, stream.end))
                 await self._begin(stream, kind, namespace, options, matches, state=state)
                 if options.allow_bookmarks:
                     stops.append(self._cache.subscribe_bookmarks(stream.bookmark))
