@@ -136,6 +136,7 @@ AUTOSCALER_CREDENTIALS = Format("the node autoscaler's credentials")
 LOG_POSITIONS = Format("the log shipper's positions")
 IMAGE_PULL = Format("the kubelet's record of an image pull")
 APPLICATION_BACKUP = Format("the record of an application backup")
+STANDBY_COPY = Format("the record of a warm standby's copy")
 MOVE = Format("the record of a move", (_move_as_operation,))
 FEDERATION = Format("a federation's configuration", (_fields_added, _fields_added))
 

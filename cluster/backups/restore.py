@@ -19,14 +19,13 @@ from cluster.backups.catalog import (
     write_record,
 )
 from cluster.backups.claim_groups import ClaimGroup, only
-from cluster.backups.claims import VOLUMES, former_name, set_aside, set_contents, volume_of
+from cluster.backups.claims import VOLUMES, set_aside, set_contents, volume_of
 from cluster.backups.creation import Created, create_objects, missing_objects
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.choice import Choice, choose
 from cluster.backups.history.contents import contents_of, copy_of, is_lost, is_retained
 from cluster.backups.history.lines import Backup, Consistency
-from cluster.backups.kinds import CLAIMS, CONTENTS, GROUP, MANAGED, RESTORED, RESTORING, SCHEDULES, kind_of, title_of
-from cluster.backups.objects import cleaned
+from cluster.backups.kinds import CLAIMS, CONTENTS, GROUP, RESTORED, RESTORING, SCHEDULES, kind_of, title_of
 from cluster.backups.privileges import (
     CannotLimit,
     find_privileged,
@@ -37,14 +36,15 @@ from cluster.backups.privileges import (
     violates_baseline,
 )
 from cluster.backups.repository import Repository
+from cluster.backups.saved_secrets import restore_secret
 from cluster.backups.selection import list_all
 from cluster.backups.session import Session, open_session
 from cluster.backups.stopping import pods_using, resume_workloads, stopped_workloads, wait_until_unused, workloads_using
 from cluster.backups.volumes import Volumes
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
-from cluster.machinery.status_errors import AlreadyExists, Forbidden, NotFound
+from cluster.machinery.objects import Object, annotations_of, name_of
+from cluster.machinery.status_errors import Forbidden, NotFound
 from cluster.wording import pluralize
 
 _ACCOUNT = "ServiceAccount default"
@@ -359,20 +359,8 @@ async def _restore_secrets(client: ApiClient, request: RestoreRequest, record: R
         if name not in saved:
             report(f"{WARNING}the backup has no Secret {name}")
             continue
-        with contextlib.suppress(NotFound):
-            existing = await client.get(SECRETS, name, namespace=namespace)
-            if (existing.get("data") or {}) == (saved[name].get("data") or {}):
-                continue
-            if request.existing_data is not ExistingData.SET_ASIDE or MANAGED in labels_of(existing):
-                report(f"{WARNING}Secret {name} differs from the backup, and is not changed")
-                continue
-            metadata = {"name": former_name(existing), "namespace": namespace}
-            with contextlib.suppress(AlreadyExists):
-                await client.create(SECRETS, {"metadata": metadata, "data": existing.get("data") or {}})
-            report(f"{WARNING}the previous data of Secret {name} is in Secret {metadata['name']}")
-            options = {"preconditions": {field: existing["metadata"][field] for field in ("uid", "resourceVersion")}}
-            await client.delete(SECRETS, name, namespace=namespace, options=options)
-        await client.create(SECRETS, cleaned(saved[name], namespace))
+        replace = request.existing_data is ExistingData.SET_ASIDE
+        await restore_secret(client, namespace, saved[name], report, replace=replace)
 
 
 async def _restore_files(

@@ -18,6 +18,7 @@ from federation.operations.controller import OperationController
 from federation.operations.requests import RequestController
 from federation.operations.steps import open_steps
 from federation.placement.data.operation import Type
+from federation.standby.updates import WarmStandbys
 
 CLOSE_SECONDS = 60.0
 """Seconds between the closing of clients whose member has left or has new credentials."""
@@ -39,7 +40,9 @@ async def run_operations(
         return clients.member(cluster, members.secrets.get(Key(SYSTEM_NAMESPACE, secret_name(cluster)))).client
 
     environment = Environment(federation=client, member=member, data=data.state_of, directory=directory)
-    steps: dict[Type, OpenSteps] = dict.fromkeys((Type.FAILOVER, Type.RESTORE, Type.DECLARE), partial(open_steps, data))
+    standbys = WarmStandbys(data, member)
+    recover = partial(open_steps, data, standbys)
+    steps: dict[Type, OpenSteps] = dict.fromkeys((Type.FAILOVER, Type.RESTORE, Type.DECLARE), recover)
     steps[Type.MOVE] = moves.open_steps
     await members.secrets.wait_synced()
     await data.started.wait()
@@ -47,7 +50,8 @@ async def run_operations(
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(OperationController(environment, operations, steps).run(), name="data operations")
             tasks.create_task(RequestController(client, data, operations).run(), name="data requests")
-            tasks.create_task(MemberChecks(data, member).run(), name="data checks")
+            tasks.create_task(MemberChecks(data, member, standbys).run(), name="data checks")
+            tasks.create_task(standbys.run(), name="former warm standbys")
             while True:
                 await asyncio.sleep(CLOSE_SECONDS)
                 await clients.close_unused([cluster["metadata"]["name"] for cluster in members.clusters.list()])

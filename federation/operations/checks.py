@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from cluster.api import resources
+from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import contents_of, is_lost
 from cluster.backups.history.continuity import Break
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORED, RESTORES, RESTORING, SCHEDULES
@@ -32,9 +33,12 @@ from federation.membership.retention.marks import is_retained
 from federation.membership.retention.unmerged import is_unmerged, mark_unmerged, unmark
 from federation.operations.members import inspect_repository, used_claims
 from federation.placement.data.claims import is_excluded, matches
+from federation.placement.data.operation import Type
 from federation.placement.data.risks import OUTDATED, UNCHECKED
 from federation.placement.data.situation import Inspection, Kept, Situation, Source
+from federation.placement.data.standby import warm_cluster
 from federation.placement.data.state import DataState, Hold, ReportedBackup
+from federation.standby.updates import WarmStandbys
 
 log = logging.getLogger(__name__)
 
@@ -42,7 +46,7 @@ TICK, RETRY, CLAIMS_SECONDS, STANDBY_SECONDS = 1.0, 3.0, 5.0, 60.0  # seconds
 REPOSITORY_SECONDS, REPOSITORY_RETRY = 6 * 3600.0, 300.0  # seconds
 READ_TIMEOUT, INSPECTION_TIMEOUT = 30.0, 900.0  # seconds
 _STORAGE_CLASSES = resources.named("storageclasses.storage.k8s.io")
-_FAILURES = (ApiError, MemberError, TimeoutError)
+_FAILURES = (ApiError, BackupError, MemberError, TimeoutError)
 
 Check = Callable[[Key, str, DataState, Situation], Awaitable[float]]
 """Checks an application in one cluster, and returns the seconds until it is due again."""
@@ -53,8 +57,8 @@ _Job = tuple[Key, str, Check, str]
 class MemberChecks:
     """Call `run` in a task."""
 
-    def __init__(self, data: ApplicationData, member: Callable[[str], ApiClient]) -> None:
-        self._data, self._member = data, member
+    def __init__(self, data: ApplicationData, member: Callable[[str], ApiClient], standbys: WarmStandbys) -> None:
+        self._data, self._member, self._standbys = data, member, standbys
         self._inspected: dict[tuple[Key, str], tuple[float, Object, Inspection]] = {}
         """When each standby has to open the repository again, the repository, and the last result."""
         self._unreadable_since: dict[Key, float] = {}
@@ -82,13 +86,25 @@ class MemberChecks:
         unsettled = {entry.cluster for entry in state.unmerged if not entry.until}
         jobs += [(key, name, self._check_kept, f"{state.origin} {name in unsettled}") for name in sorted(former)]
         jobs += [(key, name, self._check_standby, "") for name in situation.candidates if name != state.cluster]
-        return [job for job in jobs if job[1] in situation.reachable]
+        return [job for job in (*jobs, *self._standby_jobs(state, situation)) if job[1] in situation.reachable]
+
+    def _standby_jobs(self, state: DataState, situation: Situation) -> list[_Job]:
+        """The standby's claims belong to an operation, unless that moves the data to a third cluster."""
+        key, warm, jobs = situation.key, warm_cluster(state, situation), list[_Job]()
+        if state.standby is None or state.cluster not in situation.reachable or state.is_incomplete:
+            return jobs
+        if warm and all(each.spec.type == Type.MOVE and each.spec.target != warm for each in situation.operations):
+            jobs.append((key, warm, self._standbys.update, f"{state.origin} {situation.warm_standby}"))
+        if not situation.operations:
+            others, value = sorted(set(situation.reachable) - {warm}), f"{state.origin} {not situation.warm_standby}"
+            jobs += [(key, name, self._standbys.clean, value) for name in others]
+        return jobs
 
     def _forget(self, key: Key, cluster: str, check: Check) -> None:
         """What was read before an outage says nothing about the cluster that returns."""
         if check == self._check_source:
             self._unreadable_since.pop(key, None)
-        if key in self._data.schedules():
+        if key in self._data.schedules() and check not in (self._standbys.update, self._standbys.clean):
             checks = self._data.checks_of(key)
             if check == self._check_source:
                 checks.source = None

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
 
@@ -50,13 +50,13 @@ async def why_running(
 
 
 async def inspect_repository(
-    member: ApiClient, schedule: Object, purpose: str, *, backup: str = "", origin: str = ""
+    member: ApiClient, schedule: Object, purpose: str, *, backup: str = "", origin: str = "", skip: Sequence[str] = ()
 ) -> Inspection:
     """Let the member choose a backup without restoring it. `schedule` is rendered. Each purpose has its own object."""
     namespace = schedule["metadata"]["namespace"]
     spec = {field: schedule["spec"][field] for field in ("repository", "image") if field in schedule["spec"]}
     spec |= {"schedule": name_of(schedule), "dryRun": True} | ({"backup": backup} if backup else {})
-    spec |= {"origin": origin} if origin else {}
+    spec |= ({"origin": origin} if origin else {}) | ({"skipBackups": list(skip)} if skip else {})
     metadata = {
         "name": f"check-{hash_of({'schedule': name_of(schedule), 'purpose': purpose})[:12]}",
         "namespace": namespace,

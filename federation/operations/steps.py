@@ -5,6 +5,8 @@ import contextlib
 import logging
 from collections.abc import AsyncIterator, Mapping
 
+from msgspec.structs import replace
+
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import ApiError, NotFound
@@ -13,6 +15,7 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.controllers.placement.application_data import ApplicationData
 from federation.membership.member_clients import MemberError
 from federation.operations.context import Context, Refusal, Step
+from federation.operations.from_standby import FromStandby, continued_backup, restored_from
 from federation.operations.members import accept_partial_restores, inspect_repository, why_running
 from federation.operations.restoring import ANSWERS, COMPLETED, FAILED, NO_STANDBY, Decider
 from federation.operations.table import DONE, Event, Outcome
@@ -20,6 +23,7 @@ from federation.placement.data.operation import Stage, Type
 from federation.placement.data.orders import Switch
 from federation.placement.data.state import Hold, ReportedBackup, Restore, RestoreReport
 from federation.placement.status.data import describe_restore
+from federation.standby.updates import FAILURES, WarmStandbys
 
 log = logging.getLogger(__name__)
 
@@ -33,8 +37,10 @@ PROBE_SECONDS = 30.0
 
 
 @contextlib.asynccontextmanager
-async def open_steps(data: ApplicationData, context: Context) -> AsyncIterator[Mapping[Stage, Step]]:
-    steps = _Steps(data, context)
+async def open_steps(
+    data: ApplicationData, standbys: WarmStandbys, context: Context
+) -> AsyncIterator[Mapping[Stage, Step]]:
+    steps = _Steps(data, FromStandby(data, standbys, context), context)
     yield {
         Stage.PLANNING: steps.plan,
         Stage.WAITING: steps.wait,
@@ -46,8 +52,8 @@ async def open_steps(data: ApplicationData, context: Context) -> AsyncIterator[M
 
 
 class _Steps:
-    def __init__(self, data: ApplicationData, context: Context) -> None:
-        self._data, self._context = data, context
+    def __init__(self, data: ApplicationData, standby: FromStandby, context: Context) -> None:
+        self._data, self._standby, self._context = data, standby, context
         self._key = Key(context.operation.namespace, context.operation.spec.schedule)
 
     def _decider(self) -> Decider:
@@ -170,7 +176,44 @@ class _Steps:
             await self._show(None, f"{cluster} is taking a last backup")
         raise AssertionError
 
+    async def _use_standby(self, skip: tuple[str, ...] = ()) -> Outcome | None:
+        """Return None if a backup has to be restored. `skip` are the damaged ones."""
+        context = self._context
+        if (offer := await self._standby.offer(self._decider())) is None:
+            return None
+        await context.save(target=offer.cluster)
+        found = None
+        async for decider in self._decisions():
+            if outcome := decider.interruption() or self._is_held(decider):
+                return outcome
+            if offer.cluster not in decider.targets():
+                return None
+            if not decider.operation.status.is_source_stopped and (hold := decider.gate(switching=True)):
+                await self._show(hold)
+            elif found is not None:
+                break
+            else:
+                await self._show(None, f"comparing the standby's copy in {offer.cluster} with the backups")
+                found = await self._standby.inspect(decider, offer, skip)
+        if found is None or (backup := continued_backup(decider, offer.copy, found, skip)) is None:
+            return None
+        if isinstance(restored := restored_from(decider, offer.copy, backup, found), Hold):
+            return None  # a backup is refused for the same reason, and the status then says so
+        await context.order(restore=None)
+        try:
+            await self._standby.promote(decider, offer, backup)
+        except FAILURES as error:
+            log.warning("%s cannot use the standby's copy in %s: %s", context.operation.title, offer.cluster, error)
+            return None
+        if outcome := self._decider().interruption() or self._is_held(self._decider()):
+            return outcome
+        restored = replace(restored, time=format_time(utc_now()))
+        await context.save(restored=restored, backup=backup, generation=found.line.generation if found.line else 0)
+        return DONE
+
     async def restore(self) -> Outcome:
+        if self._context.operation.status.order.restore is None and (outcome := await self._use_standby()):
+            return outcome
         context, working = self._context, monotonic()
         async for decider in self._decisions():
             status, state, situation = context.operation.status, decider.state, decider.situation
@@ -208,6 +251,8 @@ class _Steps:
             if isinstance(verdict, Outcome):
                 return verdict
             if isinstance(verdict, Restore):
+                if restore and verdict.skip != restore.skip and (outcome := await self._use_standby(verdict.skip)):
+                    return outcome
                 working = monotonic()
                 await context.order(restore=verdict)
                 await context.save(target=verdict.cluster)

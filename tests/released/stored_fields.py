@@ -26,6 +26,7 @@ import yaml
 
 from cluster import stored_formats
 from cluster.backups import catalog
+from cluster.backups.standby.record import StandbyCopy
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.verification import PulledImage
 from cluster.kubelet.runtime.interface import Image
@@ -111,6 +112,7 @@ def current_fields() -> Fields:
         Home("example").write(example(FederationConfig))
         example(catalog.Record).encode()
         example(MoveRecord).encode()
+        example(StandbyCopy).encode()
         records += _records_without_header(home)
     fields: dict[str, set[str]] = {}
     names = {format_: name for name, format_ in FORMATS.items()}

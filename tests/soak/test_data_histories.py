@@ -57,6 +57,7 @@ def test_a_history_holds_all_properties(number):
 def test_a_property_fails_without_its_safeguard(safeguard):
     replacement, violation, script = SAFEGUARDS[safeguard]
     settings = {"fencing": "fencing" in violation, "has_probes": "outage" not in violation, "pulls": False}
+    settings["warm"] = False
     collect_garbage_rarely()
     run_data_history(0, script, **settings)
     with mock.patch(safeguard, replacement), pytest.raises(AssertionError, match=f"WRONG.*{violation}"):

@@ -20,6 +20,7 @@ from federation.api.refs import Ref, ref_of
 from federation.membership.member_clients import MemberError
 from federation.membership.ownership.mark import hold_of
 from federation.migration.moves import claims, journal, member_objects, planning, privileges
+from federation.migration.moves.differences import Differences
 from federation.migration.moves.federated_objects import FederatedObjects
 from federation.migration.moves.findings import Findings
 from federation.migration.moves.member_objects import MemberObjects, read_moving
@@ -66,6 +67,7 @@ class _Move:
     def __init__(self, state: MoveState) -> None:
         self._state, self._context, self.transfer = state, state.context, Transfer(state)
         self._source, self._target, self._seconds = state.source, state.target, state.seconds
+        self._differences = Differences(state)
         self._mounts, self._locks = contextlib.AsyncExitStack(), contextlib.AsyncExitStack()
         self._mounted: dict[str, Volumes] = {}
         self._locked: dict[str, Session] = {}
@@ -209,6 +211,7 @@ class _Move:
             namespace = await privileges.namespace_to_create(self._context.federation, source, request)
             await member_objects.create_prerequisites(target, namespace, objects)
             await claims.create_claims(source, target, self._record)
+            await self._differences.choose_nodes()
             if objects.all:  # now with the policies of the namespace, and without the objects of an earlier move
                 await check_target(findings, target, request, objects)
             if findings.blockers:
@@ -224,14 +227,25 @@ class _Move:
         await privileges.require_planned(self._target, self._record, objects)
         return objects
 
-    async def _mount_target(self) -> Volumes:
+    async def _mount_target(self) -> Volumes | None:
+        """Return None if instant copies are sent, which need no Pod."""
         await require_allowed(self._context.federation, self._state.request)
         await claims.require_incomplete(self._target, self._record)
-        return await self._mount(self._target, writable=True)
+        if not await self._differences.is_available():
+            return await self._mount(self._target, writable=True)
+        await self._unmount()
+        await remove_copy_pods(self._target.client, self._target.namespace)  # those of an earlier leader
+        return None
+
+    async def _send(self, copy: Callable[[], Awaitable[None]]) -> None:
+        await self.transfer.watched(copy(), self._source, self._target, is_staged=False)
 
     async def _copy_while_running(self) -> None:
-        if self._record.claims.groups and not self._record.claims.exclusive:
-            writer = await self._mount_target()
+        if not self._record.claims.groups:
+            return
+        if (writer := await self._mount_target()) is None:
+            await self._send(self._differences.copy_while_running)
+        elif not self._record.claims.exclusive:
             await self.transfer.copy_while_running(await self._mount(self._source, writable=False), writer)
 
     async def _stop_and_copy(self) -> None:
@@ -248,6 +262,8 @@ class _Move:
         if writer:
             await self.transfer.copy(await self._mount(source, writable=False), writer, live=False)
             await self._unmount()
+        elif self._record.claims.groups:
+            await self._send(self._differences.copy_last)
         objects = await self._read_objects()
         if change := change_since_plan(self._record, objects, await source.workloads(), await source.claims()):
             raise Refused(f"in {source.name}, {change}")
@@ -344,6 +360,7 @@ class _Move:
         if await self._state.is_reachable(source):
             await claims.retain_claims(source, record)
         await self.transfer.remove()
+        await self._differences.remove(has_moved=True)
         if record.claims.moved:
             await report(f"The old data is retained in {source.name}: see `federate retained list`.")
 
@@ -407,6 +424,7 @@ class _Move:
             else:
                 await report(f"Warning: {target.name} is lost. If it returns, delete its copy of the application.")
         await self._federated.release()
+        await self._differences.remove(has_moved=False)
         if not self._record.returned:
             await self.transfer.remove()
             return

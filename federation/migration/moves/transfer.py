@@ -105,7 +105,7 @@ class Transfer:
                 return
             previous = seconds
 
-    async def watched(self, copy: Awaitable[T], *sites: Site) -> T:
+    async def watched(self, copy: Awaitable[T], *sites: Site, is_staged: bool = True) -> T:
         """A copy has no timeout. End it if a cluster is lost, or before it fills the federation's file system."""
         task = asyncio.ensure_future(copy)
         try:
@@ -113,7 +113,8 @@ class Transfer:
                 for site in sites:
                     if not await self._state.is_reachable(site):
                         raise Refused(f"{site.name} has become unreachable")
-                if self._settings.repository is None and shutil.disk_usage(self._folder()).free < _RESERVE_BYTES:
+                is_local = is_staged and self._settings.repository is None
+                if is_local and shutil.disk_usage(self._folder()).free < _RESERVE_BYTES:
                     raise Refused(
                         f"less than 1 GiB is free for the repository {await self.location()}: use --repository"
                     )

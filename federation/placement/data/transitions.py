@@ -17,7 +17,8 @@ from federation.placement.data.operation import Operation, Result, Type
 from federation.placement.data.orders import Order, Switch
 from federation.placement.data.requests import paused_message, requested, with_requests, without_requests
 from federation.placement.data.situation import Situation
-from federation.placement.data.state import DataState, Holder, Line, ReportedBackup, Restored, Standby, Unmerged
+from federation.placement.data.standby import next_standby
+from federation.placement.data.state import DataState, Holder, Line, ReportedBackup, Restored, Unmerged
 
 _MAX_UNMERGED = 64
 _ORIGIN = re.compile(r"(?P<cluster>.{1,31})-[0-9]+-[0-9]{14}")
@@ -35,17 +36,7 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
         state = _first_cluster(state, situation)
     state = _with_requests(_with_forgotten_restore(state, situation), situation)
     message = paused_message(state.moving) if state.moving else ""
-    return replace(state, message=message, standby=_standby(state, situation))
-
-
-def _standby(state: DataState, situation: Situation) -> Standby | None:
-    """A copy of an earlier origin is no recovery point, but its claims have to be removed."""
-    standby = situation.checks.warm or state.standby or Standby(state.origin)
-    if standby.origin != state.origin:
-        standby = Standby(state.origin, standby.cluster)
-    if situation.warm_standby is None:
-        return Standby(state.origin, standby.cluster, message="the policy asks for none") if standby.cluster else None
-    return standby
+    return replace(state, message=message, standby=next_standby(state, situation))
 
 
 def needs_failover(state: DataState, situation: Situation) -> bool:

@@ -67,6 +67,7 @@ EVENTS = {
     "move": 5, "roll_back": 1, "manual_backup": 2, "restore_store": 1, "lose_federation": 2,
 }  # fmt: skip
 """The methods of Generator, with their weights."""
+WARM_EVENTS = EVENTS | {"full_disk": 3, "standby_outage": 4}
 EVENTS_PER_HISTORY = 6
 END_SECONDS, OPERATOR_SECONDS, ELECTION_SECONDS = 240, 20, 20
 REFUSALS = (ApiError, BackupError, FederateError, JoinError, LeaveError, MemberError, Refused, Killed)
@@ -194,6 +195,17 @@ class Generator:
             self._tell(f"* {site.name} loses its volume")
             self._properties.destroys(site)
             site.destroy_volume()
+
+    async def full_disk(self, seconds: str = "") -> None:
+        name = self._standby()
+        self._bucket.full_nodes.add(name)
+        self._for_a_while(f"a full disk in {name}", seconds, lambda: self._bucket.full_nodes.discard(name))
+
+    async def standby_outage(self, seconds: str = "") -> None:
+        await self._outage(self._sites[self._standby()], seconds, self._chance.choice(("power", "link")))
+
+    def _standby(self) -> str:
+        return (self._properties.status.get("standby") or {}).get("cluster") or "west"
 
     async def wrong_clock(self, name: str = "", error: str = "") -> None:
         site = self._site(name)
@@ -415,6 +427,8 @@ class Generator:
             return "the lost volume was not restored"
         if any(not kept["until"] for kept in status["unmergedWrites"]):
             return "a former cluster was not seen to stop"
+        if status["standby"] and status["standby"]["message"]:
+            return f"the standby is not warm: {status['standby']['message']}"
         # The damaged backup stays until retention deletes it, and a standby tries the repository again only later.
         holds = {hold["reason"] for hold in status["holds"]} - {
             "RepositoryDamaged",
@@ -441,12 +455,15 @@ def run_data_history(seed: int, script: Sequence[str] = (), **settings: bool) ->
     Raises AssertionError with the story if a property breaks.
     """
     chance = random.Random(seed)
-    drawn = {"fencing": seed % 2 == 1, "has_probes": seed % 4 < 2, "pulls": seed % 5 == 0}
+    drawn = {"fencing": seed % 2 == 1, "has_probes": seed % 4 < 2, "pulls": seed % 5 == 0, "warm": seed % 3 != 1}
     settings = drawn | settings
 
     schedule = {**SCHEDULE, "schedule": "@every 15s", "retention": {"last": 2}}
     metadata = {"annotations": {DATA_IN: "east"}}
-    manifests = application(fencing=settings["fencing"], has_web=False, metadata=metadata, spec=schedule)
+    manifests = application(
+        fencing=settings["fencing"], warm=settings["warm"], has_web=False, metadata=metadata, spec=schedule
+    )
+    events = WARM_EVENTS if settings["warm"] else EVENTS
 
     async def live_through(home: Path) -> list[str]:
         async with running_application(home, seed, manifests=manifests, **settings) as history:
@@ -457,7 +474,7 @@ def run_data_history(seed: int, script: Sequence[str] = (), **settings: bool) ->
             try:
                 async with background(generator.observe()):
                     await asyncio.sleep(1)
-                    for line in script or chance.choices(list(EVENTS), list(EVENTS.values()), k=EVENTS_PER_HISTORY):
+                    for line in script or chance.choices(list(events), list(events.values()), k=EVENTS_PER_HISTORY):
                         event, *arguments = line.split()
                         await getattr(generator, event)(*arguments)
                         await asyncio.sleep(

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from pathlib import Path
 
 from cluster.api.resources import DEPLOYMENTS, NAMESPACES, SECRETS, Resource
+from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.backups.kinds import CLAIMS, RESTORES, SCHEDULES
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
@@ -25,6 +26,7 @@ from federation.migration.recovery.run import adopt, overwrite
 from federation.migration.recovery.survey import survey
 from federation.placement.data.requests import DATA_IN
 from tests.fakes.member.controllers import STATEFUL_SETS
+from tests.federations.simulated.data_copies import CLASS, Kubelets, simulated_kubelets
 from tests.federations.simulated.data_network import simulated_network
 from tests.federations.simulated.data_nodes import POOL
 from tests.federations.simulated.data_restic import Storage, simulated_restic
@@ -78,6 +80,7 @@ class DataHistory:
         self.watching = contextlib.AsyncExitStack()
         self.agent = contextlib.AsyncExitStack()
         """Closing it stops the agent of `north`."""
+        self.kubelets: Kubelets | None = None
         self.manifests: list[tuple[Resource, Object]] = []
         self._story: list[str] = []
         self._is_recovering = False
@@ -263,13 +266,18 @@ class DataHistory:
         self._is_recovering = False
 
 
-def application(*, fencing: bool, has_web: bool = True, **schedule: object) -> Iterator[tuple[Resource, Object]]:
-    policy = copy_object(POLICY)
+def application(
+    *, fencing: bool, warm: bool = False, has_web: bool = True, **schedule: object
+) -> Iterator[tuple[Resource, Object]]:
+    policy, database = copy_object(POLICY), copy_object(stateful_set(NAME, 1)["spec"])
+    if warm:
+        policy["failover"]["data"]["warmStandby"] = {"bytesPerSecond": 2048}
+        database["volumeClaimTemplates"][0]["spec"]["storageClassName"] = CLASS["metadata"]["name"]
     policy["failover"]["data"] |= {"fencing": True} if fencing else {}
     yield PROPAGATION_POLICIES, {"spec": policy}
     keys = dict.fromkeys(CREDENTIALS, base64.b64encode(b"secret").decode())
     yield SECRETS, {"metadata": {"name": "repository"}, "data": keys}
-    yield STATEFUL_SETS, {"spec": stateful_set(NAME, 1)["spec"]}
+    yield STATEFUL_SETS, {"spec": database}
     if has_web:
         yield DEPLOYMENTS, deployment("web", NAMESPACE, replicas=2)
     yield SCHEDULES, {"spec": SCHEDULE, **schedule}
@@ -283,9 +291,10 @@ async def running_application(
     fencing: bool = False,
     has_probes: bool = False,
     pulls: bool = True,
+    warm: bool = False,
     manifests: Iterable[tuple[Resource, Object]] | None = None,
 ) -> AsyncIterator[DataHistory]:
-    """Yield a history whose application runs in `east` and has a backup."""
+    """Yield a history whose application runs in `east` and has a backup. If `warm`, `west` has a node."""
     async with running_apiserver(home) as stack, contextlib.AsyncExitStack() as exits:
         bucket = stack.exits.enter_context(simulated_restic(home))
         stack.exits.enter_context(separate_clocks())
@@ -299,6 +308,11 @@ async def running_application(
         for site in history.sites.values():
             await exits.enter_async_context(site.running())
         history.sites["east"].nodes.add_node()
+        if warm:
+            history.kubelets = stack.exits.enter_context(simulated_kubelets(bucket))
+            history.sites["west"].nodes.add_node()
+            for member in stack.members.values():
+                member.put(STORAGE_CLASSES, copy_object(CLASS))
         history.sites["north"].nodes.publish_pool()
         history.sites["north"].publishes_pool = True
         await exits.enter_async_context(history.agent)
@@ -311,7 +325,7 @@ async def running_application(
         await exits.enter_async_context(history.watching)
         await history.watch_placement()
         await exits.enter_async_context(background(history.run_sites()))
-        history.manifests = list(manifests or application(fencing=fencing))
+        history.manifests = list(manifests or application(fencing=fencing, warm=warm))
         await history.deploy()
         await until(lambda: any(map(_has_numbers, bucket.snapshots())) and history.has_backup(), "the first backup")
         await asyncio.sleep(2)

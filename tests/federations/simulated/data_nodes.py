@@ -7,13 +7,16 @@ import msgspec
 
 from cluster.api.node_pools import autoscaler_status
 from cluster.api.resources import CONFIG_MAPS, LEASES, NODES, PODS, Resource, by_kind, named
+from cluster.api.storage.local_volumes import HOSTNAME
 from cluster.backups.kinds import CLAIMS
+from cluster.backups.standby.seeds import SELECTED_NODE
 from cluster.backups.workloads import mounted_claims
-from cluster.machinery.objects import Key, Object, copy_object, key_of, name_of
+from cluster.machinery.objects import Key, Object, annotations_of, copy_object, key_of, name_of
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.fakes.member.store import Change
 from tests.fakes.virtual_time import stamp
+from tests.federations.simulated.data_copies import CLASS, with_instant_copies
 from tests.federations.simulated.data_restic import Storage
 
 POOL = {"name": "spare", "maxNodes": 1, "labels": {"pool": "spare"}, "allocatable": {"cpu": "4", "memory": "8Gi"}}
@@ -56,7 +59,9 @@ class Nodes:
     def add_node(self) -> None:
         status = {"allocatable": {**POOL["allocatable"], "pods": "110"}}
         status["conditions"] = [{"type": "Ready", "status": "True"}]
-        node = self._create(NODES, {"name": self._member.name, "labels": POOL["labels"]})
+        node = self._create(
+            NODES, {"name": self._member.name, "labels": {**POOL["labels"], HOSTNAME: self._member.name}}
+        )
         self._store.put(NODES, {**node, "status": status})
 
     def publish_pool(self) -> None:
@@ -128,7 +133,9 @@ class Nodes:
     def _bind_claims(self) -> None:
         claims, volumes = self._member.objects(CLAIMS), {name_of(obj): obj for obj in self._member.objects(VOLUMES)}
         for claim in claims:
-            if volume := claim["spec"].get("volumeName"):
+            if SELECTED_NODE in annotations_of(claim) and not claim["spec"].get("volumeName"):
+                self._provision(claim)
+            elif volume := claim["spec"].get("volumeName"):
                 holder = volumes.get(volume, {}).get("spec", {}).get("claimRef", {}).get("uid")
                 otherwise = "Lost" if claim["status"].get("phase") in ("Bound", "Lost") else "Pending"
                 self._change(
@@ -140,11 +147,15 @@ class Nodes:
             if is_released and volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete":
                 self._store.remove(VOLUMES, key_of(volume))
                 shutil.rmtree(self._storage.volume(name))
+                self._storage.instant_copies.pop(name, None)
 
     def _provision(self, claim: Object) -> None:
         reference = {field: claim["metadata"][field] for field in ("name", "namespace", "uid")}
         name = f"pvc-{reference['uid']}"
-        self._create(VOLUMES, {"name": name}, spec={**_DISK, "hostPath": {"path": "/disk"}, "claimRef": reference})
+        volume = {"metadata": {"name": name}, "spec": {**_DISK, "hostPath": {"path": "/disk"}, "claimRef": reference}}
+        if claim["spec"].get("storageClassName") == name_of(CLASS):
+            volume = with_instant_copies(volume, self._member.name)
+        self._create(VOLUMES, volume["metadata"], spec=volume["spec"])
         self._change(CLAIMS, claim, "spec", volumeName=name)
         self._change(CLAIMS, claim, "status", phase="Bound")
 

@@ -13,6 +13,8 @@ from tests.federations.simulated.data_sites import FILE, NAME, Site, Write, numb
 
 NOTICE_SECONDS = 20
 """How long a probe can be out of date, or a site that has returned can keep its old database running."""
+COPY_SECONDS = 5
+"""A status with an older copy of the standby may come from a restored store."""
 
 
 class Loss(NamedTuple):
@@ -71,6 +73,7 @@ class Properties:
         """When each site last lacked its power, its API server, its connection or its volume."""
         self._silent: dict[str, float] = defaultdict(lambda: -math.inf)
         """When the application last did not answer in each site."""
+        self._copy_time = ""
         self._restores: dict[str, Loss] = {}
         self._unmerged: dict[tuple[str, str], Loss] = {}
         self._destroyed: set[int] = set()
@@ -123,6 +126,7 @@ class Properties:
             if not (site.has_database and site.is_connected):
                 self._silent[site.name] = unix_time()
         self._read(status)
+        self._check_standby(status.get("standby"))
         writes, self._seen = self._writes[self._seen :], len(self._writes)
         for write in sorted(writes, key=lambda write: write.site != self.owner):
             self._check_writer(write)
@@ -151,6 +155,18 @@ class Properties:
         for kept in status.get("unmergedWrites", ()):
             period = Loss(_time(kept["since"], -math.inf), _time(kept["until"], unix_time()), kept["cluster"])
             self._unmerged[kept["cluster"], kept["since"]] = period
+
+    def _check_standby(self, standby: Object | None) -> None:
+        """When the status shows a new copy, the standby has one with all earlier writes of the current data."""
+        if not standby or not standby["time"] or standby["time"] == self._copy_time:
+            return
+        self._copy_time, time = standby["time"], _time(standby["time"], 0)
+        if time > unix_time() - COPY_SECONDS and not self.status["operation"] and self._emptied[self.owner] < time:
+            current = self._sites[self.owner].volume
+            earlier = sum(self._writes[number].time < time for number in current)
+            copies = self._sites[standby["cluster"]].copies()
+            has_copy = any(len(copy) >= earlier and copy == current[: len(copy)] for copy in copies)
+            self.expect(has_copy, f"the standby in {standby['cluster']} lacks its copy from {standby['time']}")
 
     def _check_last_resort(self, restore: Object) -> None:
         if source := restore["previousCluster"]:

@@ -7,6 +7,7 @@ Shell scripts run in a real shell. tests/integration/test_simulated_restic.py co
 
 import asyncio
 import contextlib
+import datetime as dt
 import hashlib
 import itertools
 import json
@@ -19,12 +20,13 @@ from pathlib import Path
 from unittest import mock
 
 from cluster.api.resources import PODS
+from cluster.api.storage.local_volumes import MOUNT_COPY
 from cluster.backups import restic
 from cluster.backups.kinds import CLAIMS
 from cluster.client.pod_exec import STDERR
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, annotations_of, name_of
 from cluster.machinery.status_errors import NotFound
 
 COPY_SECONDS, STALE_LOCK_SECONDS = 1.0, 1800.0
@@ -82,6 +84,8 @@ class Storage:
         """The nodes on which a restore fails after it has written a part of the files."""
         self.failing_schedules: set[str] = set()
         """The nodes on which scheduled backups fail."""
+        self.instant_copies: dict[str, dict[str, tuple[dt.datetime, Files]]] = defaultdict(dict)
+        """By volume and name."""
         self.numbers = itertools.count()
         self._mounts: dict[str, dict[str, Path]] = {}
 
@@ -102,6 +106,15 @@ class Storage:
         for repository in self.repositories.values():
             repository.locks = [lock for lock in repository.locks if not lock.is_abandoned]
 
+    def _mounted(self, pod: Object, claim: Object) -> Path:
+        claims, _, copy = annotations_of(pod).get(MOUNT_COPY, "").partition("/")
+        if name_of(claim) not in claims.split(","):
+            return self.volume(claim["spec"]["volumeName"])
+        (folder := self.folder / "pods" / pod["metadata"]["uid"] / "copies" / name_of(claim)).mkdir(parents=True)
+        for name, data in self.instant_copies[claim["spec"]["volumeName"]][copy][1].items():
+            (folder / name).write_bytes(data)
+        return folder
+
     async def mounts(self, client: ApiClient, pod: Object) -> dict[str, Path]:
         """Return the directories of a Pod by their mount paths."""
         uid, namespace = pod["metadata"]["uid"], pod["metadata"]["namespace"]
@@ -110,7 +123,7 @@ class Storage:
             for volume in pod["spec"]["volumes"]:
                 if source := volume.get("persistentVolumeClaim"):
                     claim = await client.get(CLAIMS, source["claimName"], namespace=namespace)
-                    folders[volume["name"]] = self.volume(claim["spec"]["volumeName"])
+                    folders[volume["name"]] = self._mounted(pod, claim)
                 else:
                     folders[volume["name"]] = self.folder / "pods" / uid / volume["name"]
                     folders[volume["name"]].mkdir(parents=True)

@@ -19,6 +19,7 @@ import orjson
 
 from cluster.api.resources import NODES, PODS
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, definitions
+from cluster.backups.standby.record import standby_name
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.backups.controller import BackupController
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
@@ -175,6 +176,11 @@ class Site:
     def volumes(self) -> list[Volume]:
         return [numbers_on(self._storage.volume(name_of(volume))) for volume in self.member.objects(VOLUMES)]
 
+    def copies(self) -> list[Volume]:
+        """Return the instant copies of the warm standby's claim."""
+        volume = (self.claim(standby_name(CLAIM)) or {"spec": {}})["spec"].get("volumeName", "")
+        return [numbers_in(files.get(FILE, b"")) for _, files in self._storage.instant_copies[volume].values()]
+
     def tick(self) -> None:
         """Run for a second."""
         if not self.has_power:
@@ -227,6 +233,7 @@ class Site:
         """Lose the disk of the database, and delete its claim and its Pod as an administrator then would."""
         if (claim := self.claim()) and claim["spec"].get("volumeName"):
             (self.folder(claim) / FILE).unlink(missing_ok=True)
+            self._storage.instant_copies.pop(claim["spec"]["volumeName"], None)
             self._process, self._pod = {}, None
             self.nodes.delete(CLAIMS, claim)
             for pod in self.member.objects(PODS, NAMESPACE):

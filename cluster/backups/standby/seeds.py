@@ -1,0 +1,58 @@
+"""Begin a new claim with an instant copy that its cluster already has, so that only a difference has to be sent."""
+
+import contextlib
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from cluster.api.resources import NODES
+from cluster.backups.errors import BackupError
+from cluster.backups.instant.copies import InstantCopies, common_base
+from cluster.backups.kinds import CLAIMS
+from cluster.backups.selection import list_all
+from cluster.backups.standby.record import standby_name
+from cluster.client.rest import ApiClient
+from cluster.machinery.objects import name_of
+
+SELECTED_NODE = "volume.kubernetes.io/selected-node"
+
+
+@dataclass(frozen=True, slots=True)
+class Seed:
+    claim: str
+    copy: str
+    node: str
+
+
+async def find_seeds(client: ApiClient, namespace: str, wanted: Mapping[str, Sequence[str]]) -> dict[str, Seed]:
+    """
+    Find the newest of the `wanted` copies of each claim in the claim's earlier volumes, or in its standby.
+
+    The claims belong to one Pod, so all seeds are on one node. Raises ApiError.
+    """
+    copies, seeds = InstantCopies(client, namespace), dict[str, Seed]()
+    present = [name_of(claim) for claim in await list_all(client, CLAIMS, namespace)]
+    for name, names in wanted.items():
+        found = []
+        for other in present if names else ():
+            if name in (other, other.rpartition("-before-")[0]) or other == standby_name(name):
+                with contextlib.suppress(BackupError):  # it has no instant copies, or its node is down
+                    if base := common_base(names, await copies.names(other)):
+                        found.append(Seed(other, base, await copies.node_of(other)))
+        for seed in sorted(found, key=lambda seed: -names.index(seed.copy)):
+            if all(other.node == seed.node for other in seeds.values()) and await takes_pods(client, seed.node):
+                seeds[name] = seed
+                break
+    return seeds
+
+
+async def takes_pods(client: ApiClient, node: str) -> bool:
+    stored = await client.get(NODES, node)
+    conditions = (stored.get("status") or {}).get("conditions") or ()
+    is_ready = any((entry["type"], entry["status"]) == ("Ready", "True") for entry in conditions)
+    return is_ready and not (stored.get("spec") or {}).get("unschedulable")
+
+
+async def select_node(client: ApiClient, namespace: str, claims: Iterable[str], node: str) -> None:
+    """Have the volumes of unbound claims created on a node, as the scheduler does for a Pod."""
+    for name in claims:
+        await client.patch(CLAIMS, name, {"metadata": {"annotations": {SELECTED_NODE: node}}}, namespace=namespace)

@@ -1,0 +1,137 @@
+"""
+A stand-in for the kubelets' instant copies, which keeps them in memory and sends them in virtual time.
+
+It replaces the requests to a node, so everything above them is real. Each one fails while the node's API server does.
+"""
+
+import asyncio
+import contextlib
+import pickle
+from collections.abc import AsyncIterable, AsyncIterator, Iterator
+from unittest import mock
+
+import msgspec
+
+from cluster.api.resources import NODES
+from cluster.api.storage import annotations
+from cluster.api.storage.classes import LOCAL_PROVISIONER, LOCAL_SUBVOLUME
+from cluster.api.storage.local_volumes import HOSTNAME
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.history.contents import Files
+from cluster.backups.instant import streams
+from cluster.backups.instant.copies import InstantCopies
+from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
+from cluster.machinery.objects import Object
+from tests.federations.simulated.data_restic import Storage, read_files
+
+CLASS = {
+    "apiVersion": "storage.k8s.io/v1",
+    "kind": "StorageClass",
+    "metadata": {"name": "instant"},
+    "provisioner": LOCAL_PROVISIONER,
+    "parameters": {"backing": "btrfs"},
+}
+SEND_SECONDS = 0.5
+
+
+def with_instant_copies(volume: Object, node: str) -> Object:
+    """Return a PersistentVolume as Hanse's provisioner creates it on Btrfs."""
+    term = {"matchExpressions": [{"key": HOSTNAME, "operator": "In", "values": [node]}]}
+    spec = {name: value for name, value in volume["spec"].items() if name != "hostPath"}
+    spec |= {"local": {"path": f"/disk/{LOCAL_SUBVOLUME}"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}
+    metadata = {**volume["metadata"], "annotations": {annotations.PROVISIONED_BY: LOCAL_PROVISIONER}}
+    return {**volume, "metadata": metadata, "spec": spec}
+
+
+class Kubelets:
+    def __init__(self, storage: Storage) -> None:
+        self._storage, self._copies = storage, storage.instant_copies
+        self.transfers: list[tuple[str, str, int]] = []
+        """The receiving node, the base and the bytes of files of each completed one."""
+
+    async def request(self, client: ApiClient, method: str, path: str, params: dict[str, str]) -> object:
+        match method, (await _reach(client, path))[1]:
+            case "PUT", ["copies", name]:
+                files = {volume: self._take(volume, name) for volume in params["volumes"].split(",")}
+                return {"time": utc_now(), "files": files}
+            case "GET", ["volumes", volume, "copies"]:
+                listed = self._copies[volume].items()
+                return {"copies": [{"name": name, "id": name, "time": time} for name, (time, _) in listed]}
+            case "PUT", ["volumes", volume, "copies", name]:
+                self._copies[volume][name] = self._get(params["source"], name)
+            case "DELETE", ["volumes", volume, "copies", name]:
+                self._copies[volume].pop(name, None)
+            case "PUT", ["volumes", volume, "copies", name, "activate"]:
+                self._activate(volume, self._get(volume, name)[1], replace=params["replace"] == "yes")
+            case unknown:
+                raise AssertionError(unknown)
+        return {}
+
+    def _get(self, volume: str, name: str):
+        if name not in self._copies[volume]:
+            raise BackupError(f"volume {volume} has no copy {name}")
+        return self._copies[volume][name]
+
+    def _take(self, volume: str, name: str) -> Files:
+        folder = self._storage.volume(volume)
+        assert len(self._copies[volume]) < 8, f"copies pile up: {list(self._copies[volume])}"
+        _, files = self._copies[volume].setdefault(name, (utc_now(), read_files(folder)))
+        sizes = tuple((number, len(data)) for number, data in enumerate(files.values()))
+        return Files(len(files), sum(size for _, size in sizes), sizes=sizes)
+
+    def _activate(self, volume: str, files: dict[str, bytes], *, replace: bool) -> None:
+        folder = self._storage.volume(volume)
+        if (present := read_files(folder)) not in ({}, files) and not replace:
+            raise BackupError(f"volume {volume} has files", reason=Reason.EXISTING_DATA)
+        for name in present:
+            (folder / name).unlink()
+        for name, data in files.items():
+            (folder / name).write_bytes(data)
+
+    async def download(self, client: ApiClient, path: str, base: str, key: bytes) -> AsyncIterator[bytes]:
+        _, (_, volume, _, name, _) = await _reach(client, path)
+        (time, files), old = self._get(volume, name), self._get(volume, base)[1] if base else {}
+        kept = {
+            file: len(old[file]) if file in old and data.startswith(old[file]) else 0 for file, data in files.items()
+        }
+        stream = pickle.dumps(
+            (key, name, time, {file: (kept[file], data[kept[file] :]) for file, data in files.items()})
+        )
+        yield stream[: len(stream) // 2]
+        await asyncio.sleep(SEND_SECONDS)
+        await _reach(client, path)
+        yield stream[len(stream) // 2 :]
+
+    async def upload(self, client: ApiClient, path: str, base: str, key: bytes, chunks: AsyncIterable[bytes]) -> None:
+        await _reach(client, path)
+        *signed, time, changes = pickle.loads(b"".join([chunk async for chunk in chunks]))
+        node, (_, volume, _, name, _) = await _reach(client, path)
+        assert signed == [key, name]
+        if node in self._storage.full_nodes:
+            raise BackupError("No space left on device")
+        old = self._get(volume, base)[1] if base else {}
+        files = {file: old.get(file, b"")[:kept] + rest for file, (kept, rest) in changes.items()}
+        self._copies[volume][name] = time, files
+        self.transfers.append((node, base, sum(len(rest) for _, rest in changes.values())))
+
+
+async def _reach(client: ApiClient, path: str) -> tuple[str, list[str]]:
+    node, _, _, *parts = path.split("/")[4:]
+    await client.get(NODES, node)
+    return node, parts
+
+
+@contextlib.contextmanager
+def simulated_kubelets(storage: Storage) -> Iterator[Kubelets]:
+    kubelets = Kubelets(storage)
+
+    async def request(copies: InstantCopies, method: str, path: str, kind: type, **params: str):
+        response = await kubelets.request(copies._client, method, path, params)
+        return msgspec.json.decode(msgspec.json.encode(response), type=kind)
+
+    with (
+        mock.patch.object(InstantCopies, "_request", request),
+        mock.patch.multiple(streams, download=kubelets.download, upload=kubelets.upload),
+    ):
+        yield kubelets
