@@ -40,7 +40,7 @@ def tutorial_services(folder: Path, dns_server: str, address: str = "") -> Itera
     """Write FILES to the folder. Pebble asks `dns_server`, as ADDRESS:PORT. By default, both get a new address."""
     with contextlib.ExitStack() as stack:
         data = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hanse-tutorial-")))
-        address = address or stack.enter_context(_new_address())
+        address = address or stack.enter_context(new_address())
         repository = f"s3:{stack.enter_context(seaweedfs(data, address))}/{BUCKET}"
         authority = stack.enter_context(pebble(data, dns_server=dns_server, address=address))
         credentials = {**ENVIRONMENT, "RESTIC_PASSWORD": secrets.token_hex(16)}
@@ -57,7 +57,7 @@ def tutorial_services(folder: Path, dns_server: str, address: str = "") -> Itera
 
 
 @contextlib.contextmanager
-def _new_address() -> Iterator[str]:
+def new_address() -> Iterator[str]:
     """This machine is the gateway of all local machines, so they reach each of its addresses."""
     address = ipaddress.IPv4Network(choose_subnet(("10.96.0.0/16", "10.244.0.0/16")))[1]
     bridge = f"hanse-s3-{address.packed[2]}"

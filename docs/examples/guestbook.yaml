@@ -6,13 +6,7 @@ spec:
   serviceName: db
   selector: {matchLabels: {app: db}}
   template:
-    metadata:
-      labels: {app: db}
-      annotations:
-        # The files of a running database are not consistent, so each backup includes a copy that is.
-        pre.hook.backup.velero.io/command: '["sh", "/scripts/copy.sh"]'
-        pre.hook.backup.velero.io/timeout: 10m
-        post.hook.backup.velero.io/command: '["rm", "-rf", "/data/copy.id", "/data/copy"]'
+    metadata: {labels: {app: db}}
     spec:
       securityContext: {runAsUser: 999, fsGroup: 999}
       containers:
@@ -26,7 +20,7 @@ spec:
       volumes: [{name: scripts, configMap: {name: scripts}}]
   volumeClaimTemplates:
   - metadata: {name: data}
-    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+    spec: {storageClassName: instant, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -62,18 +56,8 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {name: scripts}
 data:
-  copy.sh: |
-    set -e
-    rm -rf /data/copy.id /data/copy
-    pg_basebackup --pgdata=/data/copy --checkpoint=fast
-    stat --format='%i %w' /data/copy > /data/copy.id
   database.sh: |
     set -e
-    # A restored copy has another inode or creation time. One that a crash has left behind is not used.
-    if [ -s /data/copy.id ] && [ -d /data/copy ] && ! stat --format='%i %w' /data/copy | cmp -s - /data/copy.id; then
-      rm -rf "$PGDATA"
-      mv /data/copy "$PGDATA"
-    fi
     if [ ! -d "$PGDATA" ]; then
       rm -rf /data/new
       printf '%s\n' "$PGPASSWORD" | initdb --pwfile=/dev/stdin --auth=scram-sha-256 /data/new

@@ -248,7 +248,8 @@ class MemberChecks:
         if problem is None and cluster not in situation.with_nodes:
             problem = Hold(UNCHECKED, f"standby {cluster} has no node, so it has not tried to open the repository")
         if problem is None:
-            repository = situation.schedule["spec"]["repository"]
+            # A backup without claims, such as the first one of a new application, cannot be restored.
+            repository = {**situation.schedule["spec"]["repository"], "hasClaims": bool(state.backup.claims)}
             due, checked, found = self._inspected.get((key, cluster), (0.0, None, None))
             if found is None or monotonic() > due or checked != repository:
                 found = await self._inspect(key, cluster, state.backup.origin)

@@ -20,7 +20,7 @@ from federation.placement.data.state import DataState
 
 async def current_claims(member: ApiClient, state: DataState, situation: Situation) -> dict[str, Object]:
     """Return the application's claims. Raises BackupError unless they continue the last good backup, or ApiError."""
-    if state.backup is None or not state.backup.contents:
+    if state.backup is None:
         raise BackupError(f"{state.cluster} has not reported a backup of the current data")
     for kind in ("Continuous", "Current"):
         if (condition := situation.condition(kind)).get("status") == "False":

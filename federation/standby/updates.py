@@ -17,7 +17,7 @@ import msgspec
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import contents_of, is_lost, was_emptied
 from cluster.backups.instant.copies import InstantCopies, Taken, common_base
-from cluster.backups.kinds import CLAIMS
+from cluster.backups.kinds import CLAIMS, MAY_BE_EMPTIED
 from cluster.backups.objects import cleaned
 from cluster.backups.selection import list_all
 from cluster.backups.standby.record import StandbyCopy, standby_name
@@ -175,7 +175,8 @@ class WarmStandbys:
             is_same = name in claims and contents_of(claims[name]).id == contents.id
             if is_same and contents.files and was_emptied(claims[name], contents.files, taken.files[name]):
                 if sequence <= self._emptied.setdefault(key, sequence) + 1:  # the next one may have begun before
-                    raise BackupError(f"claim {name} no longer has the files that it had")
+                    advice = f"If the application replaces them all, set its annotation {MAY_BE_EMPTIED} to true."
+                    raise BackupError(f"claim {name} no longer has the files that it had", advice)
                 break
         self._emptied.pop(key, None)
 

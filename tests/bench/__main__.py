@@ -5,7 +5,6 @@ Results on a shared machine are noisy: compare figures within one run, and use t
 """
 
 import argparse
-import json
 import pathlib
 import sys
 
@@ -36,6 +35,7 @@ from tests.bench import (
 )
 from tests.bench.figures import Figures
 from tests.bench.paired import suite as paired
+from tests.bench.recovery import suite as recovery
 from tests.bench.simulated_hosts import suite as provisioning_at_size
 
 SUITES = {
@@ -63,6 +63,7 @@ SUITES = {
     "many-crds": many_crds.measure,
     "logs": logs.measure,
     "monitoring": monitoring.measure,
+    "recovery": recovery.measure,
 }
 PARTS = {"provisioning-ratios": provisioning_ratios.measure}
 """Parts of suites that can also run alone."""
@@ -74,10 +75,9 @@ def main() -> None:
     parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path("bench.json"))
     parser.add_argument("--full", action="store_true", help="run the long form of suites that have one")
     arguments = parser.parse_args()
-    figures = Figures(sys.stdout, full=arguments.full)
+    figures = Figures(sys.stdout, full=arguments.full, file=arguments.out)
     for suite in arguments.suites:
         (SUITES | PARTS)[suite](figures)
-    arguments.out.write_text(json.dumps(figures.as_json(), indent=1) + "\n")
 
 
 if __name__ == "__main__":

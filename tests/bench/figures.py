@@ -1,5 +1,6 @@
 """Benchmark results: printed immediately and collected for the JSON file."""
 
+import json
 import time
 from pathlib import Path
 from typing import Any, TextIO
@@ -10,8 +11,9 @@ _TICKS_PER_SECOND = 100  # USER_HZ, which is constant in Linux's user space ABI
 class Figures:
     """Collects figures and prints one line for each: name, value and unit."""
 
-    def __init__(self, out: TextIO, *, full: bool = False) -> None:
-        self._out = out
+    def __init__(self, out: TextIO, *, full: bool = False, file: Path | None = None) -> None:
+        """`file` is written after each figure, so that an interrupted run leaves its results."""
+        self._out, self._file = out, file
         self.full = full
         """Whether suites run their long form."""
         self._rows: list[dict[str, Any]] = []
@@ -21,6 +23,8 @@ class Figures:
         self._rows.append({"name": name, "value": rounded, "unit": unit})
         self._out.write(f"{name:<52} {rounded:>12} {unit}\n")
         self._out.flush()
+        if self._file is not None:
+            self._file.write_text(json.dumps(self.as_json(), indent=1) + "\n")
 
     def as_json(self) -> dict[str, Any]:
         return {"taken": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "figures": self._rows}

@@ -27,7 +27,7 @@ _PLACEMENT = ("federation/placement/", "federation/controllers/")
 _DNS = ("federation/dns/", "federation/dns_server/", "federation/controllers/dns/")
 _BACKUPS = ("cluster/backups/", "cluster/controller_manager/backups/", "provisioner/cli/backup/")
 _FENCING = ("cluster/fencing/", "federation/fencing/", "federation/controllers/fencing/")
-_DATA = (*_BACKUPS, *_FENCING, "federation/operations/", "federation/migration/", *_PLACEMENT)
+_DATA = (*_BACKUPS, *_FENCING, "federation/operations/", "federation/standby/", "federation/migration/", *_PLACEMENT)
 _FEDERATION_HOSTS = ("federation/host/", *_PROVISIONER)
 
 
@@ -102,7 +102,7 @@ _PROVIDER_TESTS = _named("", "clouds hetzner libvirt")
 _SIMULATIONS = ("unit/federation/simulated",)
 _SIMULATED_DATA = {
     "simulated-moves": _named("unit/federation/simulated/", "moves_with_data migration"),
-    "simulated-data": _named("unit/federation/simulated/", "released_moves fencing"),
+    "simulated-data": _named("unit/federation/simulated/", "released_moves fencing warm_standby"),
 }
 """Unit tests with many long variants."""
 
@@ -183,6 +183,7 @@ POOL = {
     "fleet-upgrade-histories": _soak("upgrade_histories", covers=("federation/host/lifecycle/",)),
     "site-loss": _soak("site_loss", covers=_DATA, on_hosts=True),
     "stolen-member": _soak("stolen_member", covers=("federation/membership/", "playbooks/runbooks/"), on_hosts=True),
+    "site-loss-without-workers": _soak("site_loss_without_workers", covers=_DATA, on_hosts=True),
     "federation-chaos": _soak("federation_chaos", covers=_PLACEMENT),
     "federation-dns": _soak("federation_dns", "federation_dns_attacks", covers=_DNS),
     "upstream-member": _soak("upstream_member", covers=("federation/",)),

@@ -21,18 +21,24 @@ from tests.package_layers import layer_file
 from tests.pebble import Pebble
 from tests.ports import free_ports
 from tests.soak.postgresql import IMAGE, LAYER, PROGRAMS
-from tests.tutorial_services import tutorial_services
+from tests.tutorial_services import new_address, tutorial_services
 from tests.waiting import eventually
 
 PAGE, HOST = "survive-site-loss", "guestbook.fed.example.com"
 IN_NAMESPACE = "--namespace=guestbook"
 CLIENT_MARK = 0x6775
 """Marks the packets of this module's client, which `blocked` lets through."""
-WITHOUT_POOL = {
-    "--inventory standby.yaml": "--inventory primary.yaml",
-    r"--for=jsonpath=\S*headroom\S*": "--for=condition=Ready",
+FROM_BACKUPS = {", warmStandby: {}": "", "@every 1m": "@every 30s"}
+"""Replacements with which a failover restores a backup."""
+WITHOUT_WORKERS = {
+    "(?m)^(provision cluster west .*) --inventory primary.yaml$": r"\1 --inventory standby.yaml",
+    "cluster/east (cluster/west) --for=condition=Ready": r"\1 --for=jsonpath='{.status.nodePools[*].headroom}'=2",
 }
-"""Replacements that give the standby one machine for everything."""
+"""Replacements that give the standby a master that runs no applications, and an empty pool."""
+_POOL = """
+groups: {masters: {taints: ["dedicated=control-plane:NoSchedule"]}}
+pools: {workers: {max: 2}}
+"""
 IMAGES = "image_archives: [image.tar]\n"
 
 
@@ -46,6 +52,7 @@ def write_files(operator: Operator, folder: pathlib.Path) -> None:
     layer = layer_file(operator.home / "cache", LAYER).read_bytes()
     (folder / "image.tar").write_bytes(layer_archive(IMAGE, layer, path=f"{PROGRAMS}:/usr/bin:/bin"))
     (folder / "primary.yaml").write_text(IMAGES)
+    (folder / "standby.yaml").write_text(IMAGES + _POOL)
     manifest = (ROOT / "docs/examples/guestbook.yaml").read_text().replace("docker.io/library/postgres:15", IMAGE)
     (folder / "guestbook.yaml").write_text(manifest.replace("999", "1001"))
 
@@ -146,7 +153,7 @@ class Guestbook:
     west: Site
     authority: Pebble
     bucket: tuple[str, int]
-    dns_port: int
+    name_server: tuple[str, int]
 
     @property
     def federation(self) -> Kubectl:
@@ -187,6 +194,16 @@ class Guestbook:
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         wait_until(lambda: self.federation.kubectl(*query) > now, "there is a new backup")
 
+    def wait_for_new_copy(self, site: Site) -> None:
+        """Wait until the site has a copy that was taken after this call."""
+        now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+
+        def has_copy() -> bool:
+            standby = self.data()["standby"]
+            return standby.get("cluster") == site.name and standby.get("time", "") > now
+
+        wait_until(has_copy, f"{site.name} has a new copy", 150)
+
     def wait_for_fence(self, site: Site) -> None:
         def is_enforced() -> bool:
             status = self.member(site)
@@ -213,13 +230,17 @@ class Guestbook:
 
 @contextlib.contextmanager
 def tutorial(
-    operator: Operator, folder: pathlib.Path, name: str, replacements: Mapping[str, str] | None = None
+    operator: Operator,
+    folder: pathlib.Path,
+    name: str,
+    replacements: Mapping[str, str] | None = None,
+    *,
+    pulls: bool = False,
 ) -> Iterator[Guestbook]:
     """Create the tutorial's clusters, a bucket and a CA. `replacements` change the tutorial's commands."""
     write_files(operator, folder)
     api_port, dns_port = free_ports(2)
     adapted = {
-        "(?m)^pools:": f"{IMAGES}pools:",
         "(?m)--ingress$": "--ingress --inventory primary.yaml",
         "--dns-zone": f"--secure-port {api_port} --dns-port {dns_port} --dns-zone",
         r"federate (join|recover|data \w+|migrate move)": r"\g<0> --federation prod",  # the machine may have several
@@ -238,11 +259,15 @@ def tutorial(
         east, west = (
             Site(path, path.parent.name, address_of(Kubectl(path).get("nodes")["items"][0])) for path in kubeconfigs
         )
-        services = stack.enter_context(tutorial_services(folder, f"127.0.0.1:{dns_port}"))
+        address = stack.enter_context(new_address()) if pulls else "127.0.0.1"
+        if pulls:
+            pulling = {"federate init prod": rf"\g<0> --bind-address {address}", "federate join": r"\g<0> --pull"}
+            terminal.replacements = {**pulling, **adapted}
+        services = stack.enter_context(tutorial_services(folder, f"{address}:{dns_port}"))
         terminal.run(". ./services.env")
         url = urlsplit(services.repository.removeprefix("s3:"))
         bucket, authority = (url.hostname, url.port), services.authority
-        yield Guestbook(operator, terminal, name, east, west, authority, bucket, dns_port)
+        yield Guestbook(operator, terminal, name, east, west, authority, bucket, (address, dns_port))
 
 
 @contextlib.contextmanager

@@ -7,9 +7,9 @@ import pytest
 
 from tests.machines.conftest import Operator, operator as operator
 from tests.soak.guestbook import (
+    FROM_BACKUPS,
     IN_NAMESPACE,
     PAGE,
-    WITHOUT_POOL,
     Guestbook,
     Site,
     Write,
@@ -21,7 +21,7 @@ from tests.soak.guestbook import (
 
 pytestmark = pytest.mark.timeout(1200)
 CHANGES = {
-    **WITHOUT_POOL,
+    **FROM_BACKUPS,
     ", fencing: true}": "}\n    tolerationSeconds: 10",
     "@every 30s": "@every 10s",
     "last: 60, daily: 7": "last: 2",

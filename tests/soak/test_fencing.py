@@ -9,8 +9,8 @@ from cluster.fencing.fences import LEASE_SECONDS
 from cluster.machinery.timestamps import parse_time
 from tests.machines.conftest import Operator, operator as operator
 from tests.soak.guestbook import (
+    FROM_BACKUPS,
     IN_NAMESPACE,
-    WITHOUT_POOL,
     Guestbook,
     Write,
     blocked,
@@ -34,7 +34,7 @@ touch /run/reboot-required
 
 @pytest.fixture(scope="module")
 def guestbook(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guestbook]:
-    with tutorial(operator, tmp_path_factory.mktemp("tutorial"), "fenced", WITHOUT_POOL) as guestbook:
+    with tutorial(operator, tmp_path_factory.mktemp("tutorial"), "fenced", FROM_BACKUPS) as guestbook:
         guestbook.deploy()
         yield guestbook
 

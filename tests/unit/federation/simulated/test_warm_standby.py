@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from cluster.clock import utc_now
-from federation.api.resources import PROPAGATION_POLICIES
+from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
 from federation.placement.status.data import data_summary
 from tests.federations.simulated.data_history import MOVED, POLICY, running_application
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
@@ -60,6 +60,7 @@ async def test_a_failover_starts_from_the_copy_and_the_way_back_sends_only_the_d
         history.bucket.full_nodes = history.bucket.failing_schedules = set()
         await history.reconnect()
         await warm_in(history, "east")
+        await until_true(lambda: status_of(history)["unmergedWrites"][0]["until"], "the old claim is unused")
         await history.commands.command("west", "east", objects=MOVED).move()
         await warm_in(history, "west")
         await history.calm_down()
@@ -113,13 +114,14 @@ async def test_a_copy_that_a_failover_could_not_use_is_kept(tmp_path):
         history.bucket.failing_schedules = {"east"}
         await asyncio.sleep(20)
         await warm_in(history, "west")
-        await history.cut_off("west")
+        await history.stack.api.patch(CLUSTERS, "west", {"spec": {"taints": [{"key": "busy", "effect": "NoSchedule"}]}})
+        await asyncio.sleep(3)
         await history.lose_power()
         (copy,) = west.copies()[-1:]
         await taken_over_by(history, "north")
         assert status_of(history)["standby"]["message"] == "no standby that has a node is available"
 
-        await west.change(link=True)
+        await history.stack.api.patch(CLUSTERS, "west", {"spec": {"taints": None}})
         await warm_in(history, "west")
         await asyncio.sleep(65)
         (claims,) = [kept["claims"] for kept in status_of(history)["unmergedWrites"] if kept["cluster"] == "west"]
