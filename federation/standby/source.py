@@ -50,5 +50,6 @@ async def saved_secrets(member: ApiClient, schedule: Object) -> tuple[Object, ..
     namespace, secrets = schedule["metadata"]["namespace"], []
     for name in schedule["spec"].get("secrets") or ():
         with contextlib.suppress(NotFound):
-            secrets.append(cleaned(await member.get(SECRETS, name, namespace=namespace), namespace))
+            secret = await member.get(SECRETS, name, namespace=namespace)
+            secrets.append(cleaned({**secret, "metadata": {**secret["metadata"], "name": name}}, namespace))
     return tuple(secrets)

@@ -85,9 +85,15 @@ class FakeMember:
 
     async def crash(self) -> None:
         """Stop listening and abort all open connections."""
-        if self._listener is not None:
-            self._listener.close()
+        if (listener := self._listener) is not None:
             self._listener = None
+            try:
+                # asyncio leaks a socket that it has accepted if the listener closes before it has a protocol.
+                asyncio.get_running_loop().remove_reader(listener.sockets[0].fileno())
+                for _ in range(3):
+                    await asyncio.sleep(0)
+            finally:
+                listener.close()
         for connection in list(self._server.connections):
             if connection.transport is not None:
                 connection.transport.abort()

@@ -1,7 +1,9 @@
 """Each peculiarity of the fake member behaves as documented."""
 
 import asyncio
+import contextlib
 import datetime as dt
+import socket
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -231,3 +233,14 @@ async def test_namespace_deletion_removes_its_objects(member: FakeMember, client
     await client.request("DELETE", "/api/v1/namespaces/shop")
     assert member.get(CONFIG_MAPS, "a", "shop") is None
     assert not [key for _, key in member.api.store.in_namespace("shop") if key != Key("", "shop")]
+
+
+@pytest.mark.parametrize("turns", range(6))
+async def test_a_crash_closes_a_connection_that_is_still_being_accepted(member: FakeMember, turns: int) -> None:
+    with socket.create_connection(("127.0.0.1", member._port)) as client:
+        client.setblocking(False)
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await member.crash()
+        with contextlib.suppress(ConnectionResetError):
+            assert await asyncio.get_running_loop().sock_recv(client, 1) == b""
