@@ -237,6 +237,7 @@ class MemberChecks:
         if (
             situation.operations
             or not (state.backup and state.backup.origin)
+            or (situation.required and not state.backup.claims)  # a new application's first backup is empty
             or (source := situation.source(state)) is None
         ):
             return RETRY
@@ -248,8 +249,7 @@ class MemberChecks:
         if problem is None and cluster not in situation.with_nodes:
             problem = Hold(UNCHECKED, f"standby {cluster} has no node, so it has not tried to open the repository")
         if problem is None:
-            # A backup without claims, such as the first one of a new application, cannot be restored.
-            repository = {**situation.schedule["spec"]["repository"], "hasClaims": bool(state.backup.claims)}
+            repository = situation.schedule["spec"]["repository"]
             due, checked, found = self._inspected.get((key, cluster), (0.0, None, None))
             if found is None or monotonic() > due or checked != repository:
                 found = await self._inspect(key, cluster, state.backup.origin)

@@ -66,6 +66,8 @@ def example(annotation: Any) -> Any:
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if annotation is Any:
         return ANY
+    if annotation is dt.datetime:
+        return dt.datetime.fromtimestamp(0, dt.UTC)
     if origin is typing.Literal:
         return "|".join(arguments)
     if origin in (types.UnionType, typing.Union):

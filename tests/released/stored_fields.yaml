@@ -744,6 +744,31 @@ SNAPSHOT_LABEL:
   - .objects int
   - .revision int
   - .taken str
+STANDBY_COPY:
+  format: 1
+  fields:
+  - .backup_time str
+  - .claims.*.* str
+  - .contents.*.ancestors[][0] str
+  - .contents.*.ancestors[][1] int
+  - .contents.*.claim str
+  - .contents.*.files.bytes int
+  - .contents.*.files.count int
+  - .contents.*.files.newest int
+  - .contents.*.files.oldest int
+  - .contents.*.files.root int
+  - .contents.*.files.sizes[][0] int
+  - .contents.*.files.sizes[][1] int
+  - .contents.*.id str
+  - .contents.*.read[0] int
+  - .contents.*.read[1] int
+  - .name str
+  - .origin str
+  - .secrets[].* str
+  - .sequence int
+  - .source_time str
+  - .time str
+  - .volumes.* str
 STATE_ARCHIVE:
   format: 2
   fields:

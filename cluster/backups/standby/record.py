@@ -12,6 +12,7 @@ from cluster.backups.history.contents import Contents, contents_of
 from cluster.backups.history.lines import Time
 from cluster.backups.kinds import EXCLUDE, GROUP
 from cluster.machinery.objects import Object
+from cluster.machinery.timestamps import format_micro_time
 
 STANDBY = f"{GROUP}/standby"
 """Label, set to "true", and annotation with the BackupSchedule's name, of a standby's claims and of its record."""
@@ -40,7 +41,7 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
     secrets: tuple[Object, ...] = ()
 
     def encode(self) -> bytes:
-        content = msgspec.to_builtins(self)
+        content = msgspec.to_builtins(self, enc_hook=format_micro_time)  # for the datetime class of virtual time
         return msgspec.json.encode(stored_formats.with_version_header(stored_formats.STANDBY_COPY, content))
 
     def is_newer_than(self, sequence: int, time: dt.datetime) -> bool:

@@ -8,6 +8,7 @@ have, so writing it completes an update. Every method can be repeated, and raise
 import base64
 import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -220,7 +221,7 @@ async def clone_copy(client: ApiClient, namespace: str, schedule: str, into: str
         if (copy := await storage.read()) is None:
             return None
         try:
-            await for_each(copy.claims, lambda name: _create_beside(client, storage, copy, name, into))
+            await for_each(copy.claims, partial(_create_beside, client, storage, copy, into))
             if (copy := await storage.read()) is None:
                 return None
             for name in copy.claims:
@@ -235,7 +236,7 @@ async def clone_copy(client: ApiClient, namespace: str, schedule: str, into: str
     raise AssertionError
 
 
-async def _create_beside(client: ApiClient, storage: StandbyStorage, copy: StandbyCopy, name: str, into: str) -> None:
+async def _create_beside(client: ApiClient, storage: StandbyStorage, copy: StandbyCopy, into: str, name: str) -> None:
     manifest = cleaned(copy.claims[name], into)
     manifest["metadata"].setdefault("annotations", {})[SELECTED_NODE] = await storage.copies.node_of(standby_name(name))
     with contextlib.suppress(AlreadyExists):

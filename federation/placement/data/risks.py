@@ -131,7 +131,7 @@ def _warnings(state: DataState, situation: Situation) -> Iterator[Hold]:
             yield Hold("StandbyBehind", f"the warm standby in {standby.cluster} is not updated: {standby.message}")
         else:
             yield Hold("StandbyCold", f"no standby is warm, so a failover restores a backup: {standby.message}")
-    if spec.get("consistency", "Live") == "Live":
+    if (spec.get("consistency") or situation.status.get("consistency", "Live")) == "Live":
         yield Hold("LiveBackups", "a database may not start from a backup with the consistency Live")
     if source is not None and source.error:
         yield Hold("ClaimsNotChecked", f"cannot read the claims in {cluster}: {source.error}")

@@ -23,6 +23,7 @@ from cluster.backups.instant.copies import InstantCopies
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object
+from cluster.machinery.timestamps import format_micro_time
 from tests.federations.simulated.data_restic import Storage, read_files
 
 CLASS = {
@@ -54,7 +55,7 @@ class Kubelets:
         match method, (await _reach(client, path))[1]:
             case "PUT", ["copies", name]:
                 files = {volume: self._take(volume, name) for volume in params["volumes"].split(",")}
-                return {"time": utc_now(), "files": files}
+                return {"time": format_micro_time(utc_now()), "files": files}
             case "GET", ["volumes", volume, "copies"]:
                 listed = self._copies[volume].items()
                 return {"copies": [{"name": name, "id": name, "time": time} for name, (time, _) in listed]}
@@ -76,7 +77,7 @@ class Kubelets:
     def _take(self, volume: str, name: str) -> Files:
         folder = self._storage.volume(volume)
         assert len(self._copies[volume]) < 8, f"copies pile up: {list(self._copies[volume])}"
-        _, files = self._copies[volume].setdefault(name, (utc_now(), read_files(folder)))
+        _, files = self._copies[volume].setdefault(name, (format_micro_time(utc_now()), read_files(folder)))
         sizes = tuple((number, len(data)) for number, data in enumerate(files.values()))
         return Files(len(files), sum(size for _, size in sizes), sizes=sizes)
 

@@ -129,7 +129,7 @@ class DataHistory:
                 self.expect(site.volume, "the application starts empty")
                 self._acknowledged = site.volume
             else:
-                self.expect(site.volume == self._acknowledged, "a move has made a stale copy current")
+                self.expect(site.volume == self.owner.volume, "a move has made a stale copy current")
             self.owner = site
 
     async def deploy(self) -> None:

@@ -7,7 +7,6 @@ Shell scripts run in a real shell. tests/integration/test_simulated_restic.py co
 
 import asyncio
 import contextlib
-import datetime as dt
 import hashlib
 import itertools
 import json
@@ -84,8 +83,8 @@ class Storage:
         """The nodes on which a restore fails after it has written a part of the files."""
         self.failing_schedules: set[str] = set()
         """The nodes on which scheduled backups fail."""
-        self.instant_copies: dict[str, dict[str, tuple[dt.datetime, Files]]] = defaultdict(dict)
-        """By volume and name."""
+        self.instant_copies: dict[str, dict[str, tuple[str, Files]]] = defaultdict(dict)
+        """The time and the files of each, by volume and name."""
         self.numbers = itertools.count()
         self._mounts: dict[str, dict[str, Path]] = {}
 
