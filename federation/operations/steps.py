@@ -181,6 +181,9 @@ class _Steps:
         context = self._context
         if (offer := await self._standby.offer(self._decider())) is None:
             return None
+        known = self._decider().state.backup
+        if known and known.name not in skip and not offer.copy.is_newer_than(known.sequence, parse_time(known.time)):
+            return None
         await context.save(target=offer.cluster)
         found = None
         async for decider in self._decisions():

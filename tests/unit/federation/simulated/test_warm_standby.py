@@ -1,13 +1,19 @@
 """A warm standby, and moves with instant copies. tests/soak/test_data_histories.py draws such events at random."""
 
 import asyncio
+import base64
+import datetime as dt
+from types import SimpleNamespace
 
 import pytest
 
-from cluster.clock import utc_now
+from cluster.api.resources import SECRETS
+from cluster.backups.standby.record import StandbyCopy, decode_copy
+from cluster.clock import monotonic, utc_now
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
 from federation.placement.status.data import data_summary
-from tests.federations.simulated.data_history import MOVED, POLICY, running_application
+from federation.standby.relay import Relay
+from tests.federations.simulated.data_history import MOVED, POLICY, SCHEDULE, application, running_application
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
 from tests.federations.simulated.staged_application import put
 from tests.long_runs import long_run
@@ -71,7 +77,7 @@ async def test_a_failover_starts_from_the_copy_and_the_way_back_sends_only_the_d
 
         await put(history.stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, spec=POLICY)
         await until_true(lambda: "standby" not in history.data, "the standby is removed")
-        assert f"{CLAIM}-standby" not in west.claims()
+        await until_true(lambda: f"{CLAIM}-standby" not in west.claims(), "its claim is deleted")
         assert not history.bucket.instant_copies[east.claim()["spec"]["volumeName"]]
 
 
@@ -126,3 +132,87 @@ async def test_a_copy_that_a_failover_could_not_use_is_kept(tmp_path):
         await asyncio.sleep(65)
         (claims,) = [kept["claims"] for kept in status_of(history)["unmergedWrites"] if kept["cluster"] == "west"]
         assert [west.claims()[name] for name in claims] == [copy]
+
+
+@long_run
+async def test_the_recorded_copy_exists_after_each_step_of_an_update(tmp_path):
+    async with running_application(tmp_path, warm=True, pulls=False) as history:
+        west, request, found = history.sites["west"], history.kubelets.request, []
+        await warm_in(history, "west")
+
+        def look(*_):
+            record = west.member.get(SECRETS, f"{NAME}-standby", NAMESPACE)["data"]["record"]
+            copy = decode_copy(base64.b64decode(record), "the record")
+            found.append((copy.name, copy.name in history.bucket.instant_copies[copy.volumes[CLAIM]]))
+
+        async def looking(*arguments):
+            try:
+                return await request(*arguments)
+            finally:
+                look()
+
+        history.kubelets.request = looking
+        west.member.api.store.listeners.append(look)
+        await asyncio.sleep(16)
+        assert len(set(found)) > 2
+        assert all(exists for _, exists in found)
+
+
+@long_run
+@pytest.mark.parametrize("changes", [1, 2, 4, 6, 9])
+async def test_another_leader_finishes_a_failover_from_the_copy(tmp_path, changes):
+    manifests = application(fencing=False, warm=True, has_web=False, spec={**SCHEDULE, "secrets": ["key"]})
+    async with running_application(tmp_path, warm=True, pulls=False, manifests=manifests) as history:
+        east, west, seen, is_due = history.sites["east"], history.sites["west"], [], asyncio.Event()
+        metadata = {"name": "key", "namespace": NAMESPACE}
+        east.member.put(SECRETS, {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"key": "MQ=="}})
+        history.bucket.failing_schedules = {"east"}
+        await asyncio.sleep(12)
+        await warm_in(history, "west")
+
+        def count(change):
+            if change.place[1] in ("persistentvolumeclaims", "persistentvolumes"):
+                seen.append(change)
+                if len(seen) == changes:
+                    is_due.set()
+
+        west.member.api.store.listeners.append(count)
+        await history.lose_power()
+        await is_due.wait()
+        await history.restart()
+
+        await taken_over_by(history, "west")
+        assert status_of(history)["lastRestore"]["copyTime"]
+        assert list(west.claims()) == [CLAIM]
+        assert west.member.get(SECRETS, "key", NAMESPACE)["data"] == {"key": "MQ=="}
+        history.check()
+
+
+@pytest.mark.parametrize(
+    ("sequence", "second", "is_newer"),
+    [(7, 90, True), (8, 20, True), (8, 40, False), (8, 5, False), (12, 20, False)],
+    ids=["known", "began-before", "began-after", "clock-set-back", "many-since"],
+)
+def test_a_clock_decides_only_about_a_backup_that_ran_during_the_copy(sequence, second, is_newer):
+    def at(second):
+        return dt.datetime.fromtimestamp(second, dt.UTC)
+
+    times = {"time": at(0), "source_time": at(30), "backup_time": at(10)}
+    copy = StandbyCopy(name="standby-1-a", origin="east-1", sequence=7, claims={}, contents={}, volumes={}, **times)
+    assert copy.is_newer_than(sequence, at(second)) == is_newer
+
+
+async def test_all_claims_share_the_bandwidth():
+    async def names(_claim):
+        return []
+
+    async def send(*_, key):
+        yield bytes(50_000)
+
+    async def receive(*arguments, key):
+        received.extend([len(chunk) async for chunk in arguments[-1]])
+
+    received, copies, began = [], SimpleNamespace(names=names, send=send, receive=receive), monotonic()
+    relay = Relay(copies, copies, 10_000)
+    await asyncio.gather(relay.send("a", "a", "copy"), relay.send("b", "b", "copy"))
+    assert (sum(received), max(received), round(monotonic() - began)) == (100_000, 1000, 10)  # in virtual time
