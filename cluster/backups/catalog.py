@@ -26,6 +26,7 @@ from cluster.backups.history.contents import Contents, Files, contents_of
 from cluster.backups.history.lines import Backup as Backup, Consistency as Consistency, in_order
 from cluster.backups.history.retention import kept
 from cluster.backups.kinds import CLAIMS, kind_of
+from cluster.backups.objects import is_helm_record
 from cluster.backups.repository import Repository
 from cluster.backups.restic import MAX_OUTPUT, Restic, decoded
 from cluster.backups.session import open_session
@@ -165,9 +166,11 @@ async def write_record(restic: Restic, backup: Backup, record: Record) -> Backup
     return msgspec.structs.replace(backup, claims=tuple(sorted(record.snapshots)), objects=count, bytes=size)
 
 
-async def read_volume_record(restic: Restic, snapshot: str, secret_names: Collection[str] = ()) -> Record:
-    """Return the record with only the claims and these Secrets among its objects."""
-    parse = partial(_volume_record_in, frozenset(secret_names))
+async def read_volume_record(
+    restic: Restic, snapshot: str, secret_names: Collection[str] = (), kinds: Collection[str] = ()
+) -> Record:
+    """Return the record with only the claims, these Secrets and these kinds among its objects."""
+    parse = partial(_volume_record_in, frozenset(secret_names), frozenset(kinds))
     return await restic.read(parse, "dump", "--no-lock", snapshot, f"/{_RECORD}", result_mib=_MAX_VOLUME_RECORD_MIB)
 
 
@@ -178,12 +181,14 @@ async def read_record(restic: Restic, snapshot: str) -> Record:
     return _record_in(output.getvalue())
 
 
-def _volume_record_in(secret_names: Collection[str], output: bytes) -> Record:
+def _volume_record_in(secret_names: Collection[str], kinds: Collection[str], output: bytes) -> Record:
     record = _record_in(output)
     objects = [
         obj
         for obj in record.objects
-        if kind_of(obj) == CLAIMS.kind or (kind_of(obj) == SECRETS.kind and name_of(obj) in secret_names)
+        if kind_of(obj) == CLAIMS.kind
+        or (kind_of(obj) == SECRETS.kind and name_of(obj) in secret_names)
+        or (kind_of(obj) in kinds and not is_helm_record(obj))
     ]
     if refusal := RESTORED_CLAIMS.refusal(max(map(len, (objects, record.snapshots, record.groups)))):
         raise BackupError(refusal, "Restore with provision backup restore.", Reason.LIMIT_EXCEEDED)

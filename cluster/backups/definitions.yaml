@@ -28,6 +28,9 @@ spec:
             type: object
             description: What to back up, when and where.
             required: [schedule, repository]
+            x-kubernetes-validations:
+            - rule: "!has(self.drill) || self.repository.url.startsWith('s3:')"
+              message: a drill runs in another namespace, which cannot mount the repository's claim; use S3
             properties:
               schedule: {type: string, minLength: 1, description: A schedule in the format of a CronJob.}
               timeZone: {type: string, description: The time zone of the schedule. The default is UTC.}
@@ -99,6 +102,34 @@ spec:
                 description: Any value ends the schedule with one exact backup, as soon as no Pod uses the claims. The
                   status repeats the value. It also applies to a suspended schedule.
                 pattern: '^[A-Za-z0-9._-]{0,253}$'
+              drill:
+                type: object
+                description: Regularly recovers the application in a temporary namespace. In a federation, the standbys
+                  do that. The Drill with the same name has the results.
+                required: [schedule]
+                properties:
+                  schedule: {type: string, minLength: 1, description: A schedule in the format of a CronJob.}
+                  request: {type: string, description: Any new value starts a drill now.}
+                  timeoutSeconds:
+                    type: integer
+                    description: How long the recovery and the check may take. The default is half an hour.
+                    minimum: 1
+                    maximum: 86400
+                  source:
+                    type: string
+                    description: Restore a backup even if a warm standby has a copy.
+                    enum: [Backup]
+                  apiServer:
+                    type: boolean
+                    description: Lets the Pods reach the API server, and creates the application's Roles and RoleBindings.
+                  check:
+                    type: object
+                    description: A container that runs once the workloads are ready, and must succeed. Its volumeMounts
+                      name claims.
+                    required: [image]
+                    x-kubernetes-preserve-unknown-fields: true
+                    properties:
+                      image: {type: string, minLength: 1, description: The image of the container.}
               checkIntervalSeconds:
                 type: integer
                 description: How often to check that the repository has all that its backups need. The default is a day.
@@ -293,3 +324,108 @@ spec:
               setAside: {type: array, items: {type: string}, description: The retained claims with the previous files.}
               previousData: {type: string, description: The backup that has the replaced files.}
               completionTime: {type: string, format: date-time, description: When the files were complete.}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: drills.backup.hanse.io
+spec:
+  group: backup.hanse.io
+  scope: Namespaced
+  names: {kind: Drill, listKind: DrillList, plural: drills, singular: drill}
+  versions:
+  - name: v1alpha1
+    served: true
+    storage: true
+    subresources: {status: {}}
+    additionalPrinterColumns:
+    - {name: Schedule, type: string, jsonPath: .spec.schedule}
+    - {name: Phase, type: string, jsonPath: .status.phase}
+    - {name: Result, type: string, jsonPath: .status.lastResult.result}
+    - {name: Last Recovery, type: date, jsonPath: .status.lastRecovery.time}
+    - {name: Seconds, type: integer, jsonPath: .status.lastRecovery.seconds}
+    - {name: Message, type: string, jsonPath: .status.lastResult.message, priority: 1}
+    schema:
+      openAPIV3Schema:
+        type: object
+        description: Regularly recovers an application in a temporary namespace, checks it, and deletes it. The field
+          drill of a BackupSchedule creates one.
+        required: [spec]
+        properties:
+          spec:
+            type: object
+            description: What to recover and when. A change starts a drill.
+            required: [schedule, backupSchedule, repository]
+            properties:
+              schedule: {type: string, minLength: 1, description: A schedule in the format of a CronJob.}
+              request: {type: string, description: Any new value starts a drill now.}
+              timeoutSeconds:
+                type: integer
+                description: How long the recovery and the check may take. The default is half an hour.
+                minimum: 1
+                maximum: 86400
+              source:
+                type: string
+                description: Restore a backup even if a warm standby has a copy.
+                enum: [Backup]
+              apiServer:
+                type: boolean
+                description: Lets the Pods reach the API server, and creates the application's Roles and RoleBindings.
+              check:
+                type: object
+                description: A container that runs once the workloads are ready, and must succeed. Its volumeMounts
+                  name claims.
+                required: [image]
+                x-kubernetes-preserve-unknown-fields: true
+                properties:
+                  image: {type: string, minLength: 1, description: The image of the container.}
+              timeZone: {type: string, description: The time zone of the schedule. The default is UTC.}
+              backupSchedule: {type: string, minLength: 1, description: Use only backups of this BackupSchedule.}
+              repository:
+                type: object
+                description: Where the backups are.
+                required: [url, secretName]
+                properties:
+                  url: {type: string, pattern: '^s3:[^\s@]+$', description: 's3:https://HOST/BUCKET/PREFIX'}
+                  secretName: {type: string, pattern: '^[a-z0-9][a-z0-9.-]*$', description: As in a BackupSchedule.}
+              image: {type: string, description: An image with restic and a shell. The default is the release's.}
+              origin: {type: string, description: Use only backups with this origin.}
+              claims: {type: array, items: {type: string}, description: The claims to restore. The default is all.}
+              claimTemplates:
+                type: array
+                description: Names of StatefulSets' claims without their ordinal, such as data-db.
+                items: {type: string}
+              objectsFrom:
+                type: string
+                description: A Secret with the objects that a failover would create. They and this namespace's own
+                  configuration are used instead of the backup's objects. A federation sets it.
+                pattern: '^[a-z0-9][a-z0-9.-]*$'
+              secrets:
+                type: array
+                description: With objectsFrom, the Secrets that are taken from the backup.
+                items: {type: string}
+          status:
+            type: object
+            description: The results.
+            properties:
+              phase: {type: string, enum: [Running, Waiting], description: Whether a drill is running.}
+              startTime: {type: string, format: date-time, description: When the last drill began.}
+              lastResult:
+                type: object
+                description: How the last drill ended. A failed one is repeated after an hour at the latest.
+                required: [result, time]
+                properties:
+                  result: {type: string, enum: [Passed, Failed], description: The result in one word.}
+                  time: {type: string, format: date-time, description: When it ended.}
+                  message: {type: string, description: The error or the warnings.}
+                  observedGeneration: {type: integer, description: The generation that it used.}
+              lastRecovery:
+                type: object
+                description: The last drill that passed.
+                required: [time, seconds, source]
+                properties:
+                  time: {type: string, format: date-time, description: When it ended.}
+                  seconds: {type: integer, description: How long it took until the check had passed.}
+                  source: {type: string, enum: [Backup, StandbyCopy], description: Where the files came from.}
+                  backup: {type: string, description: The name of the backup.}
+                  dataTime: {type: string, format: date-time, description: The time of the backup or the copy.}

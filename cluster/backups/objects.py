@@ -23,7 +23,7 @@ GENERATED_KINDS = frozenset({
     "Event", "Event.events.k8s.io", "Lease.coordination.k8s.io", "LeaseCandidate.coordination.k8s.io",
     "ControllerRevision.apps", "CSIStorageCapacity.storage.k8s.io", "PodCertificateRequest.certificates.k8s.io",
     "VolumeSnapshot.snapshot.storage.k8s.io", f"{kinds.RESTORES.kind}.{kinds.GROUP}",
-    "ManagedCertificate.ingress.hanse.io",
+    f"{kinds.DRILLS.kind}.{kinds.GROUP}", "ManagedCertificate.ingress.hanse.io",
 })  # fmt: skip
 """Kinds whose objects have a meaning only in the cluster that has them."""
 LIMITING_KINDS = ("LimitRange", "ResourceQuota")

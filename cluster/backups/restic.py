@@ -50,7 +50,7 @@ _MESSAGE_BYTES = 2**18
 """Only this many are parsed, because a tenant chooses the image that prints them."""
 _DAMAGE = re.compile(
     r"not found in (repository|index)|ciphertext verification failed|invalid data returned|repository contains errors"
-    r"|Unknown blob|<data/\w+>.*(does not exist|no such file|too short)"
+    r"|nonce is invalid|Unknown blob|<data/\w+>.*(does not exist|no such file|too short)"
 )
 
 

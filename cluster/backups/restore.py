@@ -70,6 +70,8 @@ class RestoreRequest:
     repository: Repository
     choice: Choice = field(default_factory=Choice)
     secrets: Sequence[str] = ()
+    kinds: Sequence[str] = ()
+    """If set, the only kinds to read from the backup besides the claims and those Secrets."""
     storage_classes: Mapping[str, str] = field(default_factory=dict)
     existing_data: ExistingData = ExistingData.FAIL
     stop_workloads: bool = False
@@ -108,8 +110,8 @@ async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
         records = (await read_catalog(restic)).backups
         try:
             chosen = choose(list(records), request.choice, own_origin)
-            if request.choice.only_files:
-                record = await read_volume_record(restic, records[chosen], request.secrets)
+            if request.choice.only_files or request.kinds:
+                record = await read_volume_record(restic, records[chosen], request.secrets, request.kinds)
             else:
                 record = await read_record(restic, records[chosen])
             # Whoever can write to the bucket can exchange two repositories that have the same password.

@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfoNotFoundError
 from cluster.api.resources import Resource
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import ClaimSet
-from cluster.backups.kinds import RESTORES, SCHEDULES
+from cluster.backups.kinds import DRILLS, RESTORES, SCHEDULES
 from cluster.machinery.cron_schedule import Schedule, zone_of
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import parse_time
@@ -65,15 +65,15 @@ def problem_of(schedule: Object, now: dt.datetime) -> str:
 
 
 def is_active(obj: Object) -> bool:
-    """Return whether the controller has work to do for a BackupSchedule or a VolumeRestore."""
+    """Return whether the controller has work to do for a BackupSchedule, a VolumeRestore or a Drill."""
     is_suspended = obj["spec"].get("suspend") and not obj["spec"].get("finalBackup")
     is_complete = (obj.get("status") or {}).get("phase") == "Completed"
     return not (obj["metadata"].get("deletionTimestamp") or is_suspended or is_complete)
 
 
 def refused_objects(kind: Resource, objects: Iterable[Object]) -> dict[Key, str]:
-    """Return why each BackupSchedule or VolumeRestore above its namespace's limit is not carried out."""
-    limit = limits.BACKUP_SCHEDULES if kind.kind == SCHEDULES.kind else limits.VOLUME_RESTORES
+    """Return why each BackupSchedule, VolumeRestore or Drill above its namespace's limit is not carried out."""
+    limit = {SCHEDULES.kind: limits.BACKUP_SCHEDULES, DRILLS.kind: limits.DRILLS}.get(kind.kind, limits.VOLUME_RESTORES)
     return refusals(filter(is_active, objects), limit)
 
 

@@ -57,6 +57,8 @@ class ClusterAssignment:
     """For a BackupSchedule: the fields of its spec that relate these backups to earlier ones."""
     is_location_unknown: bool = False
     """For a BackupSchedule: no cluster is known to have the data, so only a restore is written."""
+    data_cluster: str = ""
+    """The cluster with the data that the object follows or backs up."""
     claims: tuple[str, ...] = ()
     """Patterns of the claims that must exist before the object is created."""
     restore: Restore | None = None
@@ -72,7 +74,7 @@ def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
     template = spec["template"]
     entry = _entry_for_cluster(spec.get("clusters"), cluster)
     data = spec.get("data") or {}
-    restore = data.get("restore") or {}
+    restore, follows = data.get("restore") or {}, spec.get("follows") or {}
     is_data_unknown = "data" in spec and "cluster" not in data
     return ClusterAssignment(
         home=key_of(placement),
@@ -92,7 +94,8 @@ def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
         origin=data.get("origin") or "",
         history=_history_fields(data) if data else None,
         is_location_unknown=is_data_unknown,
-        claims=tuple((spec.get("follows") or {}).get("claims") or ()),
+        data_cluster=(data or follows).get("cluster") or "",
+        claims=() if cluster in (follows.get("replicas") or ()) else tuple(follows.get("claims") or ()),
         restore=msgspec.convert(restore, Restore) if restore.get("cluster") == cluster else None,
     )
 

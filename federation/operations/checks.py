@@ -31,19 +31,22 @@ from federation.membership.member_clients import MemberError
 from federation.membership.ownership.mark import hold_of
 from federation.membership.retention.marks import is_retained
 from federation.membership.retention.unmerged import is_unmerged, mark_unmerged, unmark
+from federation.operations.drills import delete_drill, keep_drill
 from federation.operations.members import inspect_repository, used_claims
+from federation.operations.replicas import prepare_replica
 from federation.placement.data.claims import is_excluded, matches
 from federation.placement.data.operation import Type
 from federation.placement.data.risks import OUTDATED, UNCHECKED
 from federation.placement.data.situation import Inspection, Kept, Situation, Source
 from federation.placement.data.standby import warm_cluster
-from federation.placement.data.state import DataState, Hold, ReportedBackup
+from federation.placement.data.state import DataState, DrillReport, Hold, ReportedBackup
 from federation.standby.updates import WarmStandbys
 
 log = logging.getLogger(__name__)
 
 TICK, RETRY, CLAIMS_SECONDS, STANDBY_SECONDS = 1.0, 3.0, 5.0, 60.0  # seconds
 REPOSITORY_SECONDS, REPOSITORY_RETRY = 6 * 3600.0, 300.0  # seconds
+DRILL_SECONDS = 10.0
 READ_TIMEOUT, INSPECTION_TIMEOUT = 30.0, 900.0  # seconds
 _STORAGE_CLASSES = resources.named("storageclasses.storage.k8s.io")
 _FAILURES = (ApiError, BackupError, MemberError, TimeoutError)
@@ -72,6 +75,8 @@ class MemberChecks:
                     running.pop(job).cancel()
                     self._inspected.pop(job[:2], None)
                     self._forget(*job[:3])
+                    if job[2] == self._check_drill and job[0] not in self._data.schedules():
+                        tasks.create_task(self._delete_drill(*job[:2]))
                 running |= {job: tasks.create_task(self._repeat(*job[:3])) for job in wanted if job not in running}
                 await asyncio.sleep(TICK)
 
@@ -86,6 +91,11 @@ class MemberChecks:
         unsettled = {entry.cluster for entry in state.unmerged if not entry.until}
         jobs += [(key, name, self._check_kept, f"{state.origin} {name in unsettled}") for name in sorted(former)]
         jobs += [(key, name, self._check_standby, "") for name in situation.candidates if name != state.cluster]
+        waiting = [replica.cluster for replica in state.replicas if not replica.is_running and not state.operation]
+        jobs += [(key, name, self._check_replica, state.origin) for name in waiting]
+        jobs += [
+            (key, each.cluster, self._check_drill, f"{each.is_ended} {not state.operation}") for each in state.drills
+        ]
         return [job for job in (*jobs, *self._standby_jobs(state, situation)) if job[1] in situation.reachable]
 
     def _standby_jobs(self, state: DataState, situation: Situation) -> list[_Job]:
@@ -112,6 +122,8 @@ class MemberChecks:
                 checks.first = {
                     name: replace(found, is_present=False) for name, found in checks.first.items() if found.backup
                 }
+            elif check in (self._check_replica, self._check_drill):
+                (checks.replicas if check == self._check_replica else checks.drills).pop(cluster, None)
             else:
                 (checks.kept if check == self._check_kept else checks.standbys).pop(cluster, None)
 
@@ -226,6 +238,47 @@ class MemberChecks:
             origin=state.origin, claims=tuple(marked), is_unused=is_unused, is_complete=is_open
         )
         return TICK if is_open else CLAIMS_SECONDS if entry or cluster == state.cluster else STANDBY_SECONDS
+
+    async def _check_replica(self, key: Key, cluster: str, state: DataState, situation: Situation) -> float:
+        replica = next((entry for entry in state.replicas if entry.cluster == cluster), None)
+        results = self._data.checks_of(key).replicas
+        if replica is None or replica.is_running or state.operation or results.get(cluster) == (state.origin, ""):
+            return TICK
+        try:
+            async with asyncio.timeout(2 * READ_TIMEOUT):
+                obstacle = self._why_read_only(cluster) or await prepare_replica(
+                    self._member(cluster), replica, state, situation
+                )
+        except _FAILURES as error:
+            obstacle = f"cannot prepare its claims: {str(error) or 'the request timed out'}"
+        results[cluster] = state.origin, obstacle
+        return RETRY
+
+    async def _check_drill(self, key: Key, cluster: str, state: DataState, situation: Situation) -> float:
+        try:
+            async with asyncio.timeout(READ_TIMEOUT):
+                if why := self._why_read_only(cluster):
+                    report = DrillReport(cluster, obstacle=why)
+                elif any(entry.cluster == cluster and not entry.is_ended for entry in state.drills):
+                    report = await keep_drill(self._data, self._member(cluster), cluster, state, situation)
+                else:
+                    await delete_drill(self._member(cluster), key)
+                    report = DrillReport(cluster, is_ended=True)
+        except _FAILURES as error:
+            report = DrillReport(cluster, obstacle=str(error) or "the request timed out")
+        self._data.checks_of(key).drills[cluster] = report
+        return DRILL_SECONDS
+
+    async def _delete_drill(self, key: Key, cluster: str) -> None:
+        try:
+            async with asyncio.timeout(READ_TIMEOUT):
+                await delete_drill(self._member(cluster), key)
+        except _FAILURES as error:
+            log.warning("cannot delete Drill %s in %s: %s", key, cluster, error)
+
+    def _why_read_only(self, cluster: str) -> str:
+        stored = self._data.clusters.get(Key("", cluster))
+        return "the federation's writes to the cluster are held" if stored is None or hold_of(stored) else ""
 
     def _orders_nothing_in(self, key: Key, cluster: str) -> bool:
         state, stored = self._data.state_of(key), self._data.clusters.get(Key("", cluster))

@@ -2,14 +2,17 @@
 
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.fencing.gate import Replacement, why_not_restore, why_not_switch
 from federation.operations.table import DONE, Event, Outcome
-from federation.placement.data.claims import missing_claims
+from federation.placement.data.claims import matches, missing_claims
 from federation.placement.data.operation import Operation, Type
+from federation.placement.data.replicas import promotable
 from federation.placement.data.risks import OUTDATED, UNCHECKED
 from federation.placement.data.situation import Situation
-from federation.placement.data.state import DataState, Hold, ReportedBackup, Restore, Restored, RestoreReport
+from federation.placement.data.state import DataState, Hold, Replica, ReportedBackup, Restore, Restored, RestoreReport
 from federation.placement.data.transitions import needs_failover
 
 COMPLETED, FAILED = "Completed", "Failed"
@@ -91,7 +94,39 @@ class Decider:
             problem = situation.checks.standbys.get(name)
             return problem is not None and problem.reason not in (OUTDATED, UNCHECKED)
 
-        return [name for name in (*own, *sorted(others, key=is_unfit)) if named in ("", name)]
+        replicas = list(filter(None, map(self.replica_in, others)))
+        replicas.sort(key=lambda each: (each.is_fresh, "" if each.is_fresh else each.fresh_time), reverse=True)
+        in_order = (*(replica.cluster for replica in replicas), *own, *sorted(others, key=is_unfit))
+        return [name for name in dict.fromkeys(in_order) if named in ("", name)]
+
+    def replica_in(self, cluster: str) -> Replica | None:
+        """Return the replica to promote there. A source that can take a last backup loses nothing, so it does that."""
+        state, situation, operation = self.state, self.situation, self.operation
+        is_gone = self.is_source_gone or situation.has_lost_claims(state)
+        if operation.spec.backup or operation.status.final_backup or not is_gone:
+            return None
+        return promotable(state, cluster)
+
+    def promoted(self, cluster: str, others: Restored | None = None) -> Restored | Hold:
+        """Return what promoting the cluster's replica loses. `others` is the restore of the remaining claims."""
+        operation, state, situation = self.operation, self.state, self.situation
+        replica = next((entry for entry in state.replicas if entry.cluster == cluster and entry.fresh_time), None)
+        if replica is None or cluster not in situation.healthy:
+            return Hold("ReplicaNotReady", f"the replica in {cluster} cannot be promoted now")
+        contact = operation.status.last_contact or operation.status.start_time
+        age = (
+            0
+            if replica.is_fresh
+            else max(0, int((parse_time(contact) - parse_time(replica.fresh_time)).total_seconds()))
+        )
+        if (limit := situation.max_age_seconds) is not None and age > limit and not operation.spec.force:
+            why = f"the replica in {cluster} was last fresh {age} seconds before the last contact"
+            return Hold("ReplicaTooOld", f"{why}, which exceeds maxAgeSeconds", self._force)
+        if others is not None:
+            return replace(others, replica_time=replica.fresh_time)
+        backup, time = state.backup.name if state.backup else "", state.backup_time or replica.fresh_time
+        now = format_time(situation.now)
+        return Restored(backup, time, age, state.cluster, now, last_contact=contact, replica_time=replica.fresh_time)
 
     def before_restoring(self) -> Outcome | Hold:
         """Decide whether the source is stopped first, or its last writes are given up."""
@@ -134,6 +169,10 @@ class Decider:
         is_running = any(entry.cluster == cluster and not entry.until for entry in state.unmerged)
         is_own = known is not None and known.origin == state.origin
         backup = backup or operation.spec.backup or final
+        promotes = not backup and self.replica_in(cluster) is not None
+        if before is not None and before.cluster == cluster and before.promotes:
+            promotes = True  # another backup is tried for the claims that are not replicated
+        wanted = [name for name in state.claims if not (promotes and name in state.replicated)]
         number = int(before.origin.rpartition("-")[2]) + 1 if before is not None else 1
         return Restore(
             cluster,
@@ -141,9 +180,10 @@ class Decider:
             format_time(situation.now),
             backup,
             requested=not self._is_automatic,
-            claims=tuple(name for name in state.claims if name not in lacking or name in needed),
+            claims=tuple(name for name in wanted if name not in lacking or name in needed),
             min_sequence=known.sequence if known and is_own and not (backup or skip or operation.spec.force) else 0,
             skip=skip,
+            promotes=promotes,
             unmerged=is_running or not state.cluster or (cluster == state.cluster and not (final and backup == final)),
         )
 
@@ -187,8 +227,9 @@ class Decider:
         since = min(filter(None, (backup.time, state.backup_time, format_time(situation.now))))
         age = max(0, int((parse_time(contact) - parse_time(since if is_ahead else backup.time)).total_seconds()))
         line, limit = report.current_line, situation.max_age_seconds
+        replicated = state.replicated if (order := operation.status.order.restore) and order.promotes else ()
         if not (operation.spec.force or is_lossless):
-            if missing := missing_claims(situation.required, backup.claims):
+            if missing := missing_claims(situation.required.difference(replicated), backup.claims):
                 return Hold(
                     "ClaimsNotBackedUp", f"backup {backup.name} lacks these claims: {', '.join(missing)}", self._force
                 )
@@ -213,5 +254,7 @@ class Decider:
             last_contact=contact if state.cluster else "",
             lossless=is_lossless,
             lost_since="" if is_lossless else since,
-            empty_claims=tuple(sorted(situation.replicas.difference(backup.claims))),
+            empty_claims=tuple(
+                name for name in sorted(situation.replicas.difference(backup.claims)) if not matches(name, replicated)
+            ),
         )

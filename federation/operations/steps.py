@@ -241,6 +241,9 @@ class _Steps:
                 verdict: Restore | Outcome | Hold | None = decider.attempt(
                     targets[index % len(targets)], status.backup or state.backup, skip=restore.skip if restore else ()
                 )
+            elif restore is not None and restore.promotes and not restore.claims:
+                verdict = await self._promote(decider, restore.cluster)
+                working = monotonic() if restore.cluster in situation.healthy else working
             elif (
                 restore is None
                 or (report := situation.reports.get(restore.cluster)) is None
@@ -271,6 +274,14 @@ class _Steps:
         is_back = state.cluster in situation.healthy
         return Outcome(Event.HELD) if is_back or decider.gate(switching=False) else None
 
+    async def _promote(self, decider: Decider, cluster: str) -> Outcome | Hold:
+        if isinstance(promoted := decider.promoted(cluster), Hold):
+            return promoted
+        if not decider.operation.status.is_source_stopped and (hold := decider.gate(switching=True)):
+            return hold
+        await self._context.save(restored=promoted)
+        return DONE
+
     async def _after_report(
         self, decider: Decider, restore: Restore, report: RestoreReport
     ) -> Restore | Outcome | Hold | None:
@@ -281,6 +292,8 @@ class _Steps:
         if report.phase != COMPLETED or report.backup is None or restore.cluster not in decider.situation.healthy:
             return None
         restored = decider.restored(report, report.backup)
+        if restore.promotes and not isinstance(restored, Hold):
+            restored = decider.promoted(restore.cluster, restored)
         if isinstance(restored, Hold):
             return restored
         if not status.is_source_stopped and (hold := decider.gate(switching=True)):

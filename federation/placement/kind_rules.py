@@ -205,6 +205,15 @@ def is_healthy(rule: KindRule, status: Object | None, replicas: int | None) -> b
     return result
 
 
+def is_fresh(expression: str, kind: str, name: str, status: Object | None, primary: Object | None) -> bool:
+    """Evaluate a policy's rule for a replica with the statuses in its cluster and in the primary. Raises RuleError."""
+    variables = {"kind": kind, "name": name, "status": status or {}, "primary": primary or {}}
+    result = _evaluate("fresh", expression, variables)
+    if not isinstance(result, bool):
+        raise RuleError(f"fresh must return a bool, got {type(result).__name__}")
+    return result
+
+
 def evaluate_status(rule: KindRule, template: Object, clusters: Sequence[Mapping[str, Any]]) -> Object:
     """Evaluate the complete status. Each of `clusters` has name, status and current. Raises RuleError."""
     result = _evaluate("status", rule.status, {"object": template, "clusters": [dict(cluster) for cluster in clusters]})
@@ -224,6 +233,7 @@ _VARIABLES = {
     "dependencies": ("object",),
     "health": ("status", "replicas"),
     "status": ("object", "clusters"),
+    "fresh": ("kind", "name", "status", "primary"),
 }
 
 

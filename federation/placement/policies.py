@@ -7,6 +7,7 @@ An invalid policy carries its error in `fault`, and planning with it changes not
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from cluster.fencing.fences import LEASE_SECONDS, MARGIN_SECONDS
 from cluster.machinery.labels import Selector, selector_of
 from cluster.machinery.objects import Object
 from federation.placement.affinity import EVERYWHERE, Affinity, affinity_of
@@ -84,6 +85,26 @@ class WarmStandby:
 
 
 @dataclass(frozen=True, slots=True)
+class Replication:
+    """The objects that also run in the standbys, because they replicate their own data."""
+
+    selectors: tuple[ObjectSelector, ...]
+    fresh: str = ""
+    """A CEL expression. Without one, a replica is fresh while it is ready."""
+
+    def selects(self, template: Object) -> bool:
+        return any(selector.specificity(template) is not None for selector in self.selectors)
+
+
+@dataclass(frozen=True, slots=True)
+class Objectives:
+    loss_seconds: int | None
+    recovery_seconds: int | None
+    delay_seconds: int
+    """How long after the last contact a failover can switch at the earliest."""
+
+
+@dataclass(frozen=True, slots=True)
 class Failover:
     """The failover timers and the failback setting."""
 
@@ -100,6 +121,8 @@ class Failover:
     max_backup_age_seconds: int | None = None
     fencing: bool = False
     warm_standby: WarmStandby | None = None
+    replication: Replication | None = None
+    objectives: Objectives | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +185,8 @@ class OverrideRule:
     """As in the OverridePolicy: image, command, args, env, labels, annotations, field, plaintext."""
     variables: bool = False
     """Whether values may contain variables such as ${cluster.name}."""
+    data_role: str = ""
+    """Primary or Standby, if the rule applies only where the object's data is, or only elsewhere."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,13 +212,15 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
     fault = ""
     selectors: tuple[ObjectSelector, ...] = ()
     affinities: tuple[Affinity, ...] = (EVERYWHERE,)
-    division, rollout = Division(), NO_STAGES
+    division, rollout, replication = Division(), NO_STAGES, None
     try:
         selectors = _selectors(spec, metadata.get("namespace") or "")
         groups = placement.get("clusterAffinities") or [placement.get("clusterAffinity")]
         affinities = tuple(affinity_of(group) for group in groups)
         division = _division(placement.get("replicaScheduling") or {})
         rollout = stages_of(spec.get("rollout"))
+        if fields := (failover.get("data") or {}).get("replication"):
+            replication = Replication(_selectors(fields, metadata.get("namespace") or ""), fields.get("fresh") or "")
     except (ValueError, KeyError, TypeError) as error:
         fault = f"{_title(policy)} cannot be used: {error}"
     return PropagationPolicy(
@@ -230,10 +257,22 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
             (failover.get("data") or {}).get("maxAgeSeconds"),
             bool((failover.get("data") or {}).get("fencing")),
             _warm_standby((failover.get("data") or {}).get("warmStandby")),
+            replication,
+            _objectives(failover),
         ),
         rights=rights_of(policy),
         fault=fault,
     )
+
+
+def _objectives(failover: Object) -> Objectives | None:
+    data = failover.get("data") or {}
+    if (spec := data.get("objectives")) is None:
+        return None
+    delay = max(
+        failover.get("tolerationSeconds", 30), int(LEASE_SECONDS + MARGIN_SECONDS) if data.get("fencing") else 0
+    )
+    return Objectives(spec.get("lossSeconds"), spec.get("recoverySeconds"), delay)
 
 
 def _warm_standby(spec: Object | None) -> WarmStandby | None:
@@ -250,7 +289,10 @@ def override_policy_of(policy: Object) -> OverridePolicy:
         selectors = _selectors(spec, metadata.get("namespace") or "")
         rules = tuple(
             OverrideRule(
-                affinity_of(rule.get("targetCluster")), rule.get("overriders") or {}, bool(rule.get("variables"))
+                affinity_of(rule.get("targetCluster")),
+                rule.get("overriders") or {},
+                bool(rule.get("variables")),
+                rule.get("dataRole") or "",
             )
             for rule in spec.get("overrideRules") or ()
         )

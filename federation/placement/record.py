@@ -181,6 +181,12 @@ class Record(Stored, frozen=True):
         return self.template.generation
 
     @property
+    def data_cluster(self) -> str:
+        """The cluster with the data that the object follows or backs up."""
+        state = self.data or self.follows
+        return state.cluster if state is not None else ""
+
+    @property
     def overwrite(self) -> bool:
         return self.conflict_resolution == OVERWRITE
 

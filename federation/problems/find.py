@@ -15,8 +15,10 @@ from federation.dns.routes import display_name
 from federation.membership.health import LEAVING, PENDING, READY, UNREACHABLE
 from federation.membership.isolation.holds import failover_holds
 from federation.membership.ownership.mark import HOLD_CONDITION
+from federation.placement.data.drills import DRILL_FAILED
 from federation.placement.status.data import AT_RISK, BLOCKED, RECOVERING, data_summary
 from federation.placement.status.holds import holds_of
+from federation.placement.status.preparedness import describe_drill, describe_objective
 
 CERTIFICATES = certificates_in(GROUP)
 CRITICAL, WARNING, INFO = Severity.CRITICAL, Severity.WARNING, Severity.INFO
@@ -40,7 +42,8 @@ def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
     problems = list(_of_clusters(observed.clusters))
     for placement in observed.placements:
         if "data" in placement["spec"]:
-            problems += _of_data(data_summary(placement, now), lost, now)
+            summary = data_summary(placement, now)
+            problems += (*_of_data(summary, lost, now), *_of_preparedness(summary))
     problems += _of_placements(observed.placements, lost)
     for record_set in observed.record_sets:
         problems += _of_record_set(record_set)
@@ -91,7 +94,7 @@ def _of_data(summary: Object, lost: Collection[str], now: dt.datetime) -> Iterat
     elif state == AT_RISK:
         if failures := [hold for hold in holds if hold["reason"] in _BACKUP_REASONS]:
             yield held("BackupFailed", WARNING, f"The backup of {name} has failed", failures, 2)
-        if others := [hold for hold in holds if hold not in failures]:
+        if others := [hold for hold in holds if hold not in failures and hold["reason"] != DRILL_FAILED]:
             yield held("FailoverWouldFail", WARNING, f"A failover of {name} would fail or lose data", others, 5)
     elif state == RECOVERING:
         message = f"The data of {name} is being restored or moved: {summary['message'] or 'no cluster has it yet'}."
@@ -106,6 +109,26 @@ def _of_data(summary: Object, lost: Collection[str], now: dt.datetime) -> Iterat
         command = "federate retained list" if kept["until"] else ""
         # The delay lets the member return, so that the message can say where the writes are.
         yield Problem("UnmergedWrites", name, WARNING, message, command, 5 * MINUTE, kept["cluster"])
+
+
+def _of_preparedness(summary: Object) -> Iterator[Problem]:
+    name = _key(summary)
+    for drill in summary["drills"]:
+        if drill["error"]:
+            message = f"The drill of {name} in {drill['cluster']} has failed: {drill['error'].rstrip('.')}."
+            yield Problem(DRILL_FAILED, name, WARNING, message, occurrence=drill["cluster"])
+        if drill["overdue"]:
+            yield Problem(
+                "DrillOverdue", name, WARNING, f"For {name}, {describe_drill(drill)}.", occurrence=drill["cluster"]
+            )
+    for replica in summary["replicas"]:
+        if not replica["fresh"]:
+            message = f"The replica of {name} in {replica['cluster']} is not fresh: {replica['message']}."
+            yield Problem("ReplicaNotFresh", name, WARNING, message, "", 5 * MINUTE, replica["cluster"])
+    for key, objective in (summary["objectives"] or {}).items():
+        if objective["met"] is False:
+            message = f"For {name}, {describe_objective(key, objective)}."
+            yield Problem("ObjectiveMissed", name, WARNING, message, "", MINUTE, key)
 
 
 def _is_recent(restore: Object, backup_time: str | None, now: dt.datetime) -> bool:

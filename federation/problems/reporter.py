@@ -36,6 +36,24 @@ LAST_RESTORE = Gauge(
     "When an application last switched to restored data.",
     ("namespace", "schedule"),
 )
+LAST_DRILL = Gauge(
+    "hanse_federation_last_drill_timestamp_seconds",
+    "When a drill last recovered an application.",
+    ("namespace", "schedule", "cluster"),
+)
+DRILL_DURATION = Gauge(
+    "hanse_federation_last_drill_duration_seconds", "How long that took.", ("namespace", "schedule", "cluster")
+)
+OBJECTIVE = Gauge(
+    "hanse_federation_data_objective_seconds",
+    "The loss or the recovery time that a policy accepts.",
+    ("namespace", "schedule", "objective"),
+)
+MEASURED = Gauge(
+    "hanse_federation_data_measured_seconds",
+    "The measured loss or recovery time of an application with objectives.",
+    ("namespace", "schedule", "objective"),
+)
 
 
 def _conditions_only(obj: Object) -> Object:
@@ -110,4 +128,12 @@ class ProblemReporter:
                 values[LAST_BACKUP, key] = parse_time(summary["backupTime"]).timestamp()
             if summary["lastRestore"]:
                 values[LAST_RESTORE, key] = parse_time(summary["lastRestore"]["switchTime"]).timestamp()
+            for drill in summary["drills"]:
+                if recovery := drill["lastRecovery"]:
+                    values[LAST_DRILL, (*key, drill["cluster"])] = parse_time(recovery["time"]).timestamp()
+                    values[DRILL_DURATION, (*key, drill["cluster"])] = recovery["seconds"]
+            for name, objective in (summary["objectives"] or {}).items():
+                for gauge, field in ((OBJECTIVE, "objectiveSeconds"), (MEASURED, "measuredSeconds")):
+                    if objective[field] is not None:
+                        values[gauge, (*key, name)] = objective[field]
         return values

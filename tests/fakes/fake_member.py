@@ -181,7 +181,7 @@ class FakeMember:
             version = {"major": major, "minor": minor, "gitVersion": behaves.version, "platform": "linux/amd64"}
             return json_answer(orjson.dumps(version))
         if path.endswith("/selfsubjectaccessreviews"):  # every client is a tenant, because there is no authorizer
-            asked = (await request.json())["spec"]["resourceAttributes"]["verb"]
+            asked = orjson.loads(await request.read())["spec"]["resourceAttributes"]["verb"]
             return json_answer(orjson.dumps({"status": {"allowed": asked not in ("impersonate", "escalate")}}))
         if method == "GET":
             document = self.api.document(path, request.headers.get("Accept", ""))

@@ -82,6 +82,7 @@ DATABASE = "etcd_mvcc_db_total_size_in_bytes", "etcd_server_quota_backend_bytes"
 CLAIM = 'job="kubelet",metrics_path="/metrics",namespace="a",persistentvolumeclaim="b"'
 VOLUME = "kubelet_volume_stats_available_bytes", "kubelet_volume_stats_capacity_bytes", CLAIM
 CERTIFICATE = 'hanse_certificate_expiration_timestamp_seconds{certificate="kubelet-server",instance="n1"}'
+DRILL = '{job="kube-controller-manager",namespace="a",drill="b"}'
 BACKUP = '{job="kube-controller-manager",namespace="a",schedule="b"}'
 STUCK = 'hanse_controller_stuck{job="kube-controller-manager",instance="m1",name="garbage-collector"}'
 ADDONS = 'hanse_addons_failing{job="kube-controller-manager"}'
@@ -123,6 +124,18 @@ STORIES = {
         {"hanse_backup_contents_unrelated" + BACKUP: always(0)},
         "a claim of a/b has lost its data",
         {"job": "kube-controller-manager", "namespace": "a", "schedule": "b"},
+    ),
+    "ApplicationDrillFailed": AlertCase(
+        {"hanse_drill_failed" + DRILL: always(1)},
+        {"hanse_drill_failed" + DRILL: always(0)},
+        "the last drill of a/b failed",
+        {"job": "kube-controller-manager", "namespace": "a", "drill": "b"},
+    ),
+    "ApplicationDrillOverdue": AlertCase(
+        {"hanse_drill_overdue" + DRILL: always(1)},
+        {"hanse_drill_overdue" + DRILL: always(0)},
+        "a drill of a/b is overdue",
+        {"job": "kube-controller-manager", "namespace": "a", "drill": "b"},
     ),
     "BackupRepositoryCheckFailed": AlertCase(
         {"hanse_backup_check_failed" + BACKUP: always(1)},

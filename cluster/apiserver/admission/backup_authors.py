@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from cluster.api.resources import LEASES, PODS, SECRETS, Resource, by_kind
+from cluster.api.resources import LEASES, PODS, SECRETS, Resource, by_kind, named
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, Attributes, Authorizer, UserInfo, refuse
 from cluster.backups import kinds
@@ -19,6 +19,8 @@ _TO_BACK_UP = (*_TO_COPY, ("list", SECRETS, ""))
 _TO_STOP = tuple(("patch", resource, "") for resource in kinds.WORKLOADS)
 _TO_SET_ASIDE = (("delete", kinds.CLAIMS, ""),)
 _TO_REPLACE_SECRETS = (("create", SECRETS, ""), ("delete", SECRETS, ""))
+_TO_DRILL = (*_TO_RESTORE, ("list", SECRETS, ""))
+_TO_BIND = tuple(("create", named(f"{plural}.rbac.authorization.k8s.io"), "") for plural in ("roles", "rolebindings"))
 TO_STOP_AND_BACK_UP = (*_TO_BACK_UP, *_TO_STOP)
 TO_REPLACE_DATA = (*_TO_RESTORE, *_TO_STOP, *_TO_SET_ASIDE, *_TO_REPLACE_SECRETS)
 
@@ -26,7 +28,7 @@ TO_REPLACE_DATA = (*_TO_RESTORE, *_TO_STOP, *_TO_SET_ASIDE, *_TO_REPLACE_SECRETS
 class BackupAuthors(Plugin):
     name = "BackupAuthors"
     operations = frozenset({CREATE, UPDATE})
-    resources = frozenset({kinds.SCHEDULES.qualified, kinds.RESTORES.qualified, LEASES.qualified, PODS.qualified})
+    resources = frozenset(kind.qualified for kind in (kinds.SCHEDULES, kinds.RESTORES, kinds.DRILLS, LEASES, PODS))
 
     async def validate(self, request: AdmissionRequest) -> None:
         if request.resource.qualified == PODS.qualified:
@@ -77,7 +79,14 @@ def _needed(resource: Resource, new: Object, old: Object) -> Iterable[Permission
             *(_TO_REPLACE_SECRETS if spec.get("secrets") else ()),
             *(_TO_STOP if spec.get("stopWorkloads") else ()),
         )
-    return TO_STOP_AND_BACK_UP if spec_of(new).get("consistency") == "Stopped" else _TO_BACK_UP
+    if resource.qualified == kinds.DRILLS.qualified:
+        return _to_drill(spec_of(new))
+    needed = TO_STOP_AND_BACK_UP if spec_of(new).get("consistency") == "Stopped" else _TO_BACK_UP
+    return (*needed, *(_to_drill(spec_of(new)["drill"] or {}) if "drill" in spec_of(new) else ()))
+
+
+def _to_drill(spec: Object) -> Iterable[Permission]:
+    return (*_TO_DRILL, *(_TO_BIND if spec.get("apiServer") else ()))
 
 
 def _recorded_undo(lease: Object) -> str | None:

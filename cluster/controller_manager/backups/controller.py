@@ -1,5 +1,5 @@
 """
-Run a task for each BackupSchedule, each VolumeRestore and each Lease of a backup.
+Run a task for each BackupSchedule, VolumeRestore and Drill, each Lease of a backup and each namespace of a drill.
 
 A copy can take hours, so it does not occupy a worker of a queue. A task is replaced when its object's spec changes.
 Objects above their namespace's limit only get a status that says so.
@@ -10,14 +10,16 @@ import logging
 from collections.abc import Callable, Coroutine, Hashable
 from functools import partial
 
-from cluster.api.resources import LEASES, Resource
+from cluster.api.resources import LEASES, NAMESPACES, Resource
+from cluster.backups.drills.isolation import DRILL, is_drill_namespace
 from cluster.backups.errors import BackupError, Reason
-from cluster.backups.kinds import RESTORES, SCHEDULES, SESSION
+from cluster.backups.kinds import DRILLS, RESTORES, SCHEDULES, SESSION
 from cluster.backups.schedules import is_active, refused_objects
 from cluster.backups.session import EXCLUSIVE, LEASE_SECONDS, end_abandoned
 from cluster.client.informer import Informer
 from cluster.client.served_kinds import ServedKinds
 from cluster.clock import monotonic
+from cluster.controller_manager.backups.drill_run import DrillRun, clean_up, keep_drill
 from cluster.controller_manager.backups.runs import FIRST_RETRY, LAST_RETRY, NOT_STARTED, RestoreRun, Shares
 from cluster.controller_manager.backups.schedule_run import ScheduleRun
 from cluster.controller_manager.context import Context
@@ -33,6 +35,11 @@ log = logging.getLogger(__name__)
 _POLL_SECONDS = LEASE_SECONDS / 6
 _SECONDS_PER_OBJECT = 1e-4
 """The pause between two passes over all objects, so that they take a small part of the loop's time."""
+_RUNS: dict[Resource, type[ScheduleRun | RestoreRun | DrillRun]] = {
+    SCHEDULES: ScheduleRun,
+    RESTORES: RestoreRun,
+    DRILLS: DrillRun,
+}
 Work = Callable[[], Coroutine[None, None, None]]
 
 
@@ -41,9 +48,11 @@ class BackupController:
         self._client, self._events = context.client, context.events("backup-controller")
         self._changed = asyncio.Event()
         self._shares, self._cleanups = Shares(), Slots(limits.BACKUP_CLEANUPS, 32)
-        self._kinds = ServedKinds(self._client, (SCHEDULES, RESTORES), self._notify, statuses=True)
+        self._kinds = ServedKinds(self._client, tuple(_RUNS), self._notify, statuses=True)
         self._leases = Informer(self._client, LEASES, label_selector=SESSION)
         self._leases.add_handler(self._notify, self._notify_if_replaced, self._notify)
+        self._namespaces = Informer(self._client, NAMESPACES, label_selector=DRILL)
+        self._namespaces.add_handler(self._notify, self._notify_if_replaced, self._notify)
 
     def _notify(self, *_: object) -> None:
         self._changed.set()
@@ -57,6 +66,7 @@ class BackupController:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._kinds.run())
             tasks.create_task(self._leases.run())
+            tasks.create_task(self._namespaces.run())
             tasks.create_task(keep_signed(self._client))
             while True:
                 await self._changed.wait()
@@ -85,17 +95,32 @@ class BackupController:
                     lease["metadata"]["uid"],
                     partial(_until_done, f"Lease {key}", partial(self._guard, key)),
                 )
-        for kind in (SCHEDULES, RESTORES):
+        for kind in _RUNS:
             objects = [obj for obj in self._kinds.list(kind) if is_active(obj)]
             refused = refused_objects(kind, objects)
             for obj in objects:
                 refusal = refused.get(key_of(obj), "")
                 version = obj["metadata"]["uid"], obj["metadata"]["generation"], refusal
                 wanted[kind.kind, key_of(obj)] = version, partial(self._carry_out, kind, obj, refusal)
-        return wanted
+        return wanted | self._work_for_drills()
+
+    def _work_for_drills(self) -> dict[tuple[str, Key], tuple[Hashable, Work]]:
+        work: dict[tuple[str, Key], tuple[Hashable, Work]] = {}
+        for namespace in filter(is_drill_namespace, self._namespaces.list()):
+            key, cleanup = key_of(namespace), partial(clean_up, self._client, namespace, self._shares.drill_namespaces)
+            work[NAMESPACES.kind, key] = namespace["metadata"]["uid"], partial(_until_done, f"Namespace {key}", cleanup)
+        for schedule in self._kinds.list(SCHEDULES) if self._kinds.serves(DRILLS) else ():
+            key, drill = key_of(schedule), self._kinds.get(DRILLS, key_of(schedule))
+            if (drill or "drill" in schedule["spec"]) and not schedule["metadata"].get("deletionTimestamp"):
+                versions = tuple(
+                    (obj["metadata"]["uid"], obj["metadata"]["generation"]) for obj in (schedule, drill) if obj
+                )
+                keep = partial(keep_drill, self._client, schedule)
+                work["Drill of", key] = versions, partial(_until_done, f"the Drill of BackupSchedule {key}", keep)
+        return work
 
     async def _carry_out(self, kind: Resource, obj: Object, refusal: str) -> None:
-        run = (ScheduleRun if kind is SCHEDULES else RestoreRun)(self._client, self._events, kind, obj, self._shares)
+        run = _RUNS[kind](self._client, self._events, kind, obj, self._shares)
         error = BackupError(NOT_STARTED + refusal, reason=Reason.LIMIT_EXCEEDED)
         await _until_done(f"{kind.kind} {key_of(obj)}", partial(run.refuse, error) if refusal else run.run)
 

@@ -37,6 +37,8 @@ NOT_STARTED = "it waits for older ones, because "
 """The beginning of the message of an object above its namespace's limit."""
 _RUNNING = 32
 """The most backups, and the most restores, of all namespaces together."""
+_RUNNING_DRILLS = 4
+"""Each runs a second copy of an application."""
 
 
 class Shares:
@@ -47,6 +49,18 @@ class Shares:
         self.polls = Rate(limits.BACKUP_POLLS, 1)
         self.restores = Slots(limits.RUNNING_RESTORES, _RUNNING)
         self._backups, self._rate = Slots(limits.RUNNING_BACKUPS, _RUNNING), Rate(limits.BACKUPS_PER_MINUTE, 60)
+        self._drills = Slots(limits.RUNNING_DRILLS, _RUNNING_DRILLS)
+        self.drill_namespaces: set[str] = set()
+        """Those that a run uses."""
+
+    @contextlib.asynccontextmanager
+    async def drill(self, namespace: str, temporary: str) -> AsyncIterator[None]:
+        async with self._drills.slot(namespace):
+            self.drill_namespaces.add(temporary)
+            try:
+                yield
+            finally:
+                self.drill_namespaces.discard(temporary)
 
     @contextlib.asynccontextmanager
     async def backup(self, namespace: str) -> AsyncIterator[None]:

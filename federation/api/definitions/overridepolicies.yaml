@@ -128,10 +128,14 @@ spec:
                                 maxItems: 256
                                 items: {type: string, maxLength: 253}
                           description: Selects clusters by provider, region and zone.
+                    dataRole:
+                      type: string
+                      enum: [Primary, Standby]
+                      description: Applies the rule only in the cluster that has the object's data, or only in the others.
                     variables:
                       type: boolean
-                      description: Replaces ${cluster.name}, ${cluster.region}, ${cluster.provider} and
-                        ${cluster.labels.KEY} in the values of this rule.
+                      description: Replaces ${cluster.name}, ${cluster.region}, ${cluster.provider},
+                        ${cluster.labels.KEY} and ${data.cluster} in the values of this rule.
                     overriders:
                       type: object
                       properties:

@@ -290,6 +290,19 @@ spec:
                       cluster: {type: string, maxLength: 253}
                       time: {type: string, format: date-time, description: When its last complete copy was taken.}
                       message: {type: string, description: 'Why it has no copy, or why the last update failed.'}
+                  replicated: {type: array, items: {type: string}, description: The claims that the application replicates itself.}
+                  replicas:
+                    type: array
+                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
+                    description: The standbys that run a replica, and whether it is fresh.
+                  drills:
+                    type: array
+                    items: {type: object, x-kubernetes-preserve-unknown-fields: true}
+                    description: The results of each standby's drills.
+                  measurements:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    description: The policy's objectives, and the measured loss and recovery time.
                   request:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
@@ -348,6 +361,7 @@ spec:
                       claims: {type: array, items: {type: string}}
                       minSequence: {type: integer}
                       skip: {type: array, items: {type: string}, description: Damaged backups.}
+                      promotes: {type: boolean, description: Whether the cluster's replica provides the other claims.}
                       unmerged: {type: boolean, description: Whether the claims that it sets aside have writes that the backup lacks.}
                   restored:
                     type: object
@@ -364,6 +378,7 @@ spec:
                       lossless: {type: boolean, description: Whether the backup was taken after the application had stopped.}
                       lostSince: {type: string, format: date-time, description: All earlier writes are in the backup.}
                       emptyClaims: {type: array, items: {type: string}, description: The claims that the backup lacked.}
+                      replicaTime: {type: string, format: date-time, description: When the promoted replica was last fresh.}
                       copyTime: {type: string, format: date-time, description: Set if the data began with the warm standby's copy.}
                   dataIn: {type: string, maxLength: 1024, description: The last handled value of the annotation data-in.}
                   restoreIn: {type: string, maxLength: 1024, description: The last handled value of the annotation restore-in.}
@@ -379,6 +394,7 @@ spec:
                   cluster: {type: string, maxLength: 253}
                   hasMoved: {type: boolean, description: Whether another cluster may have older data.}
                   claims: {type: array, items: {type: string}, description: The claims that must exist before the object is created.}
+                  replicas: {type: array, items: {type: string}, description: The standbys that run the object too.}
                   returns: {type: array, items: {type: string}, description: Former clusters whose copies were deleted when they joined again.}
               tombstones:
                 type: array

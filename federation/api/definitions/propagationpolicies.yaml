@@ -38,7 +38,7 @@ spec:
               message: failover.data keeps all objects in one cluster, so it cannot be combined with spreadConstraints,
                 replicaScheduling, workloadAffinity or overflow
             properties:
-              resourceSelectors:
+              resourceSelectors: &selectors
                 type: array
                 maxItems: 256
                 items:
@@ -493,6 +493,9 @@ spec:
                     description: Keeps the selected objects of a namespace in one cluster. If it is lost, their claims are restored
                       in another before they start there. They never fail back.
                     required: [backupSchedule]
+                    x-kubernetes-validations:
+                    - rule: "!(has(self.warmStandby) && has(self.replication))"
+                      message: warmStandby cannot be combined with replication, because the standbys already run replicas
                     properties:
                       backupSchedule:
                         type: string
@@ -502,6 +505,26 @@ spec:
                       maxAgeSeconds: {type: integer, minimum: 1, description: The objects do not start with an older backup.}
                       fencing: {type: boolean, description: The nodes of a cluster that is cut off stop the Pods before they start in
                         another. It needs a repository in S3.}
+                      objectives:
+                        type: object
+                        description: What a failover may cost. The status has the measured values, and a miss is notified.
+                        properties:
+                          lossSeconds: {type: integer, minimum: 0, description: How many seconds of writes may be lost.}
+                          recoverySeconds: {type: integer, minimum: 1, description: How long it may take from the last contact until
+                            the workloads are ready in a standby.}
+                      replication:
+                        type: object
+                        description: For an application that replicates its own data. A failover promotes a replica instead of restoring
+                          its claims.
+                        required: [resourceSelectors]
+                        properties:
+                          resourceSelectors: {<<: *selectors, minItems: 1, description: Those of the policy's objects that also run in the
+                            standbys.}
+                          fresh:
+                            type: string
+                            maxLength: 4096
+                            description: CEL expression over a workload's `kind` and `name`, its `status` in the standby and its status in
+                              the `primary`, that returns whether the replica is fresh enough. By default, it is while it is ready.
                       warmStandby:
                         type: object
                         description: One standby keeps a current copy of the claims, and starts from it instead of restoring a backup.

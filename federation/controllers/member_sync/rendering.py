@@ -57,7 +57,8 @@ def render_for_member(
         return None
     is_recorded = part.release.overrides is not None
     # The current overrides are written for the current template, and may not apply to an earlier revision.
-    result = override(render(template if is_recorded else released, part.assignment, part.paths), member, policies)
+    rendered = render(template if is_recorded else released, part.assignment, part.paths)
+    result = override(rendered, member, policies, member.name if part.restore else part.data_cluster)
     if result.fault:
         return Rendered({}, "", result.fault)
     if is_recorded:
@@ -69,6 +70,7 @@ def render_for_member(
     result = replace(result, obj=released_copy(result.obj, part.release))
     if part.origin:
         spec = {**result.obj["spec"], "origin": part.origin, **(part.history or {})}
+        spec.pop("drill", None)  # the standbys drill instead
         result = replace(result, obj={**result.obj, "spec": spec})
     if part.stopped:
         result = replace(result, obj=stopped_copy(result.obj, part.paths))

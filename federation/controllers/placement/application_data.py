@@ -19,6 +19,7 @@ from federation.controllers.placement.effective_policy import EffectivePolicies,
 from federation.controllers.placement.fleet import Fleet
 from federation.controllers.placement.operation_index import OperationIndex
 from federation.controllers.placement.policy_index import PolicyIndex
+from federation.controllers.placement.replica_reports import PlacedWorkload, why_not_fresh
 from federation.controllers.placement.reports import NO_REPORT, Report
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
@@ -29,6 +30,7 @@ from federation.placement.data.claims import (
     is_opaque,
     may_have_data,
     replica_claims,
+    replicated_claims,
     required_claims,
 )
 from federation.placement.data.evidence import Evidence
@@ -53,7 +55,7 @@ from federation.placement.workloads import QUOTA, demand_of, group_kind, is_divi
 RECHECK_SECONDS = 2.0
 """Seconds between decisions while the cluster with the data is not healthy."""
 _FOLLOWED = ("cluster", "origin", "stopped", "message", "unmerged")
-"""The fields of the data's state that other objects' Placements depend on, besides the claims of its backup."""
+"""The fields of the data's state that other objects' Placements depend on, besides its backup and its replicas."""
 
 
 def _ref(schedule: Key) -> Ref:
@@ -70,7 +72,10 @@ def is_data_schedule(info: TemplateInfo) -> bool:
 
 
 def _followed(data: Object | None) -> object:
-    return data and ([data.get(name) for name in _FOLLOWED], (data.get("backup") or {}).get("claims"))
+    if not data:
+        return None
+    replicas = [replica["cluster"] for replica in data.get("replicas") or () if replica.get("isRunning")]
+    return [data.get(name) for name in _FOLLOWED], (data.get("backup") or {}).get("claims"), replicas
 
 
 def _with_copies_only(record: Record, reports: Mapping[str, Report]) -> Record:
@@ -156,9 +161,9 @@ class ApplicationData:
         return self._situation(template, self.policies.of(ref, template, record), record.data)[0]
 
     def rendered(self, schedule: Key, cluster: str) -> Object:
-        """Return an existing schedule with the overrides for a member."""
+        """Return an existing schedule with the overrides that a member would have with the data."""
         template = self.templates.get(_ref(schedule)) or {}
-        result = override(template, self.fleet.members[cluster], self.index.overrides_for(template))
+        result = override(template, self.fleet.members[cluster], self.index.overrides_for(template), cluster)
         return template if result.fault else result.obj
 
     def stoppable(self, schedule: Key) -> list[tuple[Resource, str, KindPaths]]:
@@ -191,7 +196,7 @@ class ApplicationData:
                 return None
             is_released = rebalance_request(info.template) not in ("", before.rebalanced)
             return (
-                msgspec.structs.replace(before.follows, claims=())
+                msgspec.structs.replace(before.follows, claims=(), replicas=None)
                 if before.follows.has_moved and not is_released
                 else None
             )
@@ -200,7 +205,11 @@ class ApplicationData:
         schedule = _schedule_key(info)
         if before is not None and before.follows is None:
             before = _with_copies_only(before, info.reports)
-        return info.policy.fault or next_following(info.template, before, schedule.name, self.state_of(schedule))
+        state, replication = self.state_of(schedule), info.policy.failover.replication
+        is_replicated = replication is not None and replication.selects(info.template)
+        return info.policy.fault or next_following(
+            info.template, before, schedule.name, state, is_replicated=is_replicated
+        )
 
     def must_not_start(self, info: TemplateInfo) -> bool:
         """Return whether a waiting object was assigned before its policy existed, and has not been created yet."""
@@ -209,11 +218,15 @@ class ApplicationData:
             return False
         return not _with_copies_only(before, info.reports).clusters
 
-    def is_stopped(self, info: TemplateInfo) -> bool:
+    def stopped_clusters(self, info: TemplateInfo, assigned: Iterable[str]) -> list[str]:
+        """Return where an operation on the data stops the workload. Replicas keep running, to get the last writes."""
         if not info.policy.failover.backup_schedule or not _has_pods(info.template):
-            return False
+            return []
         state = self.state_of(_schedule_key(info))
-        return state is not None and state.stopped
+        if state is None or not state.stopped:
+            return []
+        replicas = {replica.cluster for replica in state.replicas if replica.is_running and state.cluster}
+        return [cluster for cluster in assigned if cluster not in replicas]
 
     def plan_schedule(self, info: TemplateInfo) -> tuple[Plan, DataState | None, float | None]:
         """Return the schedule's plan, the state of its data, and the seconds until a recheck."""
@@ -227,11 +240,9 @@ class ApplicationData:
         state = with_risks(state, situation)
         result = schedule_plan(state, held, reasons | dict.fromkeys(situation.candidates, "it is a standby"))
         staying = tuple(copy for copy in result.assignments if copy.cluster not in self.fleet.leaving)
-        return (
-            replace(result, assignments=staying),
-            state,
-            None if state.cluster in situation.healthy else RECHECK_SECONDS,
-        )
+        follows_reports = state.replicas or (state.measurements and state.measurements.down_since)
+        is_settled = state.cluster in situation.healthy and not follows_reports
+        return replace(result, assignments=staying), state, None if is_settled else RECHECK_SECONDS
 
     def _situation(
         self, schedule: Object, policy: PropagationPolicy, state: DataState | None
@@ -249,6 +260,17 @@ class ApplicationData:
         reports = self.store.reports(stored) if stored is not None else {}
         status = reports.get(state.cluster, NO_REPORT).status or {}
         federated = {name_of(secret) for secret in self.templates.list_kind("", "Secret", ref.namespace)}
+        healthy = {member.name for member in members if member.ready and member.capacity.nodes != 0}
+        replication = policy.failover.replication
+        replicated = [template for template in followers if replication and replication.selects(template)]
+        lagging = {
+            replica.cluster: why_not_fresh(self._placed(replicated), replica.cluster, replication.fresh, state.cluster)
+            if replica.cluster in healthy
+            else "the cluster is not ready"
+            for replica in state.replicas
+            if replication and replica.is_running
+        }
+        is_down = state.measurements is not None and bool(state.measurements.down_since)
         situation = Situation(
             key=key,
             now=self.now(),
@@ -258,7 +280,8 @@ class ApplicationData:
             preferred={member.name for member in members if policy.affinities[0].matches(member)},
             non_members={entry.cluster for entry in state.unmerged} - self.fleet.members.keys(),
             reachable={member.name for member in members if member.reachable},
-            healthy={member.name for member in members if member.ready and member.capacity.nodes != 0},
+            healthy=healthy,
+            members=self.fleet.members.keys(),
             with_nodes={member.name for member in members if self._status(member.name).get("nodes", {}).get("ready")},
             silent={member.name for member in members if not member.reachable or member.capacity.nodes == 0},
             lost=self._lost(policy, state),
@@ -282,12 +305,24 @@ class ApplicationData:
             messages={name: report.message for name, report in reports.items()},
             max_age_seconds=policy.failover.max_backup_age_seconds,
             warm_standby=policy.failover.warm_standby,
+            replicated=replicated_claims(replicated, schedule, excluded) if replication else None,
+            lagging=lagging,
+            objectives=policy.failover.objectives,
+            is_serving=is_down
+            and state.cluster in healthy
+            and not any(workload.why_not_ready(state.cluster) for workload in self._placed(followers)),
             operations=self.operations.on(ref),
             ended=self.operations.ended_on(ref),
             checks=self.checks_of(key),
             evidence=self.evidence(key),
         )
         return situation, reasons
+
+    def _placed(self, templates: Iterable[Object]) -> Iterator[PlacedWorkload]:
+        for template in templates:
+            if (ref := ref_of(template)).kind != CLAIMS.kind:
+                reports = self.store.reports(stored) if (stored := self.store.get(ref)) is not None else {}
+                yield PlacedWorkload(ref, self._record(template), reports, self.rules.of(ref.group, ref.kind))
 
     def _clusters_with(self, templates: Iterable[Object]) -> set[str]:
         clusters = set[str]()

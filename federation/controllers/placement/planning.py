@@ -143,7 +143,9 @@ class Planning:
         moves = bool(decision.record.evicting) or any(assignment.surge for assignment in decision.record.clusters)
         unplaced_retry = UNPLACED_RETRY_SECONDS if result.unplaced else None
         assigned = [assignment.cluster for assignment in decision.record.clusters]
-        ordered = assigned if self.data.is_stopped(info) else self.data.operations.stopped_clusters(info.ref, assigned)
+        ordered = self.data.stopped_clusters(info, assigned) or self.data.operations.stopped_clusters(
+            info.ref, assigned
+        )
         stopped = tuple(sorted({*ordered, *decision.record.stopped_in}))
         record = structs.replace(decision.record, defaults_version=_defaults_version(info), stopped_in=stopped)
         again = _earliest(again, decision.again, until if moves else None, unplaced_retry)

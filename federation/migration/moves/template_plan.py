@@ -88,6 +88,9 @@ class TemplatePlanner:
             self._findings.block(f"objects run where the data of {schedule} is: use --with-data")
         if record and record.data and (holder := record.data.operation) and holder.type != Type.MOVE:
             self._findings.block(f"DataOperation {holder.name} of {schedule} has not finished: wait for it")
+        if record and record.data and record.data.replicas:
+            command = f"federate data restore {schedule.name} -n {schedule.namespace} --cluster {target.name}"
+            self._findings.block(f"the application of {schedule} has replicas: switch over with `{command}`")
         if policy is None or not any(group.matches(target) for group in propagation_policy_of(policy).affinities):
             self._findings.block(f"the policy of {schedule} does not select {target.name}")
 

@@ -110,7 +110,7 @@ def field_name(location: Location) -> str:
 def _overriders(member: Member, policies: Sequence[OverridePolicy]) -> Iterator[Object]:
     for rule in (rule for policy in policies for rule in policy.rules if rule.clusters.matches(member)):
         try:
-            yield variables.expand(rule.overriders, member) if rule.variables else rule.overriders
+            yield variables.expand(rule.overriders, member, member.name) if rule.variables else rule.overriders
         except ValueError:
             continue  # such a rule has never been applied; the Placement reports it
 

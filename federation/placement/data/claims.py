@@ -48,6 +48,11 @@ def application_claims(templates: Collection[Object], schedule: Object, excluded
     return tuple(sorted(named.union(*map(claims_of, templates)).difference(excluded)))
 
 
+def replicated_claims(templates: Collection[Object], schedule: Object, excluded: Collection[str]) -> tuple[str, ...]:
+    """Return the patterns of these objects' claims. Those that the schedule names count only for an operator's."""
+    return application_claims(templates, schedule if any(map(is_opaque, templates)) else {"spec": {}}, excluded)
+
+
 def required_claims(templates: Iterable[Object], excluded: Collection[str]) -> frozenset[str]:
     """Return the patterns of the claims without which the workloads must not start."""
     running = (template for template in templates if _keeps_running(template) and replicas_of(template))

@@ -12,7 +12,7 @@ from federation.placement.dependencies import dependencies_of
 from federation.placement.members import Demand, Member
 from federation.placement.plan import plan
 from federation.placement.plans import Assignment, Eviction, Plan, PlanInput
-from federation.placement.policies import DIRECTLY, Division, PropagationPolicy
+from federation.placement.policies import DIRECTLY, DUPLICATED, Division, PropagationPolicy
 from federation.placement.record import Record
 from federation.placement.select import LOST, NO_NODES, SelectionRequest, select
 from federation.placement.split_replicas import tie_breaker
@@ -56,12 +56,16 @@ def schedule_plan(state: DataState, held: tuple[Assignment, ...], reasons: Mappi
 
 
 def running_clusters(record: Record | None) -> set[str]:
-    """Return the clusters with replicas, or all assigned ones if the workload is scaled to zero."""
+    """Return the clusters with replicas, or all assigned ones if it is scaled to zero. Standbys do not count."""
     assigned = record.clusters if record is not None else ()
+    replicas = (record.follows.replicas if record is not None and record.follows else None) or ()
+    assigned = tuple(copy for copy in assigned if copy.cluster not in replicas)
     return {copy.cluster for copy in assigned if copy.running != 0} or {copy.cluster for copy in assigned}
 
 
-def next_following(template: Object, before: Record | None, schedule: str, state: DataState | None) -> Following | str:
+def next_following(
+    template: Object, before: Record | None, schedule: str, state: DataState | None, *, is_replicated: bool = False
+) -> Following | str:
     """Return where the object belongs, or the reason why it must stay as it is."""
     if state is None:
         return f"BackupSchedule {schedule} does not exist, or the policy does not select it"
@@ -86,7 +90,8 @@ def next_following(template: Object, before: Record | None, schedule: str, state
     has_moved = has_moved or bool(given_up & running_clusters(before))
     own = own.intersection(state.claims if state.backup is not None else ())
     saved = own.difference(missing_claims(own, state.backup.claims if state.backup else ()))
-    return Following(schedule, state.origin, state.cluster, has_moved, tuple(sorted(saved)), state.returns)
+    replicas = tuple(replica.cluster for replica in state.replicas if replica.is_running) if is_replicated else None
+    return Following(schedule, state.origin, state.cluster, has_moved, tuple(sorted(saved)), state.returns, replicas)
 
 
 def local_secrets(templates: Iterable[Object], schedule: Object, federated: Collection[str]) -> list[str]:
@@ -112,8 +117,11 @@ def follower_plan(
 ) -> Plan:
     """Plan the object into the cluster with its data. Copies with older data do not wait for their replacement."""
     known = [replace(member, unschedulable=False) for member in members]
-    others = frozenset(member.name for member in known) - {follows.cluster}
-    stale = others.intersection(copy.cluster for copy in plan_input.held if follows.has_moved)
+    others = frozenset(member.name for member in known) - {follows.cluster, *(follows.replicas or ())}
+    if follows.replicas is not None:
+        policy = replace(policy, division=Division(DUPLICATED), schedules_replicas=True, cron_jobs="InEachCluster")
+    has_older_data = follows.has_moved or follows.replicas is not None
+    stale = others.intersection(copy.cluster for copy in plan_input.held if has_older_data)
     why = f"the current data is in {follows.cluster}"
     if not policy.failover.backup_schedule:
         why += "; `federate rebalance` places it regardless"

@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from federation.placement.data.claims import missing_claims
+from federation.placement.data.drills import failed_drills
+from federation.placement.data.replicas import replica_warnings
 from federation.placement.data.situation import Situation
 from federation.placement.data.state import DataState, Hold
 
@@ -21,6 +23,7 @@ def with_risks(state: DataState, situation: Situation) -> DataState:
         holds = [_why_nowhere(state, situation)]
     else:
         holds = [*_of_source(state, situation), *_of_backups(state, situation), *_of_standbys(state, situation)]
+        holds += failed_drills(state, in_all=True)
     warnings = _warnings(state, situation) if state.cluster else ()
     message = state.message if state.cluster else _why_nowhere(state, situation).message[:_MAX_MESSAGE]
     return replace(state, message=message, holds=tuple(map(_cut, holds)), warnings=tuple(map(_cut, warnings)))
@@ -124,6 +127,7 @@ def _warnings(state: DataState, situation: Situation) -> Iterator[Hold]:
     cluster, spec, source = state.cluster, situation.schedule["spec"], situation.source(state)
     problems = (situation.checks.standbys.get(name) for name in situation.candidates if name != cluster)
     yield from (problem for problem in problems if problem and problem not in _of_standbys(state, situation))
+    yield from (*failed_drills(state, in_all=False), *replica_warnings(state))
     if situation.evidence.warning:
         yield Hold("FencingAtRisk", situation.evidence.warning)
     if situation.warm_standby and (standby := state.standby) and standby.message:

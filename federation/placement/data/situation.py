@@ -9,8 +9,8 @@ import msgspec
 from cluster.machinery.objects import Key, Object
 from federation.placement.data.evidence import Evidence
 from federation.placement.data.operation import Operation
-from federation.placement.data.state import DataState, Hold, Line, ReportedBackup, RestoreReport, Standby
-from federation.placement.policies import WarmStandby
+from federation.placement.data.state import DataState, DrillReport, Hold, Line, ReportedBackup, RestoreReport, Standby
+from federation.placement.policies import Objectives, WarmStandby
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,6 +66,9 @@ class Checks:
     standbys: dict[str, Hold | None] = field(default_factory=dict)
     """What is wrong with each standby."""
     kept: dict[str, Kept] = field(default_factory=dict)
+    replicas: dict[str, tuple[str, str]] = field(default_factory=dict)
+    """For each standby whose replica has not started: the origin, and what still prevents the start."""
+    drills: dict[str, DrillReport] = field(default_factory=dict)
     warm: Standby | None = None
 
 
@@ -80,6 +83,7 @@ class Situation:
     selected: Collection[str]
     """The clusters that the policy selects, in any condition."""
     healthy: Collection[str]
+    members: Collection[str] = ()
     preferred: Collection[str] = ()
     """The clusters of the policy's first group."""
     non_members: Collection[str] = ()
@@ -115,6 +119,13 @@ class Situation:
     """What each cluster reports about the schedule or its restore."""
     max_age_seconds: int | None = None
     warm_standby: WarmStandby | None = None
+    replicated: tuple[str, ...] | None = None
+    """The patterns of the claims that the application replicates itself. None if its policy has no replication."""
+    lagging: Mapping[str, str] = field(default_factory=dict)
+    """Why each running replica is not fresh, or an empty string."""
+    objectives: Objectives | None = None
+    is_serving: bool = False
+    """During an outage that is being measured: the workloads are ready in the cluster with the data."""
     operations: Sequence[Operation] = ()
     """The unfinished ones, the oldest first."""
     ended: Sequence[Operation] = ()

@@ -54,6 +54,8 @@ class Restore(Stored, frozen=True):
     """Damaged backups."""
     unmerged: bool = False
     """The claims that it sets aside have writes that the backup lacks."""
+    promotes: bool = False
+    """The cluster's replica becomes the primary, so `claims` has only those that are not replicated, or none."""
 
 
 class Restored(Stored, frozen=True):
@@ -75,6 +77,8 @@ class Restored(Stored, frozen=True):
     """All earlier writes are in the backup, even if the member's clock was ahead."""
     empty_claims: tuple[str, ...] = ()
     """The claims that the backup lacked."""
+    replica_time: str = ""
+    """Set if a replica was promoted: when it was last seen to be fresh."""
     copy_time: str = ""
     """Set if the data began with the warm standby's copy from this time, which continues the backup."""
 
@@ -89,6 +93,66 @@ class Standby(Stored, frozen=True):
     """When its last complete copy was taken, by the federation's clock. Without one, a failover restores a backup."""
     message: str = ""
     """Why it has no copy, or why the last update failed."""
+
+
+class Replica(Stored, frozen=True):
+    """A standby in which the application replicates its own data."""
+
+    cluster: str
+    origin: str
+    primary: str
+    is_running: bool = False
+    """Until then, the replicated objects are not placed there."""
+    keeps_claims: bool = False
+    """The current data continues the cluster's claims, so the replica starts on them."""
+    is_fresh: bool = False
+    fresh_time: str = ""
+    """When it was last seen to be fresh."""
+    message: str = ""
+    """Why it is not."""
+
+
+class Recovery(Stored, frozen=True):
+    """A drill that has passed."""
+
+    time: str
+    seconds: int
+    source: str
+
+
+class DrillReport(Stored, frozen=True):
+    cluster: str
+    since: str = ""
+    """When the cluster was first asked to drill."""
+    time: str = ""
+    """When its last drill ended."""
+    error: str = ""
+    recovery: Recovery | None = None
+    obstacle: str = ""
+    """Why it cannot drill now."""
+    overdue_time: str = ""
+    is_ended: bool = False
+    """Its Drill is to be deleted."""
+
+
+class Measurements(Stored, frozen=True):
+    """The policy's objectives, and the values to compare them with."""
+
+    loss_objective: int | None = None
+    recovery_objective: int | None = None
+    delay_seconds: int = 0
+    """How long a failover waits for a lost cluster, which a drill does not."""
+    point: str = ""
+    """The time up to which a failover would have all writes."""
+    point_source: str = ""
+    peak_seconds: int = 0
+    """The age that the previous such time had reached."""
+    down_since: str = ""
+    failover_seconds: int | None = None
+    failover_time: str = ""
+    """When the application was ready after the last failover."""
+    recovery_seconds: int | None = None
+    recovery_source: str = ""
 
 
 class Unmerged(Stored, frozen=True):
@@ -158,6 +222,11 @@ class DataState(Stored, frozen=True):
     max_age_seconds: int | None = None
     standby: Standby | None = None
     """Set while the policy asks for a warm standby, and until its claims are removed."""
+    replicated: tuple[str, ...] = ()
+    """The patterns of the claims that the application replicates itself."""
+    replicas: tuple[Replica, ...] = ()
+    drills: tuple[DrillReport, ...] = ()
+    measurements: Measurements | None = None
     operation: Holder | None = None
     request: Request | None = None
     stopped: bool = False
@@ -206,6 +275,8 @@ class Following(Stored, frozen=True):
     """Patterns of the object's claims that have a backup. It is not created in a cluster that lacks them."""
     returns: tuple[str, ...] = ()
     """Those of the DataState for which the object's copies have been given tombstones."""
+    replicas: tuple[str, ...] | None = None
+    """The standbys that run the object too. None unless the policy's replication selects it."""
 
 
 class RestoreReport(Stored, frozen=True):

@@ -13,8 +13,11 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, parse_time
+from federation.placement.data.drills import with_drills
+from federation.placement.data.objectives import with_measurements
 from federation.placement.data.operation import Operation, Result, Type
 from federation.placement.data.orders import Order, Switch
+from federation.placement.data.replicas import with_replicas
 from federation.placement.data.requests import paused_message, requested, with_requests, without_requests
 from federation.placement.data.situation import Situation
 from federation.placement.data.standby import next_standby
@@ -36,7 +39,8 @@ def next_state(before: DataState | None, situation: Situation) -> DataState:
         state = _first_cluster(state, situation)
     state = _with_requests(_with_forgotten_restore(state, situation), situation)
     message = paused_message(state.moving) if state.moving else ""
-    return replace(state, message=message, standby=next_standby(state, situation))
+    state = replace(state, message=message, standby=next_standby(state, situation))
+    return with_measurements(before, with_drills(with_replicas(state, situation), situation), situation)
 
 
 def needs_failover(state: DataState, situation: Situation) -> bool:
@@ -116,7 +120,7 @@ def _with_backup(state: DataState, situation: Situation) -> DataState:
             state = replace(state, replaces=rival)
     backup, known = situation.reported("lastBackup"), state.backup
     if backup is None:
-        if known is None and (restored := state.restored) is not None:  # of an earlier release
+        if known is None and (restored := state.restored) and not restored.replica_time:  # of an earlier release
             return replace(
                 state, backup=ReportedBackup(restored.backup, restored.backup_time), backup_time=restored.backup_time
             )
@@ -179,6 +183,10 @@ def _switched(state: DataState, operation: Operation, switch: Switch, situation:
     left |= set(situation.with_claims) - {switch.cluster}
     if switch.backup and (not before.cluster or (before.takes_over and switch.backup.origin != before.origin)):
         left |= {_cluster_of(switch.backup.origin)} - {""}  # it need not be a member of a new federation
+    if restored is not None and restored.replica_time:  # its claims are not copies of any that have a backup
+        replaces = before.backup.origin if before.backup else before.replaces or ""
+        state = replace(state, backup=None, backup_time="", takes_over=True, replaces=replaces)
+        return _with_unmerged(state, left, "")
     if restored is not None:
         time = min(restored.lost_since, restored.backup_time) if restored.copy_time else restored.lost_since
         state = replace(state, backup=switch.backup, backup_time=time or restored.backup_time)

@@ -16,7 +16,7 @@ from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.patches import json_patch
 from cluster.machinery.status_errors import ApiError
 from federation.placement.members import Member
-from federation.placement.policies import OverridePolicy
+from federation.placement.policies import OverridePolicy, OverrideRule
 from federation.placement.rendering import embedded, images, variables
 from federation.placement.rendering.node_ports import drop_unused
 from federation.placement.workloads import pod_template
@@ -36,8 +36,12 @@ class Overridden:
     """The rule that failed and why. If set, `obj` must not be written."""
 
 
-def override(obj: Object, member: Member, policies: Iterable[OverridePolicy]) -> Overridden:
-    """Return the object with this cluster's overrides. `policies` must be in `policies.overrides_for` order."""
+def override(obj: Object, member: Member, policies: Iterable[OverridePolicy], data_cluster: str = "") -> Overridden:
+    """
+    Return the object with this cluster's overrides.
+
+    `policies` must be in `policies.overrides_for` order. `data_cluster` has the data that the object follows.
+    """
     result = copy_object(obj)
     applied: list[str] = []
     for policy in policies:
@@ -48,7 +52,8 @@ def override(obj: Object, member: Member, policies: Iterable[OverridePolicy]) ->
             if not rule.clusters.matches(member):
                 continue
             try:
-                overriders = variables.expand(rule.overriders, member) if rule.variables else rule.overriders
+                if (overriders := overriders_of(rule, member, data_cluster)) is None:
+                    continue
                 result = _apply_overriders(result, overriders)
             except (ValueError, KeyError, TypeError, AttributeError) as error:
                 return Overridden(obj, tuple(applied), f"{title}, rule {number}: {error}")
@@ -57,6 +62,16 @@ def override(obj: Object, member: Member, policies: Iterable[OverridePolicy]) ->
     drop_unused(result)
     fault = _identity_error(obj, result)
     return Overridden(obj if fault else result, tuple(applied), fault)
+
+
+def overriders_of(rule: OverrideRule, member: Member, data_cluster: str) -> Object | None:
+    """Return the overriders of a rule that selects the member, or None if it has another role. Raises ValueError."""
+    if rule.data_role and not data_cluster:
+        raise ValueError(f"dataRole cannot be used: {variables.NO_DATA}")
+    if rule.data_role and (rule.data_role == "Primary") != (member.name == data_cluster):
+        return None
+    overriders: Object = variables.expand(rule.overriders, member, data_cluster) if rule.variables else rule.overriders
+    return overriders
 
 
 def _apply_overriders(obj: Object, overriders: Object) -> Object:

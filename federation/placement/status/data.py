@@ -8,6 +8,7 @@ import msgspec
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 from federation.placement.data.state import DataState, Hold, Restored, Standby, Unmerged
+from federation.placement.status.preparedness import preparedness, preparedness_lines
 
 PROTECTED, AT_RISK, RECOVERING, BLOCKED = "Protected", "AtRisk", "Recovering", "Blocked"
 
@@ -44,6 +45,7 @@ def data_summary(placement: Object, now: dt.datetime) -> Object:
         "holds": [msgspec.structs.asdict(hold) for hold in holds],
         "warnings": [msgspec.structs.asdict(warning) for warning in warnings],
         "lastRestore": state.restored and _restore_fields(state.restored),
+        **preparedness(state, now),
         "unmergedWrites": [
             {
                 "cluster": kept.cluster,
@@ -74,6 +76,7 @@ def _restore_fields(restored: Restored) -> Object:
         "switchTime": restored.time,
         "previousCluster": restored.previous_cluster,
         "lossless": restored.lossless,
+        "replicaTime": restored.replica_time or None,
         "lostSince": None if restored.lossless else restored.lost_since or restored.backup_time,
         "emptyClaims": list(restored.empty_claims),
         "message": describe_restore(restored),
@@ -93,6 +96,7 @@ def data_lines(summary: Object) -> list[str]:
             names = " ".join(f"pvc/{claim}" for claim in kept["claims"])
             scope = f"-n {summary['namespace']} --cluster {kept['cluster']}"
             lines.append(f"  to discard them: federate retained delete {names} {scope}")
+    lines += preparedness_lines(summary)
     if operation := summary["operation"]:
         lines.append(_operation_text(**operation))
     for hold in summary["holds"]:
@@ -104,7 +108,16 @@ def restored_message(data: Object) -> str:
     return describe_restore(msgspec.convert(data["restored"], Restored)) if "restored" in data else ""
 
 
+def _describe_promotion(restored: Restored) -> str:
+    times = f"last fresh at {restored.replica_time}, last contact at {restored.last_contact}, switch at {restored.time}"
+    text = f"failed over from {restored.previous_cluster} to a replica ({times})"
+    text += "; writes that it had not received are missing"
+    return text + (f"; the other claims are from backup {restored.backup}" if restored.lost_since else "")
+
+
 def describe_restore(restored: Restored) -> str:
+    if restored.replica_time:
+        return _describe_promotion(restored)
     source = restored.previous_cluster
     what = "the warm standby's copy" if restored.copy_time else f"backup {restored.backup}"
     taken = f"copy at {restored.copy_time}" if restored.copy_time else f"backup at {restored.backup_time}"

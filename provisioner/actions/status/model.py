@@ -126,6 +126,8 @@ class ClusterStatus:
     """Why the node autoscaler that Hanse has installed is not scaling."""
     backup_problems: list[str] = field(default_factory=list)
     """The BackupSchedules that have failed or are overdue. They do not make the cluster unhealthy."""
+    drills: list[str] = field(default_factory=list)
+    """When each Drill last recovered its application, and whether it has failed since."""
     lost_claims: list[LostClaim] = field(default_factory=list)
     """The claims whose files were lost with a host."""
     nodes_without_host: list[str] = field(default_factory=list)

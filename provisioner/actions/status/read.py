@@ -85,7 +85,7 @@ async def read_status(run: Run) -> ClusterStatus:
     )
     members = await _etcd_members(run, await _compare_stores(run, hosts, taken))
     monitored = await _monitoring(run, hosts)
-    nodes, sandbox_failures, (backup_problems, suspended) = await _nodes(run, hosts)
+    nodes, sandbox_failures, (backup_problems, suspended, drills) = await _nodes(run, hosts)
     why = {host.name: NO_API for host in run.spec.hosts} if nodes is None else not_ready(run.spec, nodes, strict=True)
     for status, host in zip(hosts, run.spec.hosts, strict=True):
         if host.has(Role.NODE):
@@ -152,6 +152,7 @@ async def read_status(run: Run) -> ClusterStatus:
         lacks_backup=not has_copy and not (kept and run.spec.etcd.snapshot_interval),
         offsite=_offsite(run, copies, now),
         backup_problems=backup_problems,
+        drills=drills,
         lost_claims=lost_claims,
         nodes_without_host=[] if open_work else nodes_without_host(nodes or (), [host.name for host in hosts]),
         autoscaler_problem="" if nodes is None else await _autoscaler_problem(run),
@@ -352,11 +353,11 @@ async def _etcd_members(run: Run, responding: Collection[str]) -> list[str]:
 
 async def _nodes(
     run: Run, hosts: Sequence[HostStatus]
-) -> tuple[list[Object] | None, dict[str, str], tuple[list[str], list[str]]]:
+) -> tuple[list[Object] | None, dict[str, str], tuple[list[str], list[str], list[str]]]:
     """Return the Nodes, or None if the API does not respond, their sandbox failures, and the backups' problems."""
     path = run.home.path / "admin.conf"
     if not run.spec.with_role(Role.NODE) or not path.exists():
-        return None, {}, ([], [])
+        return None, {}, ([], [], [])
     try:
         async with (
             asyncio.timeout(CHECKS_TIMEOUT if any(host.apiserver == "ready" for host in hosts) else HOST_TIMEOUT),
@@ -365,7 +366,7 @@ async def _nodes(
             nodes = list((await client.list(resources.NODES))["items"])
             return nodes, await read_sandbox_failures(client), await read_backup_problems(client)
     except (ApiError, TimeoutError, OSError):
-        return None, {}, ([], [])
+        return None, {}, ([], [], [])
 
 
 def add_node_status(status: HostStatus, node: Object | None) -> None:

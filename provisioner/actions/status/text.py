@@ -60,6 +60,7 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *snapshots,
         *([status.offsite.said] if status.offsite else []),
         *status.backup_problems,
+        *status.drills,
         *(f"The files of claim {claim.name} are lost: {claim.reason}." for claim in status.lost_claims),
         *(work.said for work in status.unfinished),
         *([status.autoscaler_problem] if status.autoscaler_problem and status.unfinished else []),

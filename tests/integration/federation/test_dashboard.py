@@ -213,6 +213,14 @@ async def test_applications_show_where_their_data_is_and_whether_they_could_fail
     await page.run("document.querySelector('.row').click()")
     await page.until("document.getElementById('details').innerText.includes('at risk: no standby is available')")
 
+    drill = {"cluster": "west", "recovery": {"time": now, "seconds": 75, "source": "Backup"}}
+    measured = {"recoveryObjective": 60, "recoverySeconds": 105, "recoverySource": "the drill in west"}
+    data = {"holds": None, "drills": [drill], "measurements": measured}
+    await api.patch(PLACEMENTS, "nightly", {"spec": {"data": data}}, namespace="shop")
+
+    await page.until("/west: recovered .* in 75 s/.test(document.getElementById('details').innerText)")
+    assert "the recovery time of 105 s exceeds the objective of 60 s" in await text(page, "#troubles")
+
 
 async def test_pods_are_shown_with_their_last_error(page: Page, federation: Endpoint) -> None:
     await page.open(f"{federation.url}/board/")

@@ -57,9 +57,9 @@ function failoverSummary(name, notable, names) {
 
 function ofData(schedule, now) {
   const data = dataNow(schedule.data, now);
-  if (!data.why) return [];
-  const title = `Data of ${schedule.namespace}/${schedule.name}: ${data.short}: ${data.why}`;
-  return [{ type: "object", key: schedule.key, tone: data.tone, title, time: "", did: `The data is ${data.where}.`, todo: data.command }];
+  if (!data.why && !data.missed) return [];
+  const title = `Data of ${schedule.namespace}/${schedule.name}: ${data.why ? `${data.short}: ${data.why}` : data.missed}`;
+  return [{ type: "object", key: schedule.key, tone: data.why ? data.tone : "warn", title, time: "", did: `The data is ${data.where}.`, todo: data.command }];
 }
 
 function ofObject(placement, now) {

@@ -31,7 +31,7 @@ def starting_point(record: Record, request: Request, now: dt.datetime) -> Record
         rollout = _from_running(rollout, request.revisions, request.held)
     is_unmoved = clusters == record.clusters
     running, follows = {assignment.cluster for assignment in clusters}, record.follows
-    if follows is not None and running - {follows.cluster}:
+    if follows is not None and running - {follows.cluster, *(follows.replicas or ())}:
         follows = replace(follows, cluster="")
     return replace(
         record,

@@ -50,7 +50,8 @@ class DisruptionBudgets:
         workloads = list(self._workloads(info.ref.namespace, spec))
         members = (self.fleet.members[assignment.cluster] for assignment in record.clusters if overrides)
         if not workloads or any(
-            override(info.template, member, overrides).obj.get("spec") != spec for member in members
+            override(info.template, member, overrides, record.data_cluster).obj.get("spec") != spec
+            for member in members
         ):
             return None, None
         assigned = {

@@ -57,7 +57,7 @@ class Observer:
         if (count := value_at(self.template, paths.replicas)) is not None:
             template = with_value(template, paths.replicas, count)
         rendered = render(template, assignment, paths)
-        result = override(rendered, self.members[assignment.cluster], self.overrides)
+        result = override(rendered, self.members[assignment.cluster], self.overrides, self.record.data_cluster)
         if result.fault:
             return None
         if not self.strategy.replaces_pods:

@@ -105,6 +105,8 @@ class Rollouts:
         self, info: TemplateInfo, template: Object, record: Record, contents: SnapshotContents
     ) -> tuple[Rollout | None, float | None]:
         kind, old = (info.ref.group, info.ref.kind), info.before.rollout if info.before is not None else None
+        if record.follows is not None and record.follows.replicas is not None:
+            return None, None  # a promotion is an override, and must not wait for a stage or a lost cluster
         if kind == DISRUPTION_BUDGET:
             return self.budgets.share(info, record, self.index.overrides_for(template), self.now())
         if kind == JOB:

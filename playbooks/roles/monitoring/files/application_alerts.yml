@@ -32,6 +32,16 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "a claim of {{ $labels.namespace }}/{{ $labels.schedule }} has lost its data"}
+      - alert: ApplicationDrillFailed
+        expr: hanse_drill_failed{job="kube-controller-manager"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "the last drill of {{ $labels.namespace }}/{{ $labels.drill }} failed"}
+      - alert: ApplicationDrillOverdue
+        expr: hanse_drill_overdue{job="kube-controller-manager"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "a drill of {{ $labels.namespace }}/{{ $labels.drill }} is overdue"}
       - alert: BackupRepositoryCheckFailed
         expr: hanse_backup_check_failed{job="kube-controller-manager"} > 0
         for: 5m

@@ -10,7 +10,7 @@ from cluster.apiserver.admission.backup_authors import BackupAuthors
 from cluster.apiserver.admission.plugin import PluginContext
 from cluster.apiserver.authorization.authorizer import build_authorizer
 from cluster.apiserver.requests import AdmissionRequest, UserInfo
-from cluster.backups.kinds import RESTORES, SCHEDULES, SESSION, UNDO
+from cluster.backups.kinds import DRILLS, RESTORES, SCHEDULES, SESSION, UNDO
 from cluster.machinery.status_errors import ApiError
 from federation.api.resources import OVERRIDE_POLICIES
 from federation.apiserver.admission.policy_authors import PolicyAuthors
@@ -45,6 +45,8 @@ def write(kind, fields, old=None):
     [
         (SCHEDULES, STOPPED, ["secrets", "networkpolicies", "deployments"]),
         (RESTORES, {"spec": {"backup": "a"}}, ["secrets", "networkpolicies", "persistentvolumeclaims"]),
+        (DRILLS, {"spec": {"schedule": "@daily"}}, ["secrets", "networkpolicies", "persistentvolumeclaims"]),
+        (SCHEDULES, {"spec": {"drill": {"schedule": "@daily"}}}, ["persistentvolumeclaims"]),
         (resources.LEASES, LEASE, ["deployments"]),
     ],
 )
@@ -54,6 +56,14 @@ async def test_author_needs_each_permission(kind, fields, needed):
     for name in ("pods", "pods/exec", *needed):
         for old in (None, {"metadata": ANNOTATED}):
             assert name in await refused(granting(EDIT, without=name), write(kind, fields, old))
+
+
+async def test_only_an_administrator_can_give_a_drill_the_applications_roles():
+    drill = {"spec": {"apiServer": True}}
+    for request in (write(DRILLS, drill), write(SCHEDULES, {"spec": {"drill": drill["spec"]}})):
+        assert "cannot create roles" in await refused(granting(EDIT), request)
+        await admit(granting(EDIT + RULES["system:aggregate-to-admin"]), request)
+    await admit(granting(RULES["system:controller:backup-controller"]), write(DRILLS, drill))
 
 
 async def test_only_leases_of_sessions_are_checked():

@@ -1,0 +1,188 @@
+"""Which of an application's objects a drill creates, and in which form, so that production is not touched. Pure."""
+
+import hashlib
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+from cluster.api.pod_references import containers_of
+from cluster.api.resources import by_kind
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import CLAIMS, GROUP, NETWORK_POLICIES, SESSION, kind_of, title_of
+from cluster.backups.objects import RBAC, cleaned, is_helm_record
+from cluster.backups.workloads import pod_of
+from cluster.machinery.objects import Object, labels_of, name_of
+
+DRILL = f"{GROUP}/drill"
+"""Label of a drill's namespace. Its value is the namespace's own name, so a copy under another name is not deleted."""
+CHECK = "drill-check"
+CONFIGURATION = ("Secret", "ConfigMap", "ServiceAccount", "Service")
+PERMISSIONS = (f"Role.{RBAC}", f"RoleBinding.{RBAC}")
+WORKLOADS = ("Deployment.apps", "StatefulSet.apps", "DaemonSet.apps", "ReplicaSet.apps", "ReplicationController", "Pod")
+"""Not Jobs and CronJobs. Any kind that is not listed here could make a controller act outside the namespace."""
+_PRIVATE_VOLUMES = {
+    "name", "configMap", "secret", "projected", "downwardAPI", "emptyDir", "ephemeral", "image",
+    "persistentVolumeClaim",
+}  # fmt: skip
+_EXTERNAL_FIELDS = (
+    "externalIPs", "externalTrafficPolicy", "allocateLoadBalancerNodePorts", "loadBalancerClass", "loadBalancerIP",
+    "loadBalancerSourceRanges",
+)  # fmt: skip
+_REFERENCES = {
+    **dict.fromkeys(("secret", "secretRef", "secretKeyRef"), "Secret"),
+    **dict.fromkeys(("configMap", "configMapRef", "configMapKeyRef"), "ConfigMap"),
+}
+_DOMAINS = ("", ".svc", ".svc.cluster.local")
+
+
+def namespace_name(source: str) -> str:
+    return f"drill-{source[:48].rstrip('-')}-{hashlib.sha256(source.encode()).hexdigest()[:8]}"
+
+
+def is_drill_namespace(namespace: Object) -> bool:
+    return labels_of(namespace).get(DRILL) == name_of(namespace)
+
+
+def namespace_for(source: Object) -> Object:
+    """The labels and annotations have the Pod Security level, and select what else limits the namespace."""
+    name = namespace_name(name_of(source))
+    copy = cleaned({**source, "apiVersion": "v1", "kind": "Namespace"}, name)
+    copy["metadata"].setdefault("labels", {})[DRILL] = name
+    return copy
+
+
+def isolating_policy(namespace: str, dns_addresses: Sequence[str], api_servers: Sequence[tuple[str, int]]) -> Object:
+    """The Pods reach only each other, the cluster's DNS and these API servers."""
+
+    def block(address: str) -> Object:
+        return {"ipBlock": {"cidr": f"{address}/{128 if ':' in address else 32}"}}
+
+    dns_ports = [{"protocol": protocol, "port": 53} for protocol in ("UDP", "TCP")]
+    egress: list[Object] = [{"to": [{"podSelector": {}}]}]
+    egress += [{"to": [block(address)], "ports": dns_ports} for address in dns_addresses]
+    egress += [{"to": [block(address)], "ports": [{"protocol": "TCP", "port": port}]} for address, port in api_servers]
+    rules = {"ingress": [{"from": [{"podSelector": {}}]}], "egress": egress}
+    return {
+        "apiVersion": NETWORK_POLICIES.api_version,
+        "kind": NETWORK_POLICIES.kind,
+        "metadata": {"name": "drill", "namespace": namespace},
+        "spec": {"podSelector": {}, "policyTypes": ["Ingress", "Egress"], **rules},
+    }
+
+
+def drilled_kinds(spec: Object) -> tuple[str, ...]:
+    return (*CONFIGURATION, *(PERMISSIONS if spec.get("apiServer") else ()), *WORKLOADS)
+
+
+def is_from_operator(obj: Object) -> bool:
+    """After a failover, an operator would create it again. A drill has no custom resource to make it do so."""
+    return any(
+        by_kind(owner["apiVersion"], owner["kind"]) is None for owner in obj["metadata"].get("ownerReferences") or ()
+    )
+
+
+def chosen(objects: Iterable[Object], spec: Object) -> list[Object]:
+    """Return the objects to create. Of two with the same name, the later one counts."""
+    kinds, credentials = (*drilled_kinds(spec), CLAIMS.kind), ("Secret", spec["repository"]["secretName"])
+    by_name = {
+        (kind_of(obj), name_of(obj)): obj for obj in objects if kind_of(obj) in kinds and not is_helm_record(obj)
+    }
+    mentioned = {reference for obj in by_name.values() for reference in _references(pod_of(obj))}
+    return [obj for key, obj in by_name.items() if key != credentials or key in mentioned]
+
+
+def isolated(obj: Object, namespace: str, aliases: Sequence[Object] = ()) -> Object:
+    """Return the copy for a drill's namespace. Raises BackupError if it would reach outside of it."""
+    copy = cleaned(obj, namespace)
+    if kind_of(copy) == "Service":
+        _make_internal(copy)
+    if (pod := pod_of(copy)) is not None:
+        _confine(pod, title_of(copy), aliases)
+    return copy
+
+
+def _make_internal(service: Object) -> None:
+    """An annotation could ask for a DNS name or a load balancer."""
+    spec = service["spec"]
+    service["metadata"].pop("annotations", None)
+    if spec.get("type") != "ExternalName":
+        spec["type"] = "ClusterIP"
+    for field in _EXTERNAL_FIELDS:
+        spec.pop(field, None)
+    for port in spec.get("ports") or ():
+        port.pop("nodePort", None)
+
+
+def _confine(pod: Object, title: str, aliases: Sequence[Object]) -> None:
+    spec = pod["spec"]
+    shared = [field for field in ("hostNetwork", "hostPID", "hostIPC") if spec.get(field)]
+    shared += [f"the volume {each['name']}" for each in spec.get("volumes") or () if each.keys() - _PRIVATE_VOLUMES]
+    if any((container.get("securityContext") or {}).get("privileged") for container in containers_of(spec)):
+        shared.append("a privileged container")
+    if shared:
+        raise BackupError(f"{title} cannot be kept apart from production, because it has {shared[0]}")
+    labels_of(pod).pop(SESSION, None)  # the Pods of the restore may reach the bucket
+    for field in ("priorityClassName", "priority", "preemptionPolicy"):  # it must not preempt production
+        spec.pop(field, None)
+    for container in containers_of(spec):
+        for port in container.get("ports") or ():
+            port.pop("hostPort", None)
+            port.pop("hostIP", None)
+    if aliases:
+        spec["hostAliases"] = [*aliases, *(spec.get("hostAliases") or ())]
+
+
+def host_aliases(services: Iterable[Object], source: str) -> list[Object]:
+    """Lead the names that include the application's namespace to the drill's Services."""
+    return [
+        {"ip": address, "hostnames": [f"{name_of(service)}.{source}{domain}" for domain in _DOMAINS]}
+        for service in services
+        if (address := service["spec"].get("clusterIP")) not in (None, "", "None")
+    ]
+
+
+def check_pod(check: Object, namespace: str, aliases: Sequence[Object]) -> Object:
+    """The name of each volume mount is that of a claim."""
+    mounts = check.get("volumeMounts") or ()
+    volumes = {claim: f"claim-{number}" for number, claim in enumerate(sorted({mount["name"] for mount in mounts}))}
+    container = {**check, "name": "check", "terminationMessagePolicy": "FallbackToLogsOnError"}
+    container["volumeMounts"] = [{**mount, "name": volumes[mount["name"]]} for mount in mounts]
+    spec = {
+        "containers": [container],
+        "volumes": [{"name": name, "persistentVolumeClaim": {"claimName": claim}} for claim, name in volumes.items()],
+        "restartPolicy": "Never",
+        "terminationGracePeriodSeconds": 1,
+    }
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": CHECK, "namespace": namespace}, "spec": spec}
+    return isolated(pod, namespace, aliases)
+
+
+def require_own_volumes(objects: Iterable[Object], provisioners: Mapping[str, str]) -> None:
+    """Raises BackupError for a claim that would take a volume which an administrator has provided."""
+    for obj in objects:
+        for claim in (
+            (obj,) if kind_of(obj) == CLAIMS.kind else (obj.get("spec") or {}).get("volumeClaimTemplates") or ()
+        ):
+            name = claim["spec"].get("storageClassName")
+            if name == "" or claim["spec"].get("selector") or provisioners.get(name) == "kubernetes.io/no-provisioner":
+                raise BackupError(f"claim {name_of(claim)} needs an existing volume, and a drill uses only new ones")
+
+
+def missing_reference(workloads: Iterable[Object], present: Collection[tuple[str, str]]) -> str:
+    """Name an object without which a workload's Pods cannot start. `present` has kinds and names."""
+    for workload in workloads:
+        for kind, name in _references(pod_of(workload)) if workload["spec"].get("replicas") != 0 else ():
+            if (kind, name) not in present and name != {
+                "ServiceAccount": "default",
+                "ConfigMap": "kube-root-ca.crt",
+            }.get(kind):
+                return f"{title_of(workload)} needs {kind} {name}, which a recovery would not have"
+    return ""
+
+
+def _references(part: object) -> Iterator[tuple[str, str]]:
+    for field, value in part.items() if isinstance(part, dict) else enumerate(part) if isinstance(part, list) else ():
+        if field == "serviceAccountName" and value and isinstance(value, str):
+            yield "ServiceAccount", value
+        elif field in _REFERENCES and isinstance(value, dict) and not value.get("optional"):
+            yield _REFERENCES[str(field)], value.get("secretName") or value.get("name") or ""
+        elif field != "metadata":
+            yield from _references(value)

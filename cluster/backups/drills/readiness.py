@@ -1,0 +1,85 @@
+"""Waits for a drill's workloads and its check, and explains why they do not start."""
+
+from collections.abc import Iterator, Sequence
+
+from cluster.api.resources import EVENTS, PODS, Resource
+from cluster.backups.errors import BackupError
+from cluster.backups.kinds import SESSION
+from cluster.backups.selection import list_all
+from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
+from cluster.machinery.objects import Object, key_of, labels_of, name_of
+
+PERMANENT_SECONDS = 30
+"""A container that lacks its image or its configuration for this long fails the drill before the timeout."""
+_PERMANENT = ("ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull", "CreateContainerConfigError")
+
+
+class CheckFailed(BackupError):
+    """The check has run, and ended with an error."""
+
+
+class Readiness:
+    """Its methods are obstacles for `wait_until`."""
+
+    def __init__(self, client: ApiClient, namespace: str) -> None:
+        self._client, self._namespace = client, namespace
+        self._stuck_since: dict[str, float] = {}
+
+    async def of_workloads(self, workloads: Sequence[tuple[Resource, str]]) -> str:
+        for resource, name in workloads:
+            live = await self._client.get(resource, name, namespace=self._namespace)
+            if not is_ready(resource.kind, live):
+                return f"{resource.kind} {name} is not ready{await self._cause()}"
+        return ""
+
+    async def of_check(self, pod: Object) -> str:
+        status = (await self._client.get(PODS, name_of(pod), namespace=key_of(pod).namespace)).get("status") or {}
+        if status.get("phase") == "Failed":
+            states = [entry["state"].get("terminated") or {} for entry in status.get("containerStatuses") or ()]
+            ended = states[0] if states else status
+            how = f"with exit code {ended['exitCode']}" if "exitCode" in ended else f"as {ended.get('reason')}"
+            raise CheckFailed(f"the check ended {how}: {ended.get('message') or 'it printed nothing'}".strip())
+        return "" if status.get("phase") == "Succeeded" else f"the check has not ended{await self._cause()}"
+
+    async def _cause(self) -> str:
+        """Raises BackupError if waiting will not help."""
+        pods = [pod for pod in await list_all(self._client, PODS, self._namespace) if SESSION not in labels_of(pod)]
+        troubles = [(name_of(pod), *trouble) for pod in pods for trouble in _troubles(pod)]
+        permanent = {pod: text for pod, reason, text in troubles if reason in _PERMANENT}
+        self._stuck_since = {pod: self._stuck_since.get(pod, monotonic()) for pod in permanent}
+        for pod, text in permanent.items():
+            if monotonic() - self._stuck_since[pod] >= PERMANENT_SECONDS:
+                raise BackupError(text)
+        if troubles:
+            return f": {troubles[0][2]}"
+        listed = await self._client.list(EVENTS, namespace=self._namespace, field_selector="type=Warning")
+        last = max(listed["items"] or (), key=lambda event: event.get("lastTimestamp") or "", default=None)
+        return (
+            f"; the last warning is about {last['involvedObject'].get('name')}: {last.get('message')}" if last else ""
+        )
+
+
+def is_ready(kind: str, workload: Object) -> bool:
+    status = workload.get("status") or {}
+    if kind == PODS.kind:
+        conditions = {(entry["type"], entry["status"]) for entry in status.get("conditions") or ()}
+        return status.get("phase") == "Succeeded" or ("Ready", "True") in conditions
+    if kind == "DaemonSet":
+        is_counted = bool(status.get("observedGeneration"))
+        return is_counted and status.get("numberReady", 0) >= status.get("desiredNumberScheduled", 0)
+    return bool(status.get("readyReplicas", 0) >= workload["spec"].get("replicas", 1))
+
+
+def _troubles(pod: Object) -> Iterator[tuple[str, str]]:
+    status, images = pod.get("status") or {}, {}
+    for container in (*(pod["spec"].get("initContainers") or ()), *pod["spec"]["containers"]):
+        images[container["name"]] = container.get("image")
+    for entry in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
+        waiting = (entry.get("state") or {}).get("waiting") or {}
+        if (reason := waiting.get("reason")) in (None, "ContainerCreating", "PodInitializing"):
+            continue
+        what = f"cannot get the image {images.get(entry['name'])}" if "Image" in reason else f"waits with {reason}"
+        ended = (entry.get("lastState") or {}).get("terminated") or {}
+        detail = ended.get("message") or waiting.get("message") or reason
+        yield reason, f"container {entry['name']} of Pod {name_of(pod)} {what}: {detail.strip()}"

@@ -1,0 +1,128 @@
+"""Carry out one Drill on its schedule, keep the Drill of a BackupSchedule, and delete what drills leave behind."""
+
+import asyncio
+import contextlib
+from collections.abc import Collection
+
+from cluster.api.resources import Resource
+from cluster.backups.drills.isolation import namespace_name
+from cluster.backups.drills.namespace import delete_namespace
+from cluster.backups.drills.recovery import Recovery
+from cluster.backups.drills.schedule import FAILED, PASSED, drill_for, due_time, failure_of, is_overdue
+from cluster.backups.errors import BackupError
+from cluster.backups.history.contents import ClaimSet
+from cluster.backups.kinds import DRILLS, SCHEDULES
+from cluster.client.events import EventRecorder
+from cluster.client.metrics import Gauge
+from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
+from cluster.controller_manager.backups.runs import Run, Shares
+from cluster.machinery.objects import Object, key_of, name_of
+from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.timestamps import format_time, parse_time
+
+_CLOCK_SECONDS, _BACKUP_SECONDS, _CLEANUP_SECONDS = 60, 5, 1
+_LABELS = ("namespace", "drill")
+
+DRILL_FAILED = Gauge("hanse_drill_failed", "1 if the last run of a Drill failed.", _LABELS)
+DRILL_OVERDUE = Gauge("hanse_drill_overdue", "1 if a Drill has no result an hour after its time and timeout.", _LABELS)
+RECOVERED = Gauge("hanse_drill_last_success_timestamp_seconds", "When a Drill last recovered, or 0.", _LABELS)
+DURATION = Gauge("hanse_drill_last_success_duration_seconds", "How long that took, or 0.", _LABELS)
+
+
+class DrillRun(Run):
+    def __init__(self, client: ApiClient, events: EventRecorder, kind: Resource, obj: Object, shares: Shares) -> None:
+        super().__init__(client, events, kind, obj, shares)
+        self._generation = obj["metadata"]["generation"]
+
+    async def run(self) -> None:
+        labels = self._namespace, self._name
+        DRILL_FAILED.set_function(lambda: float(bool(failure_of(self._object))), *labels)
+        DRILL_OVERDUE.set_function(lambda: float(is_overdue(self._object, utc_now())), *labels)
+        RECOVERED.set_function(lambda: parse_time(time).timestamp() if (time := self._last.get("time")) else 0, *labels)
+        DURATION.set_function(lambda: self._last.get("seconds", 0), *labels)
+        try:
+            await self._follow_schedule()
+        finally:
+            for gauge in (DRILL_FAILED, DRILL_OVERDUE, RECOVERED, DURATION):
+                gauge.forget(*labels)
+
+    async def refuse(self, error: BackupError) -> None:
+        async with self._shares.statuses.slot(self._namespace):
+            await self._finish(error)
+
+    @property
+    def _last(self) -> Object:
+        return self._status.get("lastRecovery") or {}
+
+    async def _follow_schedule(self) -> None:
+        await self._refresh()
+        while True:
+            try:
+                seconds = (due_time(self._object, utc_now()) - utc_now()).total_seconds()
+            except BackupError as error:
+                await self._finish(error)
+                await asyncio.Event().wait()  # the metrics last until the spec changes
+            if seconds > 0:
+                await asyncio.sleep(min(seconds, _CLOCK_SECONDS))  # the clock can be set meanwhile
+            elif await self._awaits_first_backup():
+                await asyncio.sleep(_BACKUP_SECONDS)
+            else:
+                await self._attempt()
+
+    async def _awaits_first_backup(self) -> bool:
+        with contextlib.suppress(NotFound):
+            schedule = await self._client.get(SCHEDULES, self._spec["backupSchedule"], namespace=self._namespace)
+            last = (schedule.get("status") or {}).get("lastBackup")
+            return not last or not ClaimSet.of(self._spec).is_covered_by(last.get("claims") or ())
+        return False
+
+    async def _attempt(self) -> None:
+        async with self._shares.drill(self._namespace, namespace_name(self._namespace)):
+            await self._set_status(phase="Running", startTime=format_time(utc_now()))
+            try:
+                recovery = await Recovery(self._client, self._object, await self._repository(), self._report).run()
+            except (BackupError, ApiError) as error:
+                await self._finish(error)
+            except (KeyError, TypeError, AttributeError) as error:  # anyone with the password can write a backup
+                await self._finish(BackupError(f"an object of the application is malformed: {error!r}"))
+            else:
+                await self._finish(None, lastRecovery=recovery)
+
+    async def _finish(self, error: Exception | None, **fields: object) -> None:
+        result = {
+            "result": PASSED if error is None else FAILED,
+            "time": format_time(utc_now()),
+            "message": self._result(error)["message"],
+            "observedGeneration": self._generation,
+        }
+        await self._set_status(phase="Waiting", lastResult=result, **fields)
+
+
+def _owns(schedule: Object, drill: Object) -> bool:
+    return any(owner["uid"] == schedule["metadata"]["uid"] for owner in drill["metadata"].get("ownerReferences") or ())
+
+
+async def keep_drill(client: ApiClient, schedule: Object) -> None:
+    """Create, update or delete the Drill of a BackupSchedule. One that someone else has created stays as it is."""
+    namespace, name = key_of(schedule)
+    wanted = drill_for(schedule) if "drill" in schedule["spec"] and not schedule["spec"].get("suspend") else None
+    try:
+        live = await client.get(DRILLS, name, namespace=namespace)
+    except NotFound:
+        if wanted is not None:
+            owner = {"apiVersion": SCHEDULES.api_version, "kind": SCHEDULES.kind, "uid": schedule["metadata"]["uid"]}
+            wanted["metadata"]["ownerReferences"] = [{**owner, "name": name}]
+            await client.create(DRILLS, wanted)
+        return
+    if _owns(schedule, live) and wanted is None:
+        await client.delete(DRILLS, name, namespace=namespace)
+    elif _owns(schedule, live) and wanted is not None and wanted["spec"] != live["spec"]:
+        await client.update(DRILLS, {**live, "spec": wanted["spec"]})
+
+
+async def clean_up(client: ApiClient, namespace: Object, in_use: Collection[str]) -> None:
+    """Delete a drill's namespace once no run of this process uses it. That also covers the runs of a killed one."""
+    while name_of(namespace) in in_use:  # noqa: ASYNC110 - it ends with the run, however that ends
+        await asyncio.sleep(_CLEANUP_SECONDS)
+    await delete_namespace(client, namespace)
