@@ -20,11 +20,14 @@ from cluster.backups.catalog import (
 )
 from cluster.backups.claim_groups import only
 from cluster.backups.claims import set_contents
+from cluster.backups.copy_pods import Substitutes
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import WHOLE, ClaimSet, Contents, contents_of, is_lost, is_retained
 from cluster.backups.history.continuity import Break, breaks_with, describe_breaks, last_with, observed
 from cluster.backups.history.lines import Backup, Consistency, CurrentLine, current_line, last_good, numbered
 from cluster.backups.hooks import claims_without_hooks, pods_with_hooks, require_same_processes
+from cluster.backups.instant.availability import Availability, availability_of
+from cluster.backups.instant.reading import instant_copies
 from cluster.backups.kinds import CLAIMS, RESTORING, kind_of, title_of
 from cluster.backups.objects import cleaned
 from cluster.backups.pod_start import is_exclusive
@@ -51,7 +54,8 @@ class BackupRequest:
     namespace: str
     repository: Repository
     selector: Selector = field(default_factory=Selector)
-    consistency: Consistency = Consistency.LIVE
+    consistency: Consistency | None = Consistency.LIVE
+    """None means Instant for the claims where that is available, and Live for the others."""
     image: str = ""
     schedule: str = ""
     origin: str = ""
@@ -87,12 +91,13 @@ class Taken:
     breaks: Mapping[str, Break]
     """The claims that are lost, or do not continue the backup's parent."""
     current: CurrentLine | None
+    why_not_instant: str = ""
 
 
 async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> Taken:
     """Raises BackupError or ApiError unless every claim was copied. A schedule leaves out lost claims."""
     repository = request.repository.of(request.namespace)
-    async with open_session(client, request.namespace) as session:
+    async with open_session(client, request.namespace) as session, contextlib.AsyncExitStack() as stack:
         application = await _read(client, request, report)
         lost = {name_of(claim): Break.LOST for claim in application.claims if is_lost(claim)}
         if lost and not request.schedule:
@@ -100,10 +105,11 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
         claims = {
             name_of(each): each for each in application.claims if each["spec"].get("volumeName") and not is_lost(each)
         }
+        consistency, available = await _consistency(client, request, claims, application.pods)
         backup = Backup(
             name=new_name(request.schedule or request.namespace, utc_now()),
             time=utc_now(),
-            consistency=Consistency.STOPPED if request.final else request.consistency,
+            consistency=consistency,
             origin=request.origin or application.namespace["metadata"]["uid"],
             schedule=request.schedule,
             generation=request.generation,
@@ -112,7 +118,9 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
         )
         report(f"Copying {pluralize(len(claims), 'claim')} to {repository.location}")
         copy = _Copy(session, replace(request, consistency=backup.consistency), application, claims, report)
-        backup, record = await copy.run(backup)
+        backup, record = await copy.run(
+            backup, await stack.enter_async_context(instant_copies(session, claims, available))
+        )
         backups = list(copy.catalog.backups)
         backup, breaks = await copy.relate(numbered(backup, backups, request.after))
         backup = await write_record(copy.volumes.restic, backup, record)
@@ -120,7 +128,19 @@ async def back_up(client: ApiClient, request: BackupRequest, report: Report) -> 
             await forget(copy.volumes.restic, [] if request.final else copy.catalog.expired(backup, request.retention))
         except BackupError as error:
             report(f"{WARNING}expired backups were not deleted: {error}")
-        return Taken(backup, {**breaks, **lost}, current_line([*backups, backup], request.schedule))
+        return Taken(backup, {**breaks, **lost}, current_line([*backups, backup], request.schedule), available.problem)
+
+
+async def _consistency(
+    client: ApiClient, request: BackupRequest, claims: Mapping[str, Object], pods: Sequence[Object]
+) -> tuple[Consistency, Availability]:
+    wanted = Consistency.STOPPED if request.final else request.consistency
+    if wanted is not None and wanted is not Consistency.INSTANT:
+        return wanted, Availability()
+    available = await availability_of(client, request.namespace, claims, pods)
+    if available.problem and wanted:
+        raise BackupError(available.problem, "Change that, or choose another consistency.")
+    return Consistency.LIVE if available.problem else Consistency.INSTANT, available
 
 
 class _Copy:
@@ -140,7 +160,7 @@ class _Copy:
         self._claims, self._report = claims, report
         self._client, self._namespace = session.client, session.namespace
 
-    async def run(self, backup: Backup) -> tuple[Backup, Record]:
+    async def run(self, backup: Backup, substitutes: Substitutes) -> tuple[Backup, Record]:
         """Copy the files. Return the backup with the time at which the last pass began."""
         session, request, application, claims = self._session, self._request, self._application, self._claims
         repository, groups = request.repository.of(self._namespace), only(application.groups, claims)
@@ -148,12 +168,15 @@ class _Copy:
         hooked = await self._pods_with_hooks()
         workloads = await workloads_using(self._client, self._namespace, claims) if stops and not request.final else []
         shared = [name for name, claim in claims.items() if not (stops and is_exclusive(claim))]
-        self.volumes = await Volumes.mount(session, only(groups, shared), repository, request.image)
+        self.volumes = await Volumes.mount(
+            session, only(groups, shared), repository, request.image, substitutes=substitutes
+        )
         await self._read_history()
         if workloads or hooked:
             # Most data is copied before the application is interrupted.
             await self.volumes.back_up([*backup.tags(), "preliminary"])
-        backup = msgspec.structs.replace(backup, time=utc_now())
+        if not (substitutes.copied or substitutes.clones):
+            backup = msgspec.structs.replace(backup, time=utc_now())
         hooked = await self._pods_with_hooks(warn=True)
         for pod in hooked:
             await session.run_pre_hook(pod)
@@ -168,7 +191,9 @@ class _Copy:
             passes, self.volumes = self.volumes.passes, await Volumes.mount(session, groups, repository, request.image)
             self.volumes.passes = passes
         await self._require_same_claims()
-        snapshots = await self.volumes.back_up(backup.tags(), live=not stops, exact=bool(hooked))
+        snapshots = await self.volumes.back_up(
+            backup.tags(), live=not (stops or request.consistency is Consistency.INSTANT), exact=bool(hooked)
+        )
         if stops and await self._stopped_generations(0) != generations:
             raise BackupError("a stopped workload was changed during the copy", reason=Reason.CLAIM_IN_USE)
         require_same_processes(hooked, await self._pods_with_hooks())

@@ -98,6 +98,8 @@ def _backup_of(snapshot: Snapshot, claims: list[str]) -> Backup:
     fields: Object = dict(tag.partition("=")[::2] for tag in snapshot.tags)
     if "unrelated" in fields:
         fields.pop("replaced", None)
+    if "instant" in fields:
+        fields["consistency"] = Consistency.INSTANT
     try:
         if "contents" in fields:
             text = zlib.decompressobj().decompress(base64.urlsafe_b64decode(fields["contents"]), _MAX_CONTENTS_BYTES)
@@ -105,6 +107,13 @@ def _backup_of(snapshot: Snapshot, claims: list[str]) -> Backup:
         return msgspec.convert({**fields, "claims": claims}, Backup, strict=False)
     except (msgspec.DecodeError, ValueError, zlib.error) as error:
         raise BackupError(f"snapshot {snapshot.id[:8]} has invalid tags: {error}") from error
+
+
+def _consistency_tags(backup: Backup) -> list[str]:
+    """An older release cannot list a repository that has a level that it does not know."""
+    if backup.consistency is Consistency.INSTANT:
+        return [f"consistency={Consistency.LIVE}", "instant"]
+    return [f"consistency={backup.consistency}"]
 
 
 def _history_tags(backup: Backup) -> list[str]:
@@ -157,7 +166,7 @@ async def write_record(restic: Restic, backup: Backup, record: Record) -> Backup
     data = record.encode()
     if len(data) >= MAX_OUTPUT:
         raise BackupError(f"the objects exceed {MAX_OUTPUT // 2**20} MiB", "Divide the backup with selectors.")
-    tags = [*backup.tags(), "record", f"time={backup.time.isoformat()}", f"consistency={backup.consistency}"]
+    tags = [*backup.tags(), "record", f"time={backup.time.isoformat()}", *_consistency_tags(backup)]
     tags += [f"objects={count}", f"bytes={size}", *_history_tags(backup)]
     tags += [f"claim={claim}:{snapshot.id}" for claim, snapshot in record.snapshots.items()]
     await restic.write_file(f"{SCRATCH}/{_RECORD}", data)

@@ -1,9 +1,11 @@
 """The Pod that mounts a group of claims and waits for commands, and the NetworkPolicy that it needs. Pure."""
 
 import ipaddress
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
+from cluster.api.storage.local_volumes import MOUNT_COPY
 from cluster.backups.claim_groups import SCHEDULING_FIELDS, WORKLOAD, ClaimGroup
 from cluster.backups.repository import Bucket
 from cluster.machinery.objects import Object
@@ -25,12 +27,29 @@ def mount_path(claim: str) -> str:
     return f"/claims/{claim}/data"
 
 
+@dataclass(frozen=True, slots=True)
+class Substitutes:
+    """The instant copies that Pods mount in place of claims."""
+
+    copy: str = ""
+    copied: tuple[str, ...] = ()
+    """The claims whose volumes have `copy`."""
+    time: int = 0
+    """When `copy` was taken, in seconds on a node's clock."""
+    clones: Mapping[str, str] = field(default_factory=dict)
+    """The temporary claim that has each other claim's snapshot."""
+
+
+NO_SUBSTITUTES = Substitutes()
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CopyPod:
     group: ClaimGroup
     image: str
     hostname: str
     writable: bool
+    substitutes: Substitutes = NO_SUBSTITUTES
     repository_claim: str = ""
     node: str = ""
     """The node to which the volumes are attached, if any."""
@@ -40,7 +59,12 @@ class CopyPod:
     """Whether a ResourceQuota requires requests and limits."""
 
     def manifest(self, metadata: Object) -> Object:
-        claims = [(claim, mount_path(claim), not self.writable) for claim in self.group.claims]
+        clones, copied = (
+            self.substitutes.clones,
+            [name for name in self.group.claims if name in self.substitutes.copied],
+        )
+        annotations = {MOUNT_COPY: f"{','.join(copied)}/{self.substitutes.copy}"} if copied else {}
+        claims = [(clones.get(claim, claim), mount_path(claim), not self.writable) for claim in self.group.claims]
         claims += [(self.repository_claim, REPOSITORY, False)] if self.repository_claim else []
         volumes: list[Object] = [{"name": "scratch", "emptyDir": {}}]
         mounts: list[Object] = [{"name": "scratch", "mountPath": SCRATCH}]
@@ -67,7 +91,7 @@ class CopyPod:
             "metadata": {
                 **metadata,
                 "labels": {**metadata["labels"], WORKLOAD: self.group.workload},
-                "annotations": {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"},
+                "annotations": {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false", **annotations},
             },
             "spec": {
                 "containers": [container],

@@ -37,9 +37,9 @@ spec:
               suspend: {type: boolean, default: false, description: Take no backups.}
               consistency:
                 type: string
-                description: Copy while the Pods run, between their hooks, or while they are stopped.
-                enum: [Live, Hooks, Stopped]
-                default: Live
+                description: Copy at one instant, while the Pods run, between their hooks, or while they are stopped.
+                  The default is Instant where the volumes allow it, and otherwise Live.
+                enum: [Instant, Live, Hooks, Stopped]
               selector:
                 type: object
                 description: Back up only the matching objects and what their Pods refer to.
@@ -149,6 +149,7 @@ spec:
             properties:
               origin: {type: string, description: The origin in effect.}
               repository: {type: string, description: The URL of the repository in effect.}
+              consistency: {type: string, description: The consistency of the newest backup.}
               lastScheduleTime: {type: string, format: date-time, description: When the last attempt ended.}
               lastBackup:
                 type: object
@@ -195,12 +196,13 @@ spec:
               conditions:
                 type: array
                 description: Ready is false if the last attempt failed, Continuous if a claim does not continue the last
-                  good backup, Current if another origin has taken over, and RepositoryIntact if a check failed.
+                  good backup, Current if another origin has taken over, RepositoryIntact if a check failed, and Instant if
+                  a schedule without a consistency copies a claim live.
                 items:
                   type: object
                   required: [type, status, reason, message]
                   properties:
-                    type: {type: string, description: "Ready, Continuous, Current or RepositoryIntact."}
+                    type: {type: string, description: "Ready, Continuous, Current, RepositoryIntact or Instant."}
                     status: {type: string, description: True or False.}
                     reason: {type: string, description: The result in one word.}
                     message: {type: string, description: The error or the warnings.}

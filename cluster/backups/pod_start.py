@@ -6,7 +6,7 @@ from dataclasses import replace
 from cluster.api.resources import EVENTS, NAMESPACES, PODS, SECRETS
 from cluster.api.storage.claims import volume_mode
 from cluster.backups.claim_groups import ClaimGroup
-from cluster.backups.copy_pods import CopyPod, egress_policy
+from cluster.backups.copy_pods import CopyPod, Substitutes, egress_policy
 from cluster.backups.errors import BackupError, Reason
 from cluster.backups.history.contents import is_lost
 from cluster.backups.kinds import CLAIMS, NETWORK_POLICIES, SCHEDULES, SESSION
@@ -36,13 +36,20 @@ def is_exclusive(claim: Object) -> bool:
 
 
 async def start_pods(
-    session: Session, groups: Sequence[ClaimGroup], repository: Repository, image: str, *, writable: bool
+    session: Session,
+    groups: Sequence[ClaimGroup],
+    repository: Repository,
+    image: str,
+    substitutes: Substitutes,
+    *,
+    writable: bool,
 ) -> list[Restic]:
     """Start a Pod for each group. All of them exist at the same time, so that they spread as the replicas do."""
     client, namespace = session.client, session.namespace
     claims = {name_of(claim): claim for claim in await list_all(client, CLAIMS, namespace)}
     pods = [pod for pod in await list_all(client, PODS, namespace) if pod["spec"].get("nodeName")]
-    for name in filter(None, (repository.claim, *(name for group in groups for name in group.claims))):
+    originals = {name for group in groups for name in group.claims} - substitutes.clones.keys()
+    for name in filter(None, (repository.claim, *sorted(originals))):
         _require_mountable(name, claims.get(name), pods)
     # restic finds the previous snapshot, and the locks of killed processes, by host name. The Lease makes it exclusive.
     hostname = f"{session.name}-{(await client.get(NAMESPACES, namespace))['metadata']['uid']}"
@@ -57,13 +64,14 @@ async def start_pods(
             image=image,
             hostname=hostname,
             writable=writable,
+            substitutes=substitutes,
             repository_claim=repository.claim,
-            node=next((pod["spec"]["nodeName"] for pod in pods if is_using(pod, group.claims)), ""),
+            node=next((pod["spec"]["nodeName"] for pod in pods if is_using(pod, originals & set(group.claims))), ""),
             is_bound=all(claims[name]["spec"].get("volumeName") for name in group.claims),
         )
         started.append(await _create(session, plan, repository))
     for restic, group in zip(started, groups, strict=True):
-        seconds = _GROWTH_SECONDS if writable else _START_SECONDS
+        seconds = _GROWTH_SECONDS if writable or substitutes.clones else _START_SECONDS
         await _wait_until_running(client, restic.pod, seconds, () if writable else group.claims)
         if repository.ca:
             await restic.write_file(CA_FILE, repository.ca.encode())

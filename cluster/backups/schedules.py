@@ -15,6 +15,8 @@ from cluster.shares import limits
 from cluster.shares.tables import refusals
 
 READY, CONTINUOUS, CURRENT, INTACT = "Ready", "Continuous", "Current", "RepositoryIntact"
+INSTANT = "Instant"
+"""It is false if a schedule that names no consistency copies a claim live. That needs no attention."""
 GRACE = dt.timedelta(hours=1)
 """How long after its time a backup may complete before it is overdue."""
 

@@ -12,7 +12,7 @@ import msgspec
 from cluster.api.resources import LEASES, PODS
 from cluster.backups import scans
 from cluster.backups.claim_groups import ClaimGroup
-from cluster.backups.copy_pods import mount_path
+from cluster.backups.copy_pods import NO_SUBSTITUTES, Substitutes, mount_path
 from cluster.backups.errors import BackupError
 from cluster.backups.history.contents import Files
 from cluster.backups.kinds import SESSION, USER
@@ -63,8 +63,10 @@ class Pass:
 class Volumes:
     """Mounted claims."""
 
-    def __init__(self, session: Session, pods: Sequence[tuple[Restic, ClaimGroup]]) -> None:
-        self._session, self._pods = session, pods
+    def __init__(
+        self, session: Session, pods: Sequence[tuple[Restic, ClaimGroup]], substitutes: Substitutes = NO_SUBSTITUTES
+    ) -> None:
+        self._session, self._pods, self._substitutes = session, pods, substitutes
         self._is_prepared = False
         self.passes: dict[str, Pass] = {}
 
@@ -77,10 +79,11 @@ class Volumes:
         image: str,
         *,
         writable: bool = False,
+        substitutes: Substitutes = NO_SUBSTITUTES,
     ) -> "Volumes":
         groups = list(groups) or [ClaimGroup()]
-        pods = await start_pods(session, groups, repository, image, writable=writable)
-        return cls(session, list(zip(pods, groups, strict=True)))
+        pods = await start_pods(session, groups, repository, image, substitutes, writable=writable)
+        return cls(session, list(zip(pods, groups, strict=True)), substitutes)
 
     @property
     def restic(self) -> Restic:
@@ -114,9 +117,11 @@ class Volumes:
         async def copy(restic: Restic, claim: str) -> ClaimSnapshot:
             options = [f"--tag={tag}" for tag in tags] + ([] if verify else ["--no-extra-verify"])
             previous = self.passes.get(claim, Pass("", None))
-            flush = await scans.flush(restic, claim, previous.read)
+            # The snapshot of a disk can have a file's new timestamp without its new data.
+            is_clone = claim in self._substitutes.clones
+            flush = None if is_clone else await scans.flush(restic, claim, previous.read)
             if flush is None:
-                options += ["--force"] if exact or not live else []
+                options += ["--force"] if exact or is_clone or not live else []
             elif previous.read is None or flush.uncertain > _MAX_PATTERNS:
                 options.append("--force")
             elif flush.uncertain:
@@ -127,7 +132,10 @@ class Volumes:
                 options.append(f"--parent={previous.snapshot}")
             summary = await _save(restic, claim, options, live)
             end = int(summary.backup_end.timestamp()) + scans.MARGIN if summary.backup_end else _NO_END
-            self.passes[claim] = Pass(summary.snapshot_id, (flush.began, end) if flush else None)
+            read = (flush.began, end) if flush else None
+            if claim in self._substitutes.copied:
+                read = self._substitutes.time - scans.MARGIN, self._substitutes.time + scans.MARGIN
+            self.passes[claim] = Pass(summary.snapshot_id, read)
             return ClaimSnapshot(summary.snapshot_id, summary.total_bytes_processed, summary.total_files_processed)
 
         await self.prepare()

@@ -23,6 +23,7 @@ class Consistency(StrEnum):
     LIVE = "Live"
     HOOKS = "Hooks"
     STOPPED = "Stopped"
+    INSTANT = "Instant"
 
 
 class Backup(msgspec.Struct, frozen=True, kw_only=True):

@@ -16,6 +16,7 @@ from cluster.backups.kinds import CLAIMS, RESTORES, WORKLOADS, kind_of
 from cluster.backups.schedules import (
     CONTINUOUS,
     CURRENT,
+    INSTANT,
     INTACT,
     READY,
     failure_of,
@@ -140,6 +141,8 @@ class ScheduleRun(Run):
             self._ready(None),
             _continuous(taken.breaks, backup.name if backup.is_good else backup.parent),
             _current(taken),
+            *([] if self._spec.get("consistency") else [_instant(taken)]),
+            consistency=backup.consistency,
             lastScheduleTime=format_time(utc_now()),
             currentLine=line_summary(taken.current),
             **fields,
@@ -154,7 +157,7 @@ class ScheduleRun(Run):
         if not text or last > now or is_accepted:
             return now
         # A late retry would stop the application at a time that its owner did not choose.
-        can_retry = self._spec["consistency"] != Consistency.STOPPED or self._retry <= LAST_RETRY
+        can_retry = self._spec.get("consistency") != Consistency.STOPPED or self._retry <= LAST_RETRY
         retry = last + dt.timedelta(seconds=self._retry)
         return min(scheduled, retry) if failure_of(self._object) and can_retry else scheduled
 
@@ -228,7 +231,7 @@ class ScheduleRun(Run):
             namespace=self._namespace,
             repository=await self._repository(),
             selector=selector_of(spec.get("selector") or {}),
-            consistency=Consistency(spec["consistency"]),
+            consistency=Consistency(spec["consistency"]) if spec.get("consistency") else None,
             image=spec.get("image", ""),
             schedule=self._name,
             origin=spec.get("origin", ""),
@@ -255,7 +258,9 @@ class ScheduleRun(Run):
             if is_new and entry["type"] != READY:
                 self._events.record(self._object, "Warning", entry["reason"], entry["message"])
             updated = with_condition(updated, {**entry, "observedGeneration": self._generation}, utc_now())
-        await self._set_status(conditions=updated["status"]["conditions"], **fields)
+        outdated = INSTANT if self._spec.get("consistency") else ""
+        conditions = [entry for entry in updated["status"]["conditions"] if entry["type"] != outdated]
+        await self._set_status(conditions=conditions, **fields)
 
 
 def _reason_of(error: Exception) -> Reason:
@@ -278,6 +283,13 @@ def _continuous(breaks: Mapping[str, Break], last_good: str) -> Object:
     accept = "delete the claim" if reason is Break.LOST else "set spec.replaces to its name to accept the change"
     problem = f"The last good backup is {last_good}, and {describe_breaks(breaks)}. Restore that backup, or {accept}."
     return _condition(CONTINUOUS, reason, problem)
+
+
+def _instant(taken: Taken) -> Object:
+    if not taken.why_not_instant:
+        return _condition(INSTANT, "Instant")
+    problem = f"Files are copied live, so a database may not recover from them: {taken.why_not_instant}."
+    return _condition(INSTANT, "Unavailable", f"{problem} Change that, or set the consistency Hooks or Stopped.")
 
 
 def _current(taken: Taken) -> Object:

@@ -48,10 +48,9 @@ _SELECTION = options.combined(
         click.option(
             "--consistency",
             type=click.Choice([level.lower() for level in Consistency], case_sensitive=False),
-            default="live",
-            show_default=True,
-            callback=lambda _context, _parameter, level: Consistency(level.title()),
-            help="Copy while the Pods run, between their hooks, or while they are stopped.",
+            callback=lambda _context, _parameter, level: level and Consistency(level.title()),
+            help="Copy while the Pods run, between their hooks, while they are stopped, or at one instant. The default "
+            "is live, and for a schedule instant where the volumes allow it.",
         ),
     )
 )
@@ -85,14 +84,14 @@ backup.add_command(restore_lost)
 @backup.command()
 @TARGET
 @_SELECTION
-def create(selector: Selector, consistency: Consistency, **given: Any) -> None:
+def create(selector: Selector, consistency: Consistency | None, **given: Any) -> None:
     """Back up a namespace's objects and the files of its claims."""
     with targeting("the backup failed", given, creates=True) as target:
         request = BackupRequest(
             namespace=target.namespace,
             repository=target.repository,
             selector=selector,
-            consistency=consistency,
+            consistency=consistency or Consistency.LIVE,
             image=target.image,
         )
         created = target.run(lambda client: back_up(client, request, target.report)).backup
@@ -198,7 +197,7 @@ def delete(chosen: str, sure: bool, **given: Any) -> None:
 )
 @_RETENTION
 def schedule(
-    selector: Selector, consistency: Consistency, cron: str, time_zone: str, schedule_name: str, **given: Any
+    selector: Selector, consistency: Consistency | None, cron: str, time_zone: str, schedule_name: str, **given: Any
 ) -> None:
     """
     Let the cluster take backups on a schedule.

@@ -1,0 +1,77 @@
+"""Take the instant copies that a backup reads, and delete them afterwards."""
+
+import contextlib
+import logging
+import secrets
+from collections.abc import AsyncIterator, Mapping
+
+from cluster.api.storage import snapshots
+from cluster.api.storage.claims import class_of_claim, requested_bytes
+from cluster.backups.copy_pods import Substitutes
+from cluster.backups.errors import BackupError
+from cluster.backups.instant.availability import Availability
+from cluster.backups.instant.copies import InstantCopies
+from cluster.backups.kinds import CLAIMS
+from cluster.backups.session import Session
+from cluster.backups.waiting import for_each, wait_until
+from cluster.machinery.objects import Object, name_of
+from cluster.machinery.quantity import parse_quantity
+from cluster.machinery.status_errors import ApiError, Forbidden
+
+log = logging.getLogger(__name__)
+
+_PREFIX = "backup-"
+_SNAPSHOT_SECONDS = 3600
+"""A cloud uploads the whole disk for its first snapshot."""
+_WITHOUT_SNAPSHOTS = "To copy the files without a VolumeSnapshot, choose another consistency."
+
+
+@contextlib.asynccontextmanager
+async def instant_copies(
+    session: Session, claims: Mapping[str, Object], available: Availability
+) -> AsyncIterator[Substitutes]:
+    """The session owns the snapshots and the clones. The next backup deletes the copies that a killed one has left."""
+    copies, name = InstantCopies(session.client, session.namespace), _PREFIX + secrets.token_hex(8)
+    try:
+        taken_at = 0
+        if available.local:
+            await copies.prune(available.local, _PREFIX)
+            taken_at = int((await copies.take(available.local, name)).time.timestamp())
+        classes = available.snapshot_classes
+        clones = await for_each(classes, lambda claim: _clone(session, claims[claim], classes[claim]))
+        yield Substitutes(name, tuple(available.local), taken_at, dict(zip(classes, clones, strict=True)))
+    finally:
+        try:
+            await copies.prune(available.local, _PREFIX)
+        except (ApiError, BackupError) as error:
+            log.warning("cannot delete the copy %s in namespace %s: %s", name, session.namespace, error)
+
+
+async def _clone(session: Session, claim: Object, snapshot_class: str) -> str:
+    """Return the name of a new claim that has the files of a new snapshot."""
+    client, status = session.client, {}
+    spec = {"volumeSnapshotClassName": snapshot_class, "source": {"persistentVolumeClaimName": name_of(claim)}}
+    kind = {"apiVersion": snapshots.SNAPSHOTS.api_version, "kind": snapshots.SNAPSHOTS.kind}
+
+    async def obstacle() -> str:
+        nonlocal status
+        status = (await client.get(snapshots.SNAPSHOTS, name, namespace=session.namespace)).get("status") or {}
+        if status.get("readyToUse"):
+            return ""
+        if error := status.get("error"):
+            raise BackupError(f"claim {name_of(claim)} has no snapshot: {error.get('message')}", _WITHOUT_SNAPSHOTS)
+        return f"the snapshot of claim {name_of(claim)} is not ready"
+
+    try:
+        name = name_of(await client.create(snapshots.SNAPSHOTS, {**kind, "metadata": session.metadata(), "spec": spec}))
+        await wait_until(obstacle, _SNAPSHOT_SECONDS)
+        size = max(requested_bytes(claim), int(parse_quantity(status.get("restoreSize") or "0")))
+        clone = {
+            "accessModes": claim["spec"]["accessModes"],
+            "storageClassName": class_of_claim(claim),
+            "resources": {"requests": {"storage": str(size)}},
+            "dataSource": {"apiGroup": snapshots.GROUP, "kind": snapshots.SNAPSHOTS.kind, "name": name},
+        }
+        return name_of(await client.create(CLAIMS, {"metadata": session.metadata(), "spec": clone}))
+    except Forbidden as error:
+        raise BackupError(f"claim {name_of(claim)} cannot be cloned: {error}", _WITHOUT_SNAPSHOTS) from error
