@@ -40,8 +40,14 @@ USERS = (
     "hanse-scheduler",
     "hanse-ingress-controller",
 )
-BTRFS_VOLUMES = "/var/lib/hanse/volumes/.btrfs"
-MOUNTED = ("/run/netns/cni-", "/run/containerd/", "/var/lib/kubelet/", "/var/lib/containerd/", BTRFS_VOLUMES)
+BTRFS_VOLUMES = "volumes/.btrfs"
+MOUNTED = (
+    "/run/netns/cni-",
+    "/run/containerd/",
+    "/var/lib/kubelet/",
+    "/var/lib/containerd/",
+    f"/var/lib/hanse/{BTRFS_VOLUMES}",
+)
 DELETE_SUBVOLUME, SUBVOLUME_INODE = 0x5000940F, 256
 FOLDERS = (
     "/opt/hanse",
@@ -201,8 +207,8 @@ def remove_files(roles: "Collection[str]") -> None:
                 shutil.rmtree(entry.path)
             else:
                 os.unlink(entry.path)
-    remove_subvolumes(BTRFS_VOLUMES)
     for folder in FOLDERS:
+        remove_subvolumes(f"{folder}/{BTRFS_VOLUMES}")
         shutil.rmtree(folder, ignore_errors=not os.path.exists(folder))
     for path in FILES:
         with contextlib.suppress(FileNotFoundError):

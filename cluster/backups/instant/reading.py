@@ -49,7 +49,8 @@ async def instant_copies(
 
 async def _clone(session: Session, claim: Object, snapshot_class: str) -> str:
     """Return the name of a new claim that has the files of a new snapshot."""
-    client, status = session.client, {}
+    client = session.client
+    status: Object = {}
     spec = {"volumeSnapshotClassName": snapshot_class, "source": {"persistentVolumeClaimName": name_of(claim)}}
     kind = {"apiVersion": snapshots.SNAPSHOTS.api_version, "kind": snapshots.SNAPSHOTS.kind}
 

@@ -16,7 +16,7 @@ import stat
 import struct
 import sys
 from collections.abc import Callable, Iterator
-from io import BufferedReader
+from typing import BinaryIO
 
 _MAGIC = b"btrfs-stream\0\1\0\0\0"
 _COMMAND, _ATTRIBUTE, _TIME = struct.Struct("<IH4x"), struct.Struct("<HH"), struct.Struct("<qI")
@@ -34,7 +34,7 @@ _COPY_BYTES = 2**20
 Attributes = dict[int, bytes]
 
 
-def _commands(stream: BufferedReader) -> Iterator[tuple[int, Attributes]]:
+def _commands(stream: BinaryIO) -> Iterator[tuple[int, Attributes]]:
     if stream.read(len(_MAGIC)) != _MAGIC:
         raise ValueError("it is not a Btrfs stream of version 1")
     while True:
@@ -137,7 +137,7 @@ class _Receiver:
         }
         """The commands that get a name in the working directory."""
 
-    def apply(self, stream: BufferedReader) -> None:
+    def apply(self, stream: BinaryIO) -> None:
         commands = _commands(stream)
         first, attributes = next(commands)
         if first != (_SUBVOLUME if self._base is None else _SNAPSHOT):

@@ -87,6 +87,8 @@ class Store:
 
     def begin(self) -> Path:
         """Return a new directory, in which the caller creates the subvolume FILES. `end` must follow."""
+        if not self.pool.open():
+            raise Missing("this node has no Btrfs volumes")
         name = secrets.token_hex(16)
         self._in_progress.add(name)
         (self._work / name).mkdir(0o700, parents=True)
