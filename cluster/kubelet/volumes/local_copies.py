@@ -19,6 +19,14 @@ RESERVATIONS = ".promised"
 """The directory that stores each volume's reserved size, its lock and incomplete volumes."""
 
 
+def reserved_bytes(reservation: Path) -> int:
+    try:
+        text = reservation.read_text()
+    except FileNotFoundError:
+        return 0
+    return int(text) if text.isdigit() else 0
+
+
 @contextlib.contextmanager
 def locked(place: Path, *, exclusive: bool) -> Iterator[None]:
     """

@@ -25,7 +25,7 @@ from cluster.kubelet.volumes.btrfs.store import FILES, link_to
 from cluster.kubelet.volumes.btrfs.taking import Freezers
 from cluster.kubelet.volumes.btrfs.volumes import BtrfsVolumes
 from cluster.kubelet.volumes.disk_usage import bytes_below
-from cluster.kubelet.volumes.local_copies import RESERVATIONS, copy_files, locked
+from cluster.kubelet.volumes.local_copies import RESERVATIONS, copy_files, locked, reserved_bytes
 from cluster.kubelet.volumes.local_images import grow_image, make_image
 from cluster.kubelet.volumes.volume import InUse
 from cluster.process.cancellation import run_uninterrupted
@@ -249,7 +249,7 @@ class LocalDirectories:
         """Reserve space for a volume and return its previous reservation. Raises NoSpace or OSError."""
         self._reservations.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._root.chmod(0o700)  # volumes are world-writable, so allow access only through mounts
-        before = _number(self._reservations / name)
+        before = reserved_bytes(self._reservations / name)
         if size > before:
             disk_capacity = self._read_capacity()
             available = disk_capacity.available_for_btrfs if as_btrfs else disk_capacity.available
@@ -263,7 +263,7 @@ class LocalDirectories:
         return before
 
     def _reserved_in_pool(self) -> int:
-        return sum(_number(mark.with_suffix("")) for mark in self._reservations.glob("*.btrfs"))
+        return sum(reserved_bytes(mark.with_suffix("")) for mark in self._reservations.glob("*.btrfs"))
 
     def _resize_pool(self) -> int:
         if self._pool.is_native:
@@ -292,7 +292,9 @@ class LocalDirectories:
         self._reservations.mkdir(mode=0o700, parents=True, exist_ok=True)
         disk = os.statvfs(self._root)
         capacity, free = disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize
-        reserved = {entry.name: _number(entry) for entry in self._reservations.iterdir() if NAME.fullmatch(entry.name)}
+        reserved = {
+            entry.name: reserved_bytes(entry) for entry in self._reservations.iterdir() if NAME.fullmatch(entry.name)
+        }
         # Used space is already excluded from `free`, so subtract only the unused part of each reservation.
         is_native = self._pool.is_native
         pooled = {name: size for name, size in reserved.items() if not is_native and self._is_btrfs(name)}
@@ -324,14 +326,6 @@ class LocalDirectories:
                 log.warning("cannot remove %s, will retry: %s", entry, error)
                 done = False
         return done
-
-
-def _number(path: Path) -> int:
-    try:
-        text = path.read_text()
-    except FileNotFoundError:
-        return 0
-    return int(text) if text.isdigit() else 0
 
 
 def _write(path: Path, text: str) -> None:

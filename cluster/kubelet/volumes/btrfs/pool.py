@@ -24,7 +24,7 @@ _MIB = 2**20
 _OVERHEAD, STEP = 512 * _MIB, 64 * _MIB
 KEPT_FREE = 128 * _MIB
 """No stream may use this part of the image."""
-_MAX_GROWTH = 3
+MAX_GROWTH = 3
 """Copies may grow the image to this multiple of what its volumes have reserved."""
 # Discarding would punch holes into the image.
 _OPTIONS = ("noatime", "nodiscard")
@@ -32,7 +32,7 @@ _OPTIONS = ("noatime", "nodiscard")
 
 def image_size(reserved: int, used: int = 0) -> int:
     """Return the size of an image with room for its volumes and their copies."""
-    needed = max(reserved * 5 // 4, min(used * 5 // 4, _MAX_GROWTH * reserved))
+    needed = max(reserved * 5 // 4, min(used * 5 // 4, MAX_GROWTH * reserved))
     return needed + -needed % STEP + _OVERHEAD if reserved else 0
 
 

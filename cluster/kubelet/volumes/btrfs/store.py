@@ -49,6 +49,8 @@ class Record(msgspec.Struct, frozen=True):
     time: Annotated[dt.datetime, msgspec.Meta(tz=True)]
     order: int = 0
     """Higher in a copy that the volume got later."""
+    received_bytes: int = 0
+    """The size of an earlier copy, plus that of the streams since. So it is about as large as this copy, or larger."""
 
 
 def link_to(volume: str) -> Path:

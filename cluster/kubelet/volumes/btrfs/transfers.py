@@ -15,11 +15,13 @@ import msgspec
 
 from cluster.kubelet.volumes.btrfs import frames, receiver, subvolumes
 from cluster.kubelet.volumes.btrfs.store import FILES, Record, Store
+from cluster.kubelet.volumes.disk_usage import use_below
 from cluster.kubelet.volumes.volume import VolumeError
 from cluster.process.cancellation import run_uninterrupted
 
 _SYNC_BYTES = 256 * 2**20
 _CHECK_BYTES = 16 * 2**20
+_INODE_BYTES = 512
 
 RequireRoom = Callable[[], Awaitable[int]]
 """Returns how many bytes a stream may still write, or raises VolumeError."""
@@ -77,17 +79,42 @@ def _frames(store: Store, transfer: Transfer) -> Generator[bytes, None, None]:
     yield writer.frame(b"")
 
 
-async def receive(store: Store, transfer: Transfer, chunks: AsyncIterable[bytes], require_room: RequireRoom) -> None:
+class _Allowance:
+    """Keeps a volume's streams from taking the space of other volumes. It measures the base only if in doubt."""
+
+    def __init__(self, limit: int, base: Path | None, base_bytes: int) -> None:
+        self._limit, self._base, self._base_bytes, self._streamed = limit, base, base_bytes, 0
+
+    @property
+    def used(self) -> int:
+        return self._base_bytes + self._streamed
+
+    async def spend(self, size: int) -> None:
+        self._streamed += size
+        if self.used > self._limit and self._base is not None:
+            use = await asyncio.to_thread(use_below, self._base, may_have_mounts=False)
+            self._base, self._base_bytes = None, use.bytes + use.inodes * _INODE_BYTES
+        if self.used > self._limit:
+            raise VolumeError("it is much larger than the claim requests, so expand the claim")
+
+
+async def receive(
+    store: Store, transfer: Transfer, chunks: AsyncIterable[bytes], require_room: RequireRoom, limit: int
+) -> None:
+    """`limit` is for the bytes of the base and of the stream together."""
     async with contextlib.aclosing(_contents(transfer, chunks)) as contents:
         record = await asyncio.to_thread(_checked_record, store, transfer, await anext(contents, b""))
         if await asyncio.to_thread(store.has_copy, transfer.volume, record):
             return
         await asyncio.to_thread(store.require_place, transfer.volume)
         base = await asyncio.to_thread(_base_files, store, transfer)
+        before = await asyncio.to_thread(store.find, transfer.volume, transfer.base)
+        allowance = _Allowance(limit, base, before.received_bytes if before else 0)
         work = await asyncio.to_thread(store.begin)
         try:
             await run_uninterrupted(asyncio.to_thread(_prepare, work / FILES, base))
-            await _apply(_within_room(store, contents, require_room), work / FILES, base)
+            await _apply(_within_room(store, contents, require_room, allowance), work / FILES, base)
+            record = msgspec.structs.replace(record, received_bytes=allowance.used)
             await run_uninterrupted(asyncio.to_thread(_complete, store, transfer.volume, work, record))
         finally:
             store.end(work)
@@ -105,11 +132,12 @@ async def _contents(transfer: Transfer, chunks: AsyncIterable[bytes]) -> AsyncGe
 
 
 async def _within_room(
-    store: Store, contents: AsyncIterable[bytes], require_room: RequireRoom
+    store: Store, contents: AsyncIterable[bytes], require_room: RequireRoom, allowance: _Allowance
 ) -> AsyncGenerator[bytes, None]:
     """Stop before the file system is full, because other volumes use it. Btrfs counts only data that is on disk."""
     room, unsynced, unchecked = await require_room(), 0, 0
     async for data in contents:
+        await allowance.spend(len(data))
         unsynced, unchecked = unsynced + len(data), unchecked + len(data)
         if unsynced > min(room, _SYNC_BYTES):
             await asyncio.to_thread(subvolumes.sync, store.pool.path)

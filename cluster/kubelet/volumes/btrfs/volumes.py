@@ -6,13 +6,15 @@ from collections.abc import AsyncIterable, Awaitable, Callable
 from pathlib import Path
 
 from cluster.kubelet.volumes.btrfs import transfers
-from cluster.kubelet.volumes.btrfs.pool import Pool
+from cluster.kubelet.volumes.btrfs.pool import MAX_GROWTH, Pool
 from cluster.kubelet.volumes.btrfs.store import Store
 from cluster.kubelet.volumes.btrfs.taking import Freezers, Snapshots
-from cluster.kubelet.volumes.local_copies import locked
+from cluster.kubelet.volumes.local_copies import RESERVATIONS, locked, reserved_bytes
 from cluster.kubelet.volumes.volume import InUse, VolumeError
 
 CHECK_SECONDS = 10.0
+_SLACK = 2**30
+"""Sizes are not enforced, so small claims are often exceeded many times."""
 
 
 class BtrfsVolumes:
@@ -48,8 +50,9 @@ class BtrfsVolumes:
             self.store.activate(volume, name, replace=replace)
 
     async def receive(self, transfer: transfers.Transfer, chunks: AsyncIterable[bytes]) -> None:
+        reserved = await asyncio.to_thread(reserved_bytes, self._root / RESERVATIONS / transfer.volume)
         try:
-            await transfers.receive(self.store, transfer, chunks, self._require_room)
+            await transfers.receive(self.store, transfer, chunks, self._require_room, MAX_GROWTH * reserved + _SLACK)
         finally:
             self.changed.set()
 
