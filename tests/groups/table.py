@@ -26,6 +26,7 @@ _UPGRADES = (*_RELEASE, "provisioner/actions/upgrade/", "playbooks/roles/", "clu
 _PLACEMENT = ("federation/placement/", "federation/controllers/")
 _DNS = ("federation/dns/", "federation/dns_server/", "federation/controllers/dns/")
 _BACKUPS = ("cluster/backups/", "cluster/controller_manager/backups/", "provisioner/cli/backup/")
+_INSTANT = ("cluster/kubelet/volumes/", "cluster/kubelet/server/instant_copies.py", "cluster/backups/instant/")
 _FENCING = ("cluster/fencing/", "federation/fencing/", "federation/controllers/fencing/")
 _DATA = (*_BACKUPS, *_FENCING, "federation/operations/", "federation/standby/", "federation/migration/", *_PLACEMENT)
 _FEDERATION_HOSTS = ("federation/host/", *_PROVISIONER)
@@ -162,6 +163,7 @@ POOL = {
     "cloud-pools": _machines("8_cloud_pools", covers=_POOLS),
     "autoscaling": _machines("8_autoscaler", covers=_AUTOSCALER),
     "rebuild-with-data": _machines("8_rebuild_with_data", covers=("provisioner/actions/lost_data/", *_ETCD, *_BACKUPS)),
+    "instant-backups": _machines("8_instant_copies", covers=(*_INSTANT, *_BACKUPS)),
     "federation-take-over": _machines("8_federation_take_over", covers=_FEDERATION_HOSTS),
     "federation-rebuild": _machines("8_federation_rebuild", covers=_FEDERATION_HOSTS),
     "federation-released": _machines("8_federation_released", covers=_FEDERATION_HOSTS),
@@ -194,6 +196,7 @@ POOL = {
     "operator-histories": _soak("operator_histories", covers=_PROVISIONER),
     "kill-points": _soak("kill_points", covers=_PROVISIONER),
     "software": Group(("soak/software",), (*_API, *_NODE)),
+    "instant-copies": _soak("instant_copies", "instant_databases", covers=_INSTANT),
     "postgresql": _soak("postgresql", covers=(*_NODE, *_CONTROLLERS)),
     "postgresql-move": _soak("postgresql_move", covers=_DATA, on_hosts=True),
     "libvirt": _soak("libvirt_cluster", covers=("provisioner/machines/libvirt/", "provisioner/machines/hypervisor/")),

@@ -1,0 +1,161 @@
+"""Instant copies of a running Pod on a host without Btrfs: backups, VolumeSnapshots, and streams through the API."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from cluster.backups import backup
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.instant.availability import Availability
+from cluster.backups.instant.copies import InstantCopies
+from cluster.backups.repository import Directory, Repository
+from cluster.client.kubeconfig import load_kubeconfig
+from cluster.client.rest import ApiClient
+from tests.copies.sites import transfer
+from tests.machines.backed_up import ENVIRONMENT, Database
+from tests.machines.conftest import NAME, WEB, on_host
+from tests.waiting import eventually
+
+CLASS = """
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: instant}
+provisioner: local.hanse.io
+parameters: {backing: btrfs}
+volumeBindingMode: WaitForFirstConsumer
+"""
+SPEC = {"storageClassName": "instant", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "64Mi"}}}
+COUNTS = "touch /tmp/at-start; while n=$((n+1)); do echo $n 1<>/log/count; echo $n 1<>/data/count; done"
+COUNTER = f"""
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{name: db}}
+spec:
+  selector: {{matchLabels: {{app: db}}}}
+  template:
+    metadata: {{labels: {{app: db}}}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+      - name: main
+        image: "{WEB}"
+        command: [sh, -c, "{COUNTS}"]
+        resources: {{limits: {{cpu: 100m}}}}
+        volumeMounts: [{{name: data, mountPath: /data}}, {{name: log, mountPath: /log}}]
+  volumeClaimTemplates:
+  - {{metadata: {{name: data}}, spec: {json.dumps(SPEC)}}}
+  - {{metadata: {{name: log}}, spec: {json.dumps(SPEC)}}}
+"""
+CLAIMS = ["log-db-0", "data-db-0"]
+
+
+@pytest.fixture(scope="module")
+def cluster(operator):
+    operator.provision("destroy", NAME, "--purge")
+    try:
+        done = operator.provision("cluster", NAME, "--nodes=1")
+        assert done.code == 0, done.err + done.out
+        operator.kubectl("create", "-f", "-", stdin=CLASS)
+        yield operator
+    finally:
+        operator.provision("destroy", NAME, "--purge")
+
+
+@pytest.fixture(scope="module")
+def source(cluster, tmp_path_factory):
+    yield (installed := Database(cluster, "source", tmp_path_factory.mktemp("backups")).install(COUNTER))
+    print(installed.kubectl("get", "events"), on_host(cluster, 1, "journalctl -u kubelet -n 40"))
+
+
+def create_claim(database, name, **spec):
+    metadata = {"name": name, "annotations": {"volume.kubernetes.io/selected-node": f"{NAME}-1"}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": SPEC | spec}
+    database.kubectl("create", "-f", "-", stdin=json.dumps(claim))
+    database.wait_for("pvc", name, lambda status: status.get("phase") == "Bound")
+
+
+def saved_count(database, claim):
+    path = f"/claims/{claim}/data"
+    return int(database.restic("dump", f"--path={path}", "latest", f"{path}/count"))
+
+
+def test_backup_has_both_claims_at_one_instant(source):
+    for _ in range(2):
+        before = int(source.sh("cat /data/count"))
+        created = source.backup("create", "--consistency=instant")["backup"]
+        log, data = (saved_count(source, claim) for claim in CLAIMS)
+        assert log - data in (0, 1)
+        assert data >= before
+    assert source.backup("list")["backups"][-1] == created
+    assert created["consistency"] == "Instant"
+    assert "consistency=Live" in json.loads(source.restic("snapshots", "--json", "--tag=record"))[-1]["tags"]
+    assert not source.on_volume("ls $(pwd -P)/../../copies")
+
+
+async def test_copy_is_sent_through_the_api_and_activated(source, cluster):
+    cluster.create_namespace("standby")
+    standby = Database(cluster, "standby", "")
+    for claim in CLAIMS:
+        create_claim(standby, claim)
+    async with ApiClient(load_kubeconfig(cluster.kubeconfig)) as client:
+        here, there = InstantCopies(client, "source"), InstantCopies(client, "standby")
+        assert await here.why_class_unavailable("instant") == await there.why_unavailable(CLAIMS) == ""
+        assert "backing: btrfs" in await here.why_class_unavailable("local")
+        source.sh("head -c 20000000 /dev/urandom > /data/table")
+        sizes = []
+        for name, base in (("a", ""), ("b", "a")):
+            taken = await here.take(CLAIMS, name)
+            assert taken.pause > 0
+            sizes.append(sum([await transfer(here, there, claim, name, base) for claim in CLAIMS]))
+            print(taken.pause, sizes)
+        assert sizes[1] < sizes[0] / 1000
+        for claim in CLAIMS:
+            await there.activate(claim, "b")
+        with pytest.raises(BackupError) as refused:
+            await here.activate(CLAIMS[0], "b", replace=True)
+        assert refused.value.reason is Reason.CLAIM_IN_USE
+    log, data = (int(standby.on_volume("cat count", claim)) for claim in CLAIMS)
+    assert log - data in (0, 1)
+    assert standby.on_volume("cksum < table") == source.on_volume("cksum < table")
+    cluster.kubectl("delete", "namespace", "standby", "--wait=false")
+
+
+async def test_backup_reads_a_clone_of_a_volume_snapshot(source, cluster, monkeypatch):
+    """The local provisioner stands for a CSI driver. It takes the snapshots while the Pod runs."""
+
+    async def through_snapshots(*_):
+        return Availability(snapshot_classes=dict.fromkeys(CLAIMS, "local"))
+
+    monkeypatch.setattr(backup, "availability_of", through_snapshots)
+    repository = Repository(Directory(Path(source.repository)), ENVIRONMENT["RESTIC_PASSWORD"])
+    before = int(source.sh("cat /data/count"))
+    async with ApiClient(load_kubeconfig(cluster.kubeconfig)) as client:
+        await backup.back_up(
+            client, backup.BackupRequest(namespace="source", repository=repository, consistency=None), print
+        )
+    assert saved_count(source, "data-db-0") >= before
+    eventually(lambda: len(source.get("pvc,volumesnapshots")["items"]) == 2, "the clones and snapshots are deleted")
+
+
+def test_schedule_is_instant_by_default_and_says_when_it_is_not(source, cluster):
+    create_claim(source, "store", storageClassName="local")
+    scheduled = Database(cluster, "source", "claim:store")
+    scheduled.backup("schedule", "--cron=@every 1s", "--keep-last=1")
+    assert scheduled.wait_for_reason("Instant")["consistency"] == "Instant"
+
+    create_claim(source, "plain", storageClassName="local")
+    status = scheduled.wait_for_reason("Unavailable")
+    assert (status["consistency"], len(status["lastBackup"]["claims"])) == ("Live", 3)
+    assert "claim plain has no instant copies" in json.dumps(status["conditions"])
+    source.kubectl("delete", "backupschedule", "backup")
+    assert "backing: btrfs" in source.error("create", "--consistency=instant")
+
+
+def test_files_are_restored_and_found_after_the_image_was_unmounted(source, cluster):
+    source.kubectl("delete", "statefulset", "db", "--cascade=foreground")
+    on_host(cluster, 1, "systemctl stop kubelet; umount -l /var/lib/hanse/volumes/.btrfs; systemctl start kubelet")
+    copy = Database(cluster, "copy", source.repository)
+    source.backup("restore", "--into", copy.namespace)
+    assert copy.sh("cat /data/row") == "first\n"
+    assert copy.on_volume("cksum < table") == source.on_volume("cksum < table")

@@ -1,0 +1,419 @@
+"""Instant copies on real Btrfs file systems: what they contain, what a pass sends, and what faults leave."""
+
+import asyncio
+import contextlib
+import multiprocessing
+import os
+import random
+import signal
+import stat
+import struct
+import subprocess
+import sys
+
+import pytest
+
+from cluster.api.storage.local_volumes import Backing
+from cluster.backups.errors import BackupError, Reason
+from cluster.backups.instant.copies import common_base
+from cluster.kubelet.volumes.btrfs import frames, subvolumes, transfers
+from cluster.kubelet.volumes.btrfs.store import MAX_COPIES
+from cluster.kubelet.volumes.local_directories import LocalDirectories
+from cluster.kubelet.volumes.volume import VolumeError
+from cluster.machinery.status_errors import ApiError
+from provisioner.operations import clean_host
+from tests.copies.kills import KEY, update_until_killed
+from tests.copies.sites import MIB, cgroup_versions, own_cgroup, running_site, sh, transfer
+from tests.waiting import eventually
+
+pytestmark = pytest.mark.timeout(300)
+
+FILL = """
+mkdir -m 2750 private; head -c 7400000 /dev/urandom > private/table; chown -R 70:71 private; chmod 4600 private/table
+ln private/table hard; ln -s /etc/passwd soft; chown -h 72 soft; mkfifo pipe; touch 'a b*' $'\\xff'; mknod gone c 0 0
+truncate -s 64M sparse; echo end >> sparse; chown 1001:5 .; chmod 750 .; cp --reflink private/table twin
+touch raw; chattr +C raw; head -c 100000 /dev/urandom >> raw; fallocate -l 1M reserved; mkdir -p a/b/c; echo 1 > a/b/c/d
+python3 -c 'import os; [os.setxattr(path, "user.note", b"kept") for path in (".", "hard")]'
+"""
+CHANGE = """
+mv a/b b; mv a b/c/a; rm soft pipe; mkdir soft; truncate -s 100 sparse; cp --reflink private/table third; rm hard
+dd if=/dev/urandom of=raw bs=8k count=1 conv=notrunc; fallocate -p -o 8192 -l 65536 twin; echo x >> reserved
+python3 -c 'import os; os.removexattr(".", "user.note")'
+"""
+DESCRIBE = """
+find . -printf '%p %y %m %U:%G %l %T@\\n' | sort; find . -type f -printf '%n ' -exec cksum {} \\; | sort
+python3 -c 'import os; print([os.listxattr(path) for path in (".", "private/table") if os.path.exists(path)])'
+"""
+COUNTER = """
+import mmap, sys
+files = [open(f"{directory}/count", "w+b") for directory in sys.argv[1:]]
+first, second = (mmap.mmap(file.fileno(), file.truncate(8)) for file in files)
+first, second = memoryview(first).cast("Q"), memoryview(second).cast("Q")
+print(flush=True)
+for count in range(10**9):
+    first[0] = count
+    second[0] = count
+"""
+
+
+@pytest.fixture
+async def east(tmp_path):
+    async with running_site(tmp_path / "east", disk=("ext4", "4G")) as site:
+        yield site
+
+
+@pytest.fixture
+async def west(tmp_path):
+    async with running_site(tmp_path / "west", disk=("btrfs", "400M")) as site:
+        yield site
+
+
+async def with_standby(east, west, claims=("data",)):
+    for claim in claims:
+        sh(FILL, await east.make(claim))
+        await west.make(claim, 16 * MIB, Backing.DIRECTORY)
+    await east.take(claims, "a")
+    for claim in claims:
+        await transfer(east, west, claim, "a")
+
+
+def described(site, copy="", claim="data"):
+    return sh(DESCRIBE, site.files(claim, copy))
+
+
+def scatter(path, pages):
+    with path.open("r+b") as file:
+        for page in random.Random(1).sample(range(900), pages):
+            os.pwrite(file.fileno(), os.urandom(8192), 8192 * page)
+
+
+async def test_files_go_to_the_standby_and_back_as_differences(east, west):
+    await with_standby(east, west)
+    assert described(west, "a") == described(east)
+    sh(CHANGE, east.files("data"))
+    scatter(east.files("data") / "private/table", 50)
+    taken = await east.take(["data"], "b")
+    assert taken.files["data"].count == 9
+    assert await transfer(east, west, "data", "b", "a") < 1.5 * 50 * 8192
+    await transfer(east, west, "data", "b", "a")
+    assert not list(west.files("data").iterdir())
+
+    await west.activate("data", "b")
+    assert described(west) == described(east)
+    scatter(west.files("data") / "third", 20)
+    sh("cp --reflink raw unlike", west.files("data"))
+    await west.activate("data", "b")  # a repeated call keeps these writes
+    await west.take(["data"], "c")
+    await east.make("new")
+    base = common_base(await west.names("data"), await east.names("data"))
+    assert await transfer(west, east, "data", "c", base) < 1.5 * 20 * 8192
+    with pytest.raises(BackupError) as refused:
+        await east.activate("data", "c")
+    assert refused.value.reason is Reason.EXISTING_DATA
+    await east.share("data", "c", "new")
+    await east.activate("new", "c")
+    assert described(east, claim="new") == described(west) != described(east)
+    assert (await east.take(["data"], "b")).time == taken.time == (await west.complete(["data"]))[1].time
+
+
+async def test_snapshots_clones_and_a_reboot(east):
+    path = await east.make("data")
+    sh(FILL, path)
+    before = described(east)
+    await east.disks.copy("node", "snap-1", MIB, "pvc-data", Backing.DIRECTORY)
+    sh(CHANGE, path)
+    for name, source, backing in (
+        ("clone", "snap-1", Backing.BTRFS),
+        ("plain", "snap-1", Backing.DIRECTORY),
+        ("again", "pvc-plain", Backing.BTRFS),
+    ):
+        while not (copy := await east.disks.copy("node", f"pvc-{name}", 200 * MIB, source, backing)):  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+        assert sh(DESCRIBE, copy.path) == before
+        assert copy.path.endswith("/subvolume") == (backing is Backing.BTRFS)
+    assert east.store.pool.free_bytes() > 800 * MIB
+    with pytest.raises(ApiError, match="not enough free storage"):
+        await east.make("large", (await east.disks.disk_capacity("node")).available_for_btrfs + MIB)
+    await east.make("large", (await east.disks.disk_capacity("node")).available_for_btrfs)
+
+    east.kill()
+    sh(f"umount {east.store.pool.path}")
+    east.start()
+    await east.take(["clone"], "a")
+    assert described(east, "a", "clone") == before
+
+    subvolumes.create(path / "nested")
+    with pytest.raises(BackupError, match="contains Btrfs subvolumes"):
+        await east.take(["data"], "a")
+    for name in (await east.disks.disk_capacity("node")).volumes:
+        await east.disks.remove("node", name)
+    eventually(lambda: not east.store.pool.size, "the image is deleted")
+
+
+async def test_copies_are_bounded_and_stay_while_mounted(west, tmp_path):
+    sh("echo kept > file", await west.make("data"))
+    for number in range(MAX_COPIES):
+        await west.take(["data"], f"old-{number}")
+    with pytest.raises(BackupError, match="already has 32 copies"):
+        await west.take(["data"], "new")
+    sh(f"mkdir pod; mount --bind {west.files('data', 'old-0')} pod", tmp_path / "west")
+    await west.prune(["data"], "old-", keep=["old-7"])
+    assert await west.names("data") == ["old-7"]
+    eventually(lambda: len(west.garbage()) == 1, "the other copies are deleted")
+    assert (tmp_path / "west/pod/file").read_text() == "kept\n"
+
+    west.kill()
+    sh("umount pod", tmp_path / "west")
+    clean_host.remove_subvolumes(str(west.root.parent / clean_host.BTRFS_VOLUMES))
+    sh("find . -mindepth 1 -delete", west.root)
+
+
+@pytest.mark.parametrize("version", cgroup_versions())
+async def test_mapped_files_of_two_volumes_are_from_one_instant(tmp_path, version):
+    with own_cgroup(version) as cgroup:
+        async with running_site(tmp_path / "site", cgroup.freezer) as site:
+            command = cgroup.command(sys.executable, "-c", COUNTER, await site.make("a"), await site.make("b"))
+            with subprocess.Popen(command, stdout=subprocess.PIPE) as writer:  # noqa: ASYNC220
+                try:
+                    writer.stdout.readline()
+                    seen = []
+                    for name in map(str, range(8)):
+                        assert (await site.take("ab", name)).pause > 0
+                        seen += [
+                            struct.unpack("Q", (site.files(each, name) / "count").read_bytes())[0] for each in "ab"
+                        ]
+                        assert seen[-2] - seen[-1] in (0, 1)
+                        assert cgroup.is_thawed()
+                    assert seen[0] < seen[-1]
+                finally:
+                    writer.kill()
+
+
+@pytest.mark.parametrize("version", cgroup_versions())
+@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP])
+def test_pod_is_thawed_without_the_kubelet(version, fault):
+    with own_cgroup(version) as cgroup:
+        script = f"""
+from pathlib import Path
+from cluster.kubelet.volumes.btrfs.freezer import frozen
+with frozen([Path("{cgroup.freezer}")], {3 if fault == signal.SIGSTOP else 1000}):
+    print(flush=True)
+    input()
+"""
+        pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+        with subprocess.Popen([sys.executable, "-c", script], **pipes) as kubelet:
+            kubelet.stdout.readline()
+            kubelet.send_signal(fault)
+            eventually(cgroup.is_thawed, "the Pod is thawed")
+            kubelet.send_signal(signal.SIGCONT)
+            assert fault == signal.SIGKILL or b"so its Pods were thawed" in kubelet.communicate(b"\n")[1]
+
+
+async def test_starting_kubelet_thaws_pods(tmp_path):
+    with own_cgroup(cgroup_versions()[0]) as cgroup:
+        async with running_site(tmp_path / "site", cgroup.freezer) as site:
+            await site.make("data")
+            site.kill()
+            cgroup.freezer.write_text("FROZEN" if cgroup.freezer.name == "freezer.state" else "1")
+            site.start()
+            eventually(cgroup.is_thawed, "the Pod is thawed")
+
+
+async def test_full_disk_leaves_the_last_complete_copy(east, west):
+    claims = ["log", "data"]
+    await with_standby(east, west, claims)
+    before = described(west, "a")
+    await east.make("data", 500 * MIB)
+    sh("head -c 450M /dev/urandom > large", east.files("data"))
+    await east.take(claims, "b")
+    await transfer(east, west, "log", "b", "a")
+    with pytest.raises(BackupError, match=r"not enough free storage|No space left"):
+        await transfer(east, west, "data", "b", "a")
+    assert [copy.name for copy in await west.complete(claims)] == ["a"]
+    await west.activate("data", "a")
+    assert described(west) == before
+
+    # Something else fills the disk completely.
+    sh("btrfs subvolume sync .; cat /dev/zero > filler || sync -f .", west.root)
+    sh("rm large; head -c 5M /dev/urandom > small", east.files("data"))
+    await east.take(claims, "c")
+    with pytest.raises(BackupError, match=r"not enough free storage|No space left"):
+        await transfer(east, west, "data", "c", "a")
+    await west.activate("log", "a")
+    assert described(west, claim="log") == described(east, "a", "log")
+    sh("rm filler; sync -f .", west.root)
+    await transfer(east, west, "data", "c", "a")
+    assert described(west, "c") == described(east)
+
+
+async def test_image_grows_for_copies_up_to_a_limit(east, tmp_path):
+    async with running_site(tmp_path / "source") as source:
+        await east.make("data", 200 * MIB)
+        size, path = east.store.pool.size, await source.make("data", 2000 * MIB)
+        sh("head -c 600M /dev/zero > file", path)
+        await source.take(["data"], "a")
+        await transfer(source, east, "data", "a")
+        assert east.store.pool.size > size
+        sh("head -c 600M /dev/zero > more", path)
+        await source.take(["data"], "b")
+        with pytest.raises(BackupError, match=r"not enough free storage|No space left"):
+            await transfer(source, east, "data", "b", "a")
+        assert await east.names("data") == ["a"]
+
+
+async def test_streams_are_limited_by_the_size_of_the_claim(east, west):
+    await west.make("data")
+    await east.make("other")
+    volumes, base = LocalDirectories(east.root).btrfs, ""
+    east.process.send_signal(signal.SIGSTOP)  # it would take this process's work for garbage
+
+    async def room():
+        return 2**40
+
+    async def receive(name, base):
+        async with contextlib.aclosing(west.send("data", name, base, key=KEY)) as chunks:
+            await transfers.receive(
+                volumes.store, transfers.Transfer("pvc-other", name, base, KEY), chunks, room, 50 * MIB
+            )
+
+    for name in "cde":  # rewriting a file does not add up
+        sh("head -c 20M /dev/zero > file", west.files("data"))
+        await west.take(["data"], name)
+        await receive(name, base)
+        base = name
+    sh("head -c 40M /dev/zero > more", west.files("data"))
+    await west.take(["data"], "f")
+    with pytest.raises(VolumeError, match="expand the claim"):
+        await receive("f", base)
+
+
+async def test_kill_at_each_step_leaves_a_complete_copy(east, west, tmp_path):
+    claims = ["log", "data"]
+    await with_standby(east, west, claims)
+    for claim in claims:
+        sh(CHANGE, east.files(claim))
+    await east.take(claims, "b")
+    for claim in claims:
+        (tmp_path / claim).write_bytes(b"".join([chunk async for chunk in east.send(claim, "b", "a", key=KEY)]))
+        await west.make(f"seed-{claim}", MIB)
+        await west.share(claim, "a", f"seed-{claim}")
+    expected, seen = {(claim, name): described(east, name, claim) for claim in claims for name in "ab"}, set()
+    processes = multiprocessing.get_context("forkserver")
+    processes.set_forkserver_preload(["tests.copies.kills"])
+    for step in range(1, 200):
+        for claim in claims:
+            await west.share(f"seed-{claim}", "a", claim)
+            await west.drop(claim, "b")
+        await west.activate("data", "a", replace=True)
+        eventually(lambda: not west.garbage(), "the garbage is deleted")
+        west.process.send_signal(signal.SIGSTOP)  # it would take the other process's work for garbage
+        process = processes.Process(target=update_until_killed, args=(west.root, tmp_path, step))
+        process.start()
+        process.join()
+        code = process.exitcode
+        west.process.send_signal(signal.SIGCONT)
+        assert code in (0, -9)
+        seen.add(name := (await west.complete(claims))[-1].name)
+        assert [described(west, name, claim) for claim in claims] == [expected[claim, name] for claim in claims]
+        assert described(west) in (expected["data", "a"], expected["data", "b"])
+        if code == 0:
+            break
+    assert (code, seen) == (0, {"a", "b"})
+
+
+@pytest.mark.parametrize("victim", ["source", "target"])
+async def test_kill_during_a_stream(east, west, victim):
+    await with_standby(east, west)
+    sh("head -c 60M /dev/urandom > large", east.files("data"))
+    await east.take(["data"], "b")
+    site = east if victim == "source" else west
+
+    async def killing(chunks):
+        size = 0
+        async for chunk in chunks:
+            if (size := size + len(chunk)) > 10 * MIB:
+                site.kill()
+            yield chunk
+
+    with pytest.raises(ApiError):
+        await transfer(east, west, "data", "b", "a", killing)
+    site.start()
+    assert await west.names("data") == ["a"]
+    eventually(lambda: not west.garbage(), "the incomplete copy is deleted")
+    await transfer(east, west, "data", "b", "a")
+    assert described(west, "b") == described(east)
+
+
+async def one_by_one(*chunks):
+    for chunk in chunks:
+        yield chunk
+
+
+async def test_stream_must_be_the_requested_one(east, west):
+    await with_standby(east, west)
+    sh("head -c 3M /dev/urandom > large", east.files("data"))
+    await east.take(["data"], "b")
+    await west.take(["data"], "other")
+    await east.take(["data"], "other")
+    whole = b"".join([chunk async for chunk in east.send("data", "b", "a", key=KEY)])
+    first, size = 37 + int.from_bytes(whole[:4]), frames.MAX_BYTES + 37
+    swapped = whole[:first] + whole[first + size : first + 2 * size] + whole[first : first + size]
+    for name, base, key, data, message in (
+        ("c", "a", KEY, whole, "another transfer"),
+        ("b", "other", KEY, whole, "another transfer"),
+        ("b", "a", b"k" * 32, whole, "another transfer"),
+        ("b", "a", KEY, whole[:-1], "ended early"),
+        ("b", "a", KEY, whole[:9000] + bytes([whole[9000] ^ 1]) + whole[9001:], "damaged"),
+        ("b", "a", KEY, swapped, "damaged"),
+    ):
+        with pytest.raises(BackupError, match=message):
+            await west.receive("data", name, base, one_by_one(data), key=key)
+    with pytest.raises(BackupError, match="is not the one that the source has"):
+        await transfer(east, west, "data", "b", "other")
+    with pytest.raises(BackupError, match="has no copy missing"):
+        await transfer(east, west, "data", "missing")
+    assert await west.names("data") == ["a", "other"]
+
+
+def command(number, **attributes):
+    kinds = {"uuid": 1, "mode": 5, "rdev": 8, "name": 13, "value": 14, "path": 15, "to": 16, "link": 17, "offset": 18}
+    kinds |= {"data": 19, "source_uuid": 20, "source": 22, "source_offset": 23, "length": 24}
+    values = {
+        key: value.encode() if isinstance(value, str) else struct.pack("<Q", value) for key, value in attributes.items()
+    }
+    body = b"".join(struct.pack("<HH", kinds[key], len(value)) + value for key, value in values.items())
+    return struct.pack("<IHI", len(body), number, 0) + body
+
+
+async def test_stream_cannot_reach_beyond_its_volume(west):
+    await west.make("data", MIB)
+    other = await west.make("other", MIB)
+    sh("echo secret > file; chmod 600 file", other)
+    before, outside = described(west, claim="other"), "../../../volumes/pvc-other/current/files"
+
+    async def apply(*commands):
+        writer = frames.Writer(KEY, "a", "")
+        header = b'{"copy": {"name": "../x", "id": "%s", "time": "2026-01-01T00:00:00Z"}, "base_id": ""}' % (b"0" * 32)
+        stream = b"btrfs-stream\0\1\0\0\0" + b"".join((command(1, path="..", uuid="u"), *commands, command(21)))
+        await west.receive("data", "a", "", one_by_one(*map(writer.frame, (header, stream, b""))), key=KEY)
+
+    write, clone = {"offset": 0, "data": "x"}, {"offset": 0, "source_offset": 0, "length": 7, "source_uuid": "v"}
+    for commands in (
+        [command(15, path=f"{outside}/file", **write)],
+        [command(15, path=f"{other}/file", **write)],
+        [command(8, path="l", link=str(other)), command(15, path="l/file", **write)],
+        [command(8, path="l", link=f"{other}/file"), command(15, path="l", **write)],
+        [command(8, path="l", link=f"{other}/file"), command(18, path="l", mode=0o777)],
+        [command(10, path="l", link=f"{outside}/file")],
+        [command(3, path="f"), command(9, path="f", to=f"{outside}/file")],
+        [command(3, path="f"), command(16, path="f", source=f"{outside}/file", **clone)],
+        [command(5, path="d", mode=0o60666, rdev=0x700), command(15, path="d", **write)],
+        [command(6, path="p"), command(15, path="p", **write)],
+        [command(1, path="second", uuid="u")],
+    ):
+        with pytest.raises(BackupError, match=r"the stream is invalid|cannot apply the stream"):
+            await apply(*commands)
+    await apply(command(5, path="d", mode=0o60666, rdev=0x700), command(13, path="", name="trusted.x", value="y"))
+    device = (west.files("data", "a") / "d").stat()
+    assert (stat.S_ISCHR(device.st_mode), device.st_rdev, os.listxattr(west.files("data", "a"))) == (True, 0, [])
+    assert described(west, claim="other") == before
