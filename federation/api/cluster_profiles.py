@@ -17,6 +17,8 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 CLUSTER_PROFILES = Resource("multicluster.x-k8s.io", "v1alpha1", "clusterprofiles", "ClusterProfile", True)
 MANAGER_LABEL = "x-k8s.io/cluster-manager"
 MANAGER = "hanse"
+SET_LABEL = "multicluster.x-k8s.io/clusterset"
+"""On the namespace of the profiles. Its value is the name of the cluster set."""
 _MAX_VALUE = 1024
 
 

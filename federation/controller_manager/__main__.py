@@ -137,7 +137,9 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
         )
         tasks.create_task(propagation, name="propagation")
         tasks.create_task(DefaultRoles(client).run(), name="default roles")
-        tasks.create_task(ClusterProfileController(client, members.clusters).run(), name="cluster profiles")
+        tasks.create_task(
+            ClusterProfileController(client, members.clusters, options.federation_name).run(), name="cluster profiles"
+        )
         remedies = ClusterRemedyController(client, members.clusters, isolated=lambda: members.isolated)
         tasks.create_task(remedies.run(), name="remedies")
         if options.multicluster_services:

@@ -4,12 +4,13 @@ import asyncio
 import contextlib
 import logging
 
+from cluster.api.resources import NAMESPACES
 from cluster.client.controller import Controller
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Key, Object, labels_of
 from cluster.machinery.status_errors import NotFound
-from federation.api.cluster_profiles import CLUSTER_PROFILES, MANAGER, profile_of, status_of
+from federation.api.cluster_profiles import CLUSTER_PROFILES, MANAGER, SET_LABEL, profile_of, status_of
 from federation.api.kinds import SYSTEM_NAMESPACE
 
 log = logging.getLogger(__name__)
@@ -18,8 +19,9 @@ log = logging.getLogger(__name__)
 class ClusterProfileController:
     """Call `run` in a task. The caller runs the `clusters` informer."""
 
-    def __init__(self, client: ApiClient, clusters: Informer) -> None:
-        self._client, self._clusters = client, clusters
+    def __init__(self, client: ApiClient, clusters: Informer, cluster_set: str) -> None:
+        self._client, self._clusters, self._cluster_set = client, clusters, cluster_set
+        self._is_labeled = False
         self._profiles = Informer(client, CLUSTER_PROFILES, namespace=SYSTEM_NAMESPACE)
         self._controller = Controller("cluster-profiles", self._reconcile, workers=1)
         for informer in (clusters, self._profiles):
@@ -42,10 +44,18 @@ class ClusterProfileController:
             if cluster is not None:
                 log.warning("cannot publish cluster %s: ClusterProfile %s has another manager", key.name, key)
         elif cluster is not None:
+            await self._label_namespace()
             await self._publish(cluster, stored)
         elif stored is not None:
             with contextlib.suppress(NotFound):
                 await self._client.delete(CLUSTER_PROFILES, key.name, namespace=key.namespace)
+
+    async def _label_namespace(self) -> None:
+        """Mark the profiles as a cluster set. A name that an administrator has given it stays."""
+        if not self._is_labeled and SET_LABEL not in labels_of(await self._client.get(NAMESPACES, SYSTEM_NAMESPACE)):
+            labels = {SET_LABEL: self._cluster_set}
+            await self._client.patch(NAMESPACES, SYSTEM_NAMESPACE, {"metadata": {"labels": labels}})
+        self._is_labeled = True
 
     async def _publish(self, cluster: Object, stored: Object | None) -> None:
         wanted, status = profile_of(cluster), status_of(cluster)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 import pytest_asyncio
 
-from cluster.api.resources import ENDPOINT_SLICES, NODES, SERVICES
+from cluster.api.resources import ENDPOINT_SLICES, NAMESPACES, NODES, SERVICES
 from federation.api.cluster_profiles import CLUSTER_PROFILES
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS, PLACEMENTS
@@ -162,3 +162,5 @@ async def test_members_are_published_as_cluster_profiles(shop):
     await until_equal(summary, {"one": (None, "True", 0), "two": ("gold", "True", 1)})
     assert (await profiles())["two"]["status"]["version"]["kubernetes"].startswith("v1.")
     assert await shop.api.client.get(CLUSTER_PROFILES, "other", namespace=SYSTEM_NAMESPACE)
+    inventory = await shop.api.client.get(NAMESPACES, SYSTEM_NAMESPACE)
+    assert inventory["metadata"]["labels"]["multicluster.x-k8s.io/clusterset"]
