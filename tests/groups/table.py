@@ -161,6 +161,7 @@ POOL = {
     "rollouts": _machines("8_rollout", "8_tokens", "8_other_cni", covers=("inventory/", "provisioner/phases/")),
     "guides": _machines("8_guides", "8_release_transfer", covers=("docs/create/", "provisioner/sharing/", *_RELEASE)),
     "cloud-pools": _machines("8_cloud_pools", covers=_POOLS),
+    "proxy": _machines("8_proxy", covers=("inventory/settings/", "cluster/net/", "playbooks/")),
     "autoscaling": _machines("8_autoscaler", covers=_AUTOSCALER),
     "rebuild-with-data": _machines("8_rebuild_with_data", covers=("provisioner/actions/lost_data/", *_ETCD, *_BACKUPS)),
     "instant-backups": _machines("8_instant_copies", covers=(*_INSTANT, *_BACKUPS)),

@@ -130,7 +130,7 @@ class CloudflareApi:
             raise ProviderError(f"Cloudflare sent an invalid response: {error!r}") from error
 
 
-def _http_client() -> httpx.Client:
+def _http_client() -> Any:
     """httpx cannot select the proxy itself, because it fails on an IPv6 network in NO_PROXY."""
     proxy = proxy_for(os.environ.get("CLOUDFLARE_BASE_URL", "https://api.cloudflare.com"), os.environ)
     return cloudflare.DefaultHttpxClient(verify=_tls_context(), trust_env=False, proxy=proxy or None)
