@@ -11,6 +11,7 @@ import ipaddress
 import itertools
 import json
 import pathlib
+import random
 import re
 import threading
 import tomllib
@@ -19,6 +20,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from tests.clouds.fault_plan import FaultPlan
+from tests.clouds.limits import Clock, TokenBucket
 
 SCARCE = "cx-scarce"
 """A server type that is always out of stock."""
@@ -26,10 +28,8 @@ SCARCE_LATER = "cx-scarce-later"
 """A server type for which the request is accepted and its action fails."""
 REVOKED = "revoked"
 """The only token that is rejected."""
-CALLS = tomllib.loads((pathlib.Path(__file__).parent / "clouds" / "hetzner_calls.toml").read_text())["calls"]
-PAGE_SIZE = 3
-ACTION_REQUESTS = 12
-"""An action ends when a client polls it, or after this many other requests."""
+_RULES = tomllib.loads((pathlib.Path(__file__).parent / "clouds" / "hetzner_calls.toml").read_text())
+CALLS, LIMITS, SECONDS = _RULES["calls"], _RULES["limits"], _RULES["seconds"]
 _LABEL = re.compile(r"([a-zA-Z0-9]([\w.-]{0,61}[a-zA-Z0-9])?)?")
 
 LOCATIONS = [
@@ -125,7 +125,15 @@ class Project:
         self.is_slow = False
         self.is_read_only = False
         self.faults = FaultPlan()
+        self.clock = Clock()
+        self.skips_waits = True
+        """Whether the clock skips to the end of an action when a client asks about it."""
+        self.allowance = TokenBucket(self.clock, LIMITS["requests_per_hour"], LIMITS["requests_per_hour"] / 3600)
+        self.max_servers, self.page_size = LIMITS["servers"], 3
         self.actions: dict[int, dict[str, Any]] = {}
+        self._running: dict[int, dict[str, Any]] = {}
+        """The unfinished action of each server."""
+        self._chance = random.Random(1)
         self.seen: set[str] = set()
         self._numbers, self.addresses = (
             itertools.count(100),
@@ -183,11 +191,11 @@ class Project:
     def _new_servers(self, server: dict[str, Any]) -> None:
         if server["server_type"] == SCARCE:
             raise RefusalError(412, "resource_unavailable", "server type is not available")
-        kind = next(
-            server_type
-            for server_type in self.of("server_types").values()
-            if server_type["name"] == server["server_type"]
-        )
+        kind = {known["name"]: known for known in self.of("server_types").values()}.get(server["server_type"])
+        if kind is None:
+            raise RefusalError(422, "invalid_input", "unknown server type")
+        if len(self.of("servers")) >= self.max_servers:
+            raise RefusalError(403, "resource_limit_exceeded", "server limit reached")
         image = self.find("images", server["image"])
         if image["architecture"] != kind["architecture"] or image["disk_size"] > kind["disk"]:
             raise RefusalError(422, "invalid_input", "the image does not fit the server type")
@@ -207,7 +215,14 @@ class Project:
         firewalls = [{"id": firewall["firewall"], "status": "applied"} for firewall in server.pop("firewalls")]
         server["public_net"] = {"ipv4": ip, "ipv6": None, "floating_ips": [], "firewalls": firewalls}
         server |= {"status": "initializing", "private_net": [], "image": None, "server_type": None}
-        self.actions[server["id"]] = {"left": ACTION_REQUESTS, "fails": kind["name"] == SCARCE_LATER}
+        status = "running" if server["start_after_create"] else "off"
+        self._begin(server, "create_server", status, fails=kind["name"] == SCARCE_LATER)
+
+    def _begin(self, server: dict[str, Any], command: str, status: str, *, fails: bool = False) -> None:
+        """Lock the server for as long as the command takes. Afterwards it has this status."""
+        end = self.clock.now() + self._chance.uniform(*SECONDS[command])
+        action = {"id": len(self.actions) + 2, "server": server["id"], "end": end, "status": status, "fails": fails}
+        self.actions[action["id"]] = self._running[server["id"]] = action
 
     def require_valid_target(self, server: dict[str, Any]) -> None:
         selectors = [
@@ -219,19 +234,27 @@ class Project:
         if not server.get("private_net") and any(is_selected(server, selector) for selector in selectors):
             raise RefusalError(422, "server_not_attached_to_network")
 
-    def advance(self, polled: int | None) -> None:
-        """Count a request against the actions that create servers. Each has the ID of its server."""
-        for number, action in self.actions.items():
-            action["left"] = min(action["left"], 1) if number == polled else action["left"]
-            action["left"] -= 1
-            if action["left"] == 0 and (server := self.of("servers").get(number)):
-                server["status"] = "running" if server["start_after_create"] else "off"
+    def wait_for(self, server: int | None) -> None:
+        """Skip to the end of a server's action. A list of all servers skips only as long as a server takes to start."""
+        if self.skips_waits and server is None and self._running:
+            self.clock.skip_to(self.clock.now() + max(SECONDS["start_server"]))
+        elif self.skips_waits and server in self._running:
+            self.clock.skip_to(self._running[server]["end"])
+
+    def advance(self) -> None:
+        """End the actions that are due."""
+        for action in [action for action in self._running.values() if action["end"] <= self.clock.now()]:
+            if server := self.of("servers").get(self._running.pop(action["server"])["server"]):
+                server["status"] = action["status"]
                 if action["fails"]:
-                    self.delete("servers", number)
+                    self.delete("servers", server["id"])
+
+    def action_of(self, server: int) -> dict[str, Any]:
+        return self.action(self._running[server]["id"]) if server in self._running else ACTION
 
     def action(self, number: int) -> dict[str, Any]:
         known = self.actions.get(number)
-        if known and known["left"] > 0:
+        if known and self._running.get(known["server"]) is known:
             return ACTION | {"id": number, "status": "running"}
         error = {"code": "resource_unavailable", "message": "server type is not available"}
         return ACTION | ({"id": number, "status": "error", "error": error} if known and known["fails"] else {})
@@ -244,6 +267,7 @@ class Project:
         if kind == "primary_ips" and resource["assignee_id"] in self.of("servers"):
             raise RefusalError(422, "must_be_unassigned", f"{resource['name']} is in use")
         del self.of(kind)[number]
+        self._running.pop(number, None)
         for address in self.of("primary_ips").values():
             if kind == "servers" and address["assignee_id"] == number:
                 address["assignee_id"] = None
@@ -255,7 +279,8 @@ class Project:
 
     def act(self, kind: str, number: int, action: str, body: dict[str, Any]) -> None:
         resource = self.find(kind, number)
-        if resource.get("status") == "initializing":
+        if number in self._running:
+            self.wait_for(number)
             raise RefusalError(423, "locked")
         getattr(self, f"_{action}")(resource, body)
 
@@ -269,7 +294,8 @@ class Project:
             )
 
     def _poweron(self, server: dict[str, Any], _body: dict[str, Any]) -> None:
-        server["status"] = "running"
+        server["status"] = "starting"
+        self._begin(server, "start_server", "running")
 
     def _add_subnet(self, network: dict[str, Any], body: dict[str, Any]) -> None:
         network["subnets"].append(body)
@@ -326,6 +352,8 @@ class Project:
         }:
             raise RefusalError(422, "ip_not_available")
         resource["private_net"].append({"network": network["id"], "ip": address, "alias_ips": [], "mac_address": ""})
+        if resource["id"] in self.of("servers"):
+            self._begin(resource, "attach_to_network", resource["status"])
 
 
 ACTION = {
@@ -343,6 +371,8 @@ ACTION = {
 def _respond(project: Project, method: str, path: str, parameters: dict[str, Any]) -> Any:
     """Answer a request, subject to its rules and the project's fault. `parameters` is its body or its query."""
     project.requests.append((f"{method} {path}", copy.deepcopy(parameters)))
+    if not project.allowance.take():
+        raise RefusalError(429, "rate_limit_exceeded")
     call = f"{method} {re.sub('[0-9]+', 'ID', path)}"
     is_late = project.is_slow and "late" in CALLS.get(call, ()) and path not in project.seen
     fault = project.faults.fault_of(call, path + json.dumps(parameters), would_succeed=not is_late)
@@ -370,7 +400,9 @@ def _respond(project: Project, method: str, path: str, parameters: dict[str, Any
 def _answer(project: Project, method: str, path: str, parameters: dict[str, Any]) -> Any:
     kind, *rest = path.removeprefix("/").split("/")
     single, number = kind.removesuffix("s"), int(rest[0]) if rest else 0
-    project.advance(number if kind == "actions" else None)
+    if method == "GET" and kind in ("actions", "servers"):
+        project.wait_for(project.actions.get(number, {}).get("server", 0) if kind == "actions" else number or None)
+    project.advance()
     if method == "GET" and kind == "actions":
         return {"action": project.action(number)}
     if method == "GET":
@@ -378,7 +410,7 @@ def _answer(project: Project, method: str, path: str, parameters: dict[str, Any]
     project.calls.append(f"{method} {path}")
     if method == "POST" and not rest:
         created = project.create(kind, parameters)
-        return {single: created, "action": project.action(created["id"]), "next_actions": [], "root_password": None}
+        return {single: created, "action": project.action_of(created["id"]), "next_actions": [], "root_password": None}
     if method == "PUT":
         project.require_valid_target(project.find(kind, number) | parameters)
         project.find(kind, number).update(parameters)
@@ -387,7 +419,7 @@ def _answer(project: Project, method: str, path: str, parameters: dict[str, Any]
         project.act(kind, number, rest[2], parameters)
     else:
         project.delete(kind, number)
-    return {"action": ACTION, "actions": [ACTION]}
+    return {"action": project.action_of(number), "actions": [ACTION]}
 
 
 def _page(project: Project, kind: str, query: dict[str, str]) -> Any:
@@ -397,9 +429,10 @@ def _page(project: Project, kind: str, query: dict[str, str]) -> Any:
         if all(query.get(key, resource.get(key)) == resource.get(key) for key in ("name", "architecture"))
         and is_selected(resource, query.get("label_selector", ""))
     ]
-    page, last = int(query.get("page", 1)), max(-(-len(matches) // PAGE_SIZE), 1)
-    pages = {"page": page, "per_page": PAGE_SIZE, "next_page": page + 1 if page < last else None, "last_page": last}
-    return {kind: matches[(page - 1) * PAGE_SIZE : page * PAGE_SIZE], "meta": {"pagination": pages}}
+    size = min(project.page_size, int(query.get("per_page", 25)))
+    page, last = int(query.get("page", 1)), max(-(-len(matches) // size), 1)
+    pages = {"page": page, "per_page": size, "next_page": page + 1 if page < last else None, "last_page": last}
+    return {kind: matches[(page - 1) * size : page * size], "meta": {"pagination": pages}}
 
 
 def _handler(project: Project) -> type[http.server.BaseHTTPRequestHandler]:
@@ -427,6 +460,8 @@ def _handler(project: Project) -> type[http.server.BaseHTTPRequestHandler]:
                 content = json.dumps(response).encode()
             self.send_response(status)
             self.send_header("Content-Type", "application/json")
+            self.send_header("RateLimit-Limit", str(project.allowance.size))
+            self.send_header("RateLimit-Remaining", str(int(project.allowance.left)))
             self.send_header("Content-Length", str(len(content)))
             self.end_headers()
             self.wfile.write(content)
@@ -443,6 +478,7 @@ def hetzner_server() -> Iterator[tuple[str, Project]]:
     """Run the server and yield its endpoint and its project."""
     project = Project()
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), _handler(project)) as server:
+        server.socket.listen(100)  # each new server of a pool has its own connection
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.1})
         thread.start()
         try:

@@ -10,6 +10,7 @@ GET /simulation/revision returns a number that increases with each call that may
 """
 
 import collections
+import functools
 import json
 import pathlib
 import re
@@ -22,6 +23,7 @@ from clouds import aws_behavior, aws_preconditions
 from clouds.aws_authorization import denial
 from clouds.aws_request import DEFAULTS, Request, settings
 from clouds.fault_plan import FaultPlan
+from clouds.limits import Clock, TokenBucket
 from moto.core.responses import ActionResult, BaseResponse
 from moto.ec2.exceptions import EC2ClientError
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication
@@ -34,6 +36,8 @@ _PAGE_KEYS = {"ec2": ("NextToken", "NextToken"), "elasticloadbalancing": ("Marke
 _lock = threading.RLock()  # moto is not thread-safe
 _faults = FaultPlan()
 _changes: collections.Counter[str] = collections.Counter()
+_clock = Clock()
+_route53 = TokenBucket(_clock, 5, 5)  # for all calls of an account
 _seen: set[tuple[str, str]] = set()
 _call_action, _serialized, _serve = (
     BaseResponse.call_action,
@@ -56,6 +60,10 @@ def call_action(self: Any) -> Any:
         service, self._get_action(), getattr(self, "params", {}), self.region, principal
     )
     with _lock:
+        if service == "ec2" and not _bucket(request.call).take():
+            return 503, *self.serialized(ActionResult(EC2ClientError("RequestLimitExceeded", "Too many requests")))[1:]
+        if service == "route53" and not _route53.take():
+            return 400, *self.serialized(ActionResult(EC2ClientError("Throttling", "Rate exceeded")))[1:]
         error = None
         try:
             _check(request, CALLS[service].get(request.call))
@@ -76,6 +84,12 @@ def call_action(self: Any) -> Any:
         return 500, *self.serialized(ActionResult(EC2ClientError("InternalError", "Injected loss of the response")))[1:]
 
 
+@functools.cache
+def _bucket(call: str) -> TokenBucket:
+    usual = (100, 20) if call.startswith(("Describe", "Get")) else (50, 5)
+    return TokenBucket(_clock, *CALLS["ec2"].get(call, {}).get("rate", usual))
+
+
 def _fault(request: Request, *, would_succeed: bool = True) -> str:
     parameters = repr({key: value for key, value in request.parameters.items() if key != "ClientToken"})
     return _faults.fault_of(request.action, parameters, would_succeed=would_succeed) if request.principal else ""
@@ -91,6 +105,8 @@ def _check(request: Request, rules: Mapping[str, Any] | None) -> None:
             if new := {(request.action, value) for value in request.values(path)} - _seen:
                 _seen.update(new)
                 raise EC2ClientError(code, f"{path} is not visible yet")
+    if request.service == "ec2" and len(request.values("Filters.Values")) > 200:
+        raise EC2ClientError("FilterLimitExceeded", "The maximum number of filter values on a single call is 200")
     if request.value("DryRun"):
         raise EC2ClientError("DryRunOperation", "Request would have succeeded, but DryRun flag is set.")
     for name, code in (rules or {}).get("requires", {}).items():
@@ -126,6 +142,7 @@ def serve(self: Any, environ: dict[str, Any], start_response: Any) -> Any:
     if web.path == "/simulation":
         with _lock:
             settings.update(DEFAULTS | json.loads(web.get_data()))
+            _clock.speed = settings["speed"]
             status, body = 200, _faults.schedule(settings["fault"], settings["fault_at"])
     elif web.path == "/simulation/revision":
         with _lock:

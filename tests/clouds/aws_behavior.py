@@ -21,6 +21,8 @@ MANAGED = "simulation/service-managed"
 """An Elastic IP address with this tag is listed as a load balancer's."""
 _pending: dict[str, dict[Any, int]] = {"DescribeInstances": {}, "DescribeNatGateways": {}}
 """The call that lists a kind of resource -> the remaining calls for each pending resource."""
+_launch = {"lacks_key": False}
+_NO_KEY = "Client.InvalidKMSKey.InvalidState: The KMS key provided is in an incorrect state"
 _nat_tokens: dict[str, Any] = {}
 _new_instance, _new_nat = Instance.__init__, EC2Backend.create_nat_gateway
 _list_nats, _delete_nat = EC2Backend.describe_nat_gateways, EC2Backend.delete_nat_gateway
@@ -33,6 +35,8 @@ def advance(request: Request) -> bool:
     Only listing them does, so a client that does not wait never sees it.
     """
     pending = _pending.get(request.call, {})
+    if request.call == "RunInstances":
+        _launch["lacks_key"] = settings["has_own_disk_key"] and not _may_use_key(request)
     were_pending = bool(pending)
     for resource, looks in list(pending.items()):
         pending[resource] -= 1
@@ -41,7 +45,10 @@ def advance(request: Request) -> bool:
         del pending[resource]
         if resource.state != "pending":
             continue
-        if isinstance(resource, Instance):
+        if isinstance(resource, Instance) and resource.lacks_key:
+            resource.terminate()
+            resource.state_reason.code, resource.state_reason.message = "Client.InvalidKMSKey.InvalidState", _NO_KEY
+        elif isinstance(resource, Instance):
             resource._state.name, resource._state.code = "running", 16
         elif settings["failing_nat_gateways"]:
             settings["failing_nat_gateways"] -= 1
@@ -49,6 +56,22 @@ def advance(request: Request) -> bool:
         else:
             resource.state = "available"
     return were_pending
+
+
+def _may_use_key(request: Request) -> bool:
+    """Source: the Amazon EBS User Guide, "Requirements for Amazon EBS encryption"."""
+    context = {"kms:ViaService": f"ec2.{request.region}.amazonaws.com"}
+    actions = (
+        "CreateGrant",
+        "Decrypt",
+        "DescribeKey",
+        "GenerateDataKeyWithoutPlaintext",
+        "ReEncryptFrom",
+        "ReEncryptTo",
+    )
+    return not request.principal or all(
+        is_allowed(policies_of(request), f"kms:{name}", "*", context) for name in actions
+    )
 
 
 def known_nat_gateway(request: Request) -> ActionResult | None:
@@ -64,6 +87,7 @@ def remember(request: Request, result: Any) -> None:
 
 def new_instance(self: Any, *arguments: Any, **more: Any) -> None:
     _new_instance(self, *arguments, **more)
+    self.lacks_key = _launch["lacks_key"]
     if settings["pending_looks"]:
         self._state.name, self._state.code = "pending", 0
         _pending["DescribeInstances"][self] = settings["pending_looks"]

@@ -6,9 +6,10 @@ Moto and moto_strict_ec2.py check more: unique names, idempotency tokens, and re
 
 import base64
 import ipaddress
+import math
 from typing import Any
 
-from clouds.aws_request import Request, settings
+from clouds.aws_request import ADDRESSES, CPUS, VPCS, Request, settings
 from moto.ec2.models.instance_types import INSTANCE_TYPES
 
 FREE_TYPES = ("c7i-flex.large", "m7i-flex.large", "t3.micro", "t3.small", "t4g.micro", "t4g.small")
@@ -96,6 +97,29 @@ def large_enough_disk(request: Request) -> bool:
 
 def small_user_data(request: Request) -> bool:
     return len(base64.b64decode(request.value("UserData") or "")) <= 16 * 1024
+
+
+def _quota(code: str) -> float:
+    return (settings["default_quotas"] | settings["applied_quotas"]).get(code, math.inf)
+
+
+def vpc_quota(request: Request) -> bool:
+    return len(request.ec2.vpcs) < _quota(VPCS)
+
+
+def address_quota(request: Request) -> bool:
+    return sum(not address.service_managed for address in request.ec2.addresses) < _quota(ADDRESSES)
+
+
+def cpu_quota(request: Request) -> bool:
+    """Applies to each launch of an on-demand instance of the standard families, unless it repeats an earlier one."""
+    running = [instance for instance in request.ec2.all_instances() if instance.state in ("pending", "running")]
+    kind, token = request.value("InstanceType") or "m1.small", request.value("ClientToken")
+    if request.values("InstanceMarketOptions") or kind[0] not in "acdhimrtz":
+        return True
+    kinds = [instance.instance_type for instance in running if not instance.lifecycle]
+    cpus = sum(INSTANCE_TYPES[name]["VCpuInfo"]["DefaultVCpus"] for name in (*kinds, kind) if name in INSTANCE_TYPES)
+    return cpus <= _quota(CPUS) or token in {instance.client_token for instance in running}
 
 
 def spot_quota(request: Request) -> bool:

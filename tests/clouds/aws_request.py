@@ -3,19 +3,23 @@
 from dataclasses import dataclass
 from typing import Any
 
+from clouds.limits import SPEED
 from moto.ec2.models import ec2_backends
 from moto.elbv2.models import elbv2_backends
 from moto.iam.models import iam_backends
 
 ACCOUNT = "123456789012"
+VPCS, ADDRESSES, CPUS = "L-F678F1CE", "L-0263D0A3", "L-1216C47A"
 DEFAULTS: dict[str, Any] = {
     "pending_looks": 2,  # DescribeInstances or DescribeNatGateways calls for which a new resource stays pending
     "free_plan": False,
     "spot_quota": True,
     "failing_nat_gateways": 0,
     "linked_roles": [],
-    "applied_quotas": {},  # quota code -> value
-    "default_quotas": {},
+    "applied_quotas": {VPCS: 20, ADDRESSES: 20, CPUS: 128},  # raised, because a module's tests share the account
+    "default_quotas": {VPCS: 5, ADDRESSES: 5, CPUS: 5},
+    "speed": SPEED,  # of the clock for the request limits
+    "has_own_disk_key": False,  # whether the default key for EBS is a customer managed one
     "denied": [],  # actions that the operator's policy lacks
     "more_policies": [],  # of the operator
     "fault": "",  # see fault_plan.py

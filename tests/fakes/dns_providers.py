@@ -16,6 +16,8 @@ from typing import NamedTuple
 
 from aiohttp import web
 
+from tests.clouds.limits import Clock, TokenBucket
+
 ZONE, TOKEN = "example.com", "the-token"
 PAGE_SIZE = 20
 TIME = "2026-01-01T00:00:00Z"
@@ -40,6 +42,8 @@ def require(condition, message):
 class SimulatedDns:
     needs_token = True
     max_records = math.inf
+    rate = (math.inf, 0)
+    """The requests that are allowed in a burst, and in each second."""
 
     def __init__(self):
         self.records: dict[str, Record] = {}
@@ -50,6 +54,7 @@ class SimulatedDns:
         """Later writes fail with `outage_status`."""
         self.outage_status = 503
         self.url = ""
+        self._allowance = TokenBucket(Clock(), *self.rate)
         self._ids = (f"{number:032x}" for number in itertools.count(1))
 
     def values(self, name, rtype="A"):
@@ -84,6 +89,8 @@ class SimulatedDns:
         self.requests.append(request.method)
         if self.needs_token and request.headers.get("Authorization") != f"Bearer {TOKEN}":
             return self.error(401, "invalid token")
+        if not self._allowance.take():
+            return self.error(429, "too many requests")
         if request.method != "GET":
             self.writes_left -= 1
             if self.writes_left < 0:
@@ -117,6 +124,7 @@ def _page(request, items):
 class Cloudflare(SimulatedDns):
     max_records = 200
     """In a free zone."""
+    rate = (1200, 4)
 
     def error(self, status, message):
         return web.json_response({"success": False, "errors": [{"code": 1004, "message": message}]}, status=status)
@@ -164,6 +172,7 @@ class Cloudflare(SimulatedDns):
 class Hetzner(SimulatedDns):
     """Time passes only in `sleep`, which the client must use between polls."""
 
+    rate = (3600, 1)
     seconds_per_poll = 0
     """For a client in another process."""
 
@@ -179,7 +188,8 @@ class Hetzner(SimulatedDns):
         self.seconds += seconds
 
     def error(self, status, message):
-        code = {400: "invalid_input", 401: "unauthorized", 404: "not_found", 503: "unavailable"}[status]
+        codes = {400: "invalid_input", 401: "unauthorized", 404: "not_found", 429: "rate_limit_exceeded"}
+        code = codes.get(status, "unavailable")
         return web.json_response({"error": {"code": code, "message": message, "details": None}}, status=status)
 
     def respond(self, request, route, body):

@@ -8,6 +8,7 @@ import asyncio
 import concurrent.futures
 import datetime
 import selectors
+import threading
 import time
 from collections.abc import Coroutine
 from typing import Any, TypeVar
@@ -87,6 +88,54 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         await self.stop_clock_until(self.create_task(super().shutdown_default_executor(*timeout)))
 
 
+class ThreadedTimeLoop(VirtualTimeLoop):
+    """Also controls `time.sleep` in the threads that it starts. The clock runs only while all of them sleep."""
+
+    def __init__(self, start: float | None = None) -> None:
+        super().__init__(start)
+        self._own, self._real_sleep = threading.local(), time.sleep
+        self._sleeps = mock.patch.object(time, "sleep", self._sleep)
+        self._sleeps.start()
+
+    def close(self) -> None:
+        self._sleeps.stop()
+        super().close()
+
+    def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
+        """Each call gets its own thread, because one that waits for a sleeping thread would stop the clock."""
+        done: concurrent.futures.Future[Any] = concurrent.futures.Future()
+        future = self.stop_clock_until(asyncio.wrap_future(done, loop=self))
+
+        def work() -> None:
+            self._own.future = future
+            try:
+                done.set_result(func(*args))
+            except BaseException as error:
+                done.set_exception(error)
+
+        done.set_running_or_notify_cancel()
+        threading.Thread(target=work, daemon=True).start()
+        return future
+
+    def _sleep(self, seconds: float) -> None:
+        if (future := getattr(self._own, "future", None)) is None:
+            self._real_sleep(seconds)
+            return
+        awake = threading.Event()
+
+        def wake() -> None:
+            if not future.done():
+                self._leaping.in_threads.add(future)
+            awake.set()
+
+        def rest() -> None:
+            self._leaping.in_threads.discard(future)
+            self.call_later(seconds, wake)
+
+        self.call_soon_threadsafe(rest)
+        awake.wait()
+
+
 class _VirtualDatetime(datetime.datetime):
     @classmethod
     def now(cls, tz: datetime.tzinfo | None = None) -> "_VirtualDatetime":
@@ -99,11 +148,11 @@ def _bind_cryptography_to_real_datetime() -> None:
     assert builder.build().revocation_date_utc.year == 2000
 
 
-def run(main: Coroutine[Any, Any, T], start: float | None = None) -> T:
+def run(main: Coroutine[Any, Any, T], start: float | None = None, loop: type[VirtualTimeLoop] = VirtualTimeLoop) -> T:
     """`start` is the Unix time at which the wall clock starts. The default is the current time."""
     _bind_cryptography_to_real_datetime()
     with (
-        asyncio.Runner(loop_factory=lambda: VirtualTimeLoop(start)) as runner,
+        asyncio.Runner(loop_factory=lambda: loop(start)) as runner,
         mock.patch.object(datetime, "datetime", _VirtualDatetime),
     ):
         return runner.run(main)
