@@ -1,12 +1,14 @@
 """Turn command-line options into a cloud cluster's record."""
 
 import dataclasses
+import functools
 import ipaddress
 import uuid
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from cluster.cli_support.cloud_defaults import DEFAULT_NETWORK
 from inventory.model import Provider
+from inventory.pools.model import MachineSettings
 from inventory.sources.cloud import ANYWHERE, MADE, CloudSettings, InternetAccess
 from provisioner.errors import InventoryError
 from provisioner.journal import Journal
@@ -17,6 +19,7 @@ from provisioner.machines.cloud.options import CloudOptions, admin_networks, opt
 from provisioner.machines.cloud.provider_options import changed_options, check_options, with_defaults
 from provisioner.machines.descriptor import Feature
 from provisioner.machines.registry import cloud_of, supporters
+from provisioner.pools.record import with_pools
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
 
 NONE = "none"
@@ -52,8 +55,11 @@ def cloud_record(
         settings = _with_admins(home, cloud, settings, options)
         if not known.quorum_formed and not _has_machines(home):
             settings = _with_other_machines(cloud, settings, options)
-        elif options.image not in ("", settings.image) and not cloud.image_exists(settings):
-            settings = _with_successor_image(cloud, settings, options.image)
+        else:
+            if options.instance_types[:1] == (settings.instance_type,):
+                settings = _with_fallback_types(cloud, settings, options.instance_types[1:])
+            if options.image not in ("", settings.image) and not cloud.image_exists(settings):
+                settings = _with_successor_image(cloud, settings, options.image)
         _reject_immutable_changes(home, settings, options)
         if options.control_role and not settings.control_role:
             settings = dataclasses.replace(settings, control_role=_role(cloud, options), is_prepared=False)
@@ -221,7 +227,7 @@ def _with_other_machines(cloud: CloudDescriptor, current: CloudSettings, options
 def _with_successor_image(cloud: CloudDescriptor, current: CloudSettings, image: str) -> CloudSettings:
     """Use another image for future machines, because the cloud has withdrawn the recorded one."""
     options = dataclasses.replace(options_at(current), architecture=current.architecture, image=image)
-    chosen = cloud.choose(dataclasses.replace(options, instance_types=(current.instance_type,)))
+    chosen = cloud.choose(options)  # without its types, which may have been retired too
     if chosen.user != current.user:
         raise InventoryError(
             f"the image {image} cannot replace {current.image_name or current.image}",
@@ -229,6 +235,51 @@ def _with_successor_image(cloud: CloudDescriptor, current: CloudSettings, image:
             next_step="Specify an image of the same distribution, or add a node pool with this image.",
         )
     return dataclasses.replace(current, image=chosen.image, image_name=image_name(image), is_prepared=False)
+
+
+def _with_fallback_types(cloud: CloudDescriptor, current: CloudSettings, types: Sequence[str]) -> CloudSettings:
+    """Only future machines use the fallbacks, for example after the cloud has retired the first type."""
+    if new := tuple(kind for kind in types if kind not in current.substitutes):
+        cloud.choose(dataclasses.replace(options_at(current), architecture=current.architecture, instance_types=new))
+    return dataclasses.replace(current, substitutes=tuple(types))
+
+
+def with_successors(record: ClusterRecord, options: CloudOptions) -> ClusterRecord:
+    """
+    Return the record for a rebuild, with more fallback types and another image. Raises InventoryError, CloudError.
+
+    Pools of the same architecture get the types too, and the image if their own has vanished.
+    """
+    if not options:
+        return record
+    if (before := record.cloud) is None:
+        raise InventoryError(
+            f"--image and --instance-type cannot be used with {record.provider}",
+            why="they select the machines of a cloud or a hypervisor",
+            next_step="Remove them.",
+        )
+    cloud = cloud_of(Provider(record.provider))
+
+    def with_new_types(types: Sequence[str]) -> tuple[str, ...]:
+        return tuple(dict.fromkeys((*types, *options.instance_types)))
+
+    after = _with_fallback_types(cloud, before, with_new_types((before.instance_type, *before.substitutes))[1:])
+    after = _with_successor_image(cloud, after, options.image) if options.image else after
+
+    @functools.cache
+    def successor(machine: MachineSettings) -> MachineSettings:
+        if machine.architecture != after.architecture:
+            return machine
+        if options.image and not cloud.image_exists(dataclasses.replace(before, image=machine.image)):
+            machine = dataclasses.replace(machine, image=after.image, user=after.user)
+        return dataclasses.replace(machine, instance_types=with_new_types(machine.instance_types))
+
+    pools = dataclasses.replace(
+        record.pools,
+        pools=tuple(dataclasses.replace(pool, machine=successor(pool.machine)) for pool in record.pools.pools),
+        members=tuple(dataclasses.replace(node, machine=successor(node.machine)) for node in record.pools.members),
+    )
+    return with_pools(dataclasses.replace(record, cloud=after), pools)
 
 
 def _role(cloud: CloudDescriptor, options: CloudOptions) -> str:

@@ -1,5 +1,6 @@
 """Options of `provision cluster` that select the location and type of cloud machines."""
 
+import dataclasses
 import os
 from collections.abc import Mapping
 from typing import Any
@@ -13,12 +14,16 @@ cloud_options = combined(CLOUD_OPTIONS)
 """Adds the cloud options to a command. `read_cloud_options` parses their values."""
 
 
+def machine_options(image: str, instance_type: str) -> CloudOptions:
+    types = tuple(filter(None, (kind.strip() for kind in instance_type.split(","))))
+    return CloudOptions(image=_image(image), instance_types=types)
+
+
 def read_cloud_options(options: Mapping[str, Any]) -> CloudOptions:
-    return CloudOptions(
+    return dataclasses.replace(
+        machine_options(options["image"], options["instance_type"]),
         zones=tuple(filter(None, (zone.strip() for zone in options["zones"].split(",")))),
-        instance_types=tuple(filter(None, (kind.strip() for kind in options["instance_type"].split(",")))),
         spot_workers=options["spot_workers"],
-        image=_image(options["image"]),
         profile=options["aws_profile"],
         network=options["network"],
         private=options["private"] or "",

@@ -8,7 +8,9 @@ import click
 from cluster.clock import utc_now
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
+from provisioner.actions.cluster.cloud import TRYING_FALLBACK
 from provisioner.actions.describe import DescribedCluster, describe_record
+from provisioner.actions.describe_cloud import with_successors
 from provisioner.actions.etcd import restore_on_new_hosts as moving
 from provisioner.actions.etcd.defragment import defragment_etcd
 from provisioner.actions.etcd.offsite import fetch_missing_release
@@ -22,6 +24,7 @@ from provisioner.actions.etcd.salvage import salvage
 from provisioner.actions.etcd.status import as_json as status_as_json, lines, read_members, snapshots_of
 from provisioner.actions.lost_data.restore import restore_lost_claims
 from provisioner.actions.nodes.publish_servers import publish_servers
+from provisioner.cli.cloud_options import machine_options
 from provisioner.cli.frame import (
     ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS,
@@ -46,7 +49,7 @@ from provisioner.cli.snapshots import (
     upload,
     with_etcd,
 )
-from provisioner.errors import InventoryError
+from provisioner.errors import InventoryError, ProvisionError
 from provisioner.operation_record import Move, Restore, read_operation
 from provisioner.phases.encryption_keys import retired_names
 from provisioner.phases.require_dead import WITHOUT_OPTION_ADVICE, require_dead
@@ -196,6 +199,8 @@ def _surviving_member(run: Run, survivor: str, without: tuple[str, ...]) -> Host
     type=click.Path(path_type=Path),
     help="Inventory file that lists the new hosts and the workers to keep.",
 )
+@click.option("--image", default="", help="Cloud: the image for the new machines, if the cluster's has vanished.")
+@click.option("--instance-type", default="", help="Cloud: more types to try if the cluster's are unavailable.")
 @S3
 @S3_ENDPOINT
 @DRY_RUN_PLAN
@@ -208,6 +213,8 @@ def restore_elsewhere(
     name: str,
     snapshot: str | None,
     inventory: Path | None,
+    image: str,
+    instance_type: str,
     s3_url: str,
     s3_endpoint: str,
     dry_run: bool,
@@ -235,6 +242,7 @@ def restore_elsewhere(
         old = work.run(DescribedCluster(describe_record(work.home, move.before), move.before))
         kept = moving.kept_workers(work.home, move)  # also rejects an invalid inventory
         moving.check_before(old, file)
+        with_successors(move.after, successors := machine_options(image, instance_type))  # rejects them early
         is_new = not moving.has_begun(work.home, move)
         if is_new:
             work.finish(old, moving.require_old_hosts_down(old, kept))
@@ -247,9 +255,17 @@ def restore_elsewhere(
             work.confirm(moving.consequences(old.spec, kept, file), sure=sure)
         fetch_missing_release(work.home, old.spec, work.progress.line)
         work.finish(old, moving.leave_old_hosts(old, move))
-        move = work.finish(old, moving.with_endpoints(work.home, move, work.progress))
-        run = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
-        gone = work.finish(run, moving.restore_on_new_hosts(run, move, file))
+        move = work.finish(old, moving.with_endpoints(work.home, move, work.progress, successors))
+        while True:
+            run = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
+            try:
+                gone = work.finish(run, moving.restore_on_new_hosts(run, move, file))
+                break
+            except (ProvisionError, ExceptionGroup) as failure:
+                if (fallback := moving.with_fallback_placement(run, move, failure)) is None:
+                    raise
+            work.progress.line(TRYING_FALLBACK)
+            move = fallback
         added = pluralize(len(run.spec.hosts) - len(kept), "new host")
         message = f"{work.home.kind.capitalize()} {name} was restored from {file.name} on {added}."
         if run.spec.federation:

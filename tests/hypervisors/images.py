@@ -1,10 +1,13 @@
 """Disk images for machines that need not boot."""
 
+import hashlib
 import io
 import struct
 from pathlib import Path
 
 import yaml
+
+from provisioner.machines.hypervisor import images
 
 
 def qcow2_header(folder: Path, gib: int = 3, backing_file: int = 0) -> str:
@@ -12,6 +15,13 @@ def qcow2_header(folder: Path, gib: int = 3, backing_file: int = 0) -> str:
     path = folder / f"header-{gib}.qcow2"
     path.write_bytes(struct.pack(">4sIQIIQ", b"QFI\xfb", 3, backing_file, 0, 16, gib << 30))
     return str(path)
+
+
+def publish(image: Path, monkeypatch) -> None:
+    """Make the file, with its current content, the build that the name debian-13 stands for."""
+    checksum = hashlib.sha512(image.read_bytes()).hexdigest()
+    image.with_name("SUMS").write_text(f"{'0' * 128}  {image.name}.json\n{checksum}  {image.name}\n")
+    monkeypatch.setattr(images, "PUBLISHED", {"debian-13": (image.parent.as_uri(), image.name, "SUMS")})
 
 
 def read_seed(image: bytes, name: str):

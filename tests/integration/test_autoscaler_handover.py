@@ -104,7 +104,7 @@ def test_a_writer_that_was_taken_over_is_fenced_and_a_minority_may_fail(tmp_path
 
 
 def test_the_policy_fits_an_iam_user():
-    policy = autoscaler_policy("aws-us-gov", "c" * 40, "0" * 36)
+    policy = autoscaler_policy("aws-us-gov", "c" * 20, "0" * 36)  # the longest name
     assert len(json.dumps(policy, separators=(",", ":"))) <= 2048
 
 

@@ -1,26 +1,32 @@
 """The documented commands on a new AWS account that enforces tests/clouds/aws_calls.toml and the operator's policy."""
 
+import asyncio
 import functools
 import json
 import pathlib
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 import boto3
 import pytest
+from botocore.exceptions import ClientError
 
 from cluster.controller_manager.cloud.aws import AwsCloud
 from cluster.controller_manager.cloud.provider import PROXY_HEALTH, Balancer, CloudError, HealthCheck, Port
 from provisioner.machines.aws import choose, descriptor
-from provisioner.machines.aws.identity import control_policy
+from provisioner.machines.aws.identity import control_policy, observe_given
+from provisioner.machines.aws.leftover_resources import volumes
 from provisioner.machines.aws.observe import own_name
-from provisioner.machines.aws.quotas import ADDRESSES, CPUS
+from provisioner.machines.aws.quotas import ADDRESSES, CPUS, _cpus_in_use
 from provisioner.machines.aws.session import Session
+from provisioner.machines.cloud.driver import ExistingResource
 from tests.clouds.accounts import AwsAccount
 from tests.clouds.commands import Commands, documented
 from tests.clouds.fault_plan import is_write
 from tests.clouds.faults import DESTROY, FAULTS, fail_at_every_write, fail_at_single_calls
 from tests.clouds.model import OPERATOR, admits
+from tests.clouds.scaled_pool import ScaledPool
 from tests.long_runs import LONG, long_run
 from tests.moto_server import moto_server, simulate
 
@@ -205,7 +211,7 @@ def check_role_of_masters(commands: Commands, account: Account) -> None:
         ({"denied": ["ec2:AssociateAddress", "iam:PassRole"]}, [], "not allowed ec2:AssociateAddress, iam:PassRole"),
         ({"denied": ["iam:CreateRole"]}, [], "--control-role none"),
         ({"denied": ["iam:Simulate*", "ec2:AllocateAddress"]}, [], "not allowed ec2:AllocateAddress"),
-        ({"default_quotas": {CPUS.code: 5}}, [], "vCPUs of on-demand instances"),
+        ({"applied_quotas": {}}, [], "vCPUs of on-demand instances"),
         ({}, ["--instance-type=t3.medium,t4g.medium"], "t3.medium is amd64, t4g.medium is arm64"),
         ({}, ["--instance-type=t4g.medium", "--image=ami-1ecc1e67"], "ami-1ecc1e67 is amd64"),
         ({}, ["--instance-type=t3.medium,t9.huge"], "offers t9.huge"),
@@ -367,3 +373,51 @@ def test_the_operator_of_a_private_cluster_reaches_ssh(commands: Commands, accou
 
     commands.succeed("cluster", "prod", "--admin-cidr=172.16.0.0/24")
     assert sources() == ["172.16.0.1"]
+
+
+def test_a_pool_grows_as_far_as_its_quota_allows(commands, account, monkeypatch):
+    commands.succeed(*SMALL)
+    pool, before = ScaledPool(commands, monkeypatch), len(account.instances())
+    used = _cpus_in_use(Session(REGION))
+    account.simulate(applied_quotas={CPUS.code: used + 2 * 7 + 1}, speed=2)  # so slow that launches are throttled
+
+    first, second = asyncio.run(pool.grow(9)), asyncio.run(pool.grow(1))
+
+    assert (len(first.added), second.added, len(account.instances()) - before) == (7, [], 7)
+    assert pool.members() == {*first.added}
+    assert ["VcpuLimitExceeded" in why for *_, why in (*first.not_joined, *second.not_joined)] == [True] * 3
+    account.simulate()
+    commands.succeed(*DESTROY)
+
+
+@long_run
+def test_the_accounts_own_key_for_disks_and_a_deregistered_image(commands, account):
+    account.simulate(has_own_disk_key=True, denied=["kms:*"])
+    assert "the cloud terminated them: Client.InvalidKMSKey" in commands.fail(*SMALL)
+
+    account.simulate(has_own_disk_key=True)
+    record = commands.home.read_record()
+    commands.home.write_record(replace(record, cloud=replace(record.cloud, image="ami-0000dead")))
+    assert "gets its successor ami-00000005" in commands.succeed(*SMALL)
+
+    commands.require_converged()
+    commands.succeed(*DESTROY)
+
+
+def test_more_than_200_instances_and_volumes_can_be_listed(account):
+    machines = {f"machine/{number}": ExistingResource(f"i-{number:017x}") for number in range(201)}
+    with pytest.raises(ClientError, match="FilterLimitExceeded"):
+        account.ec2.describe_instances(Filters=[{"Name": "instance-id", "Values": [*machines]}])
+
+    assert observe_given(Session(REGION), machines) == {}
+    assert volumes(Session(REGION), "none", "0", [f"vol-{number:017x}" for number in range(201)]) == []
+
+
+def test_masters_without_a_way_out_need_a_proxy_to_run_the_autoscaler(commands, tmp_path):
+    def dry_run(**settings):
+        (inventory := tmp_path / "pools.yaml").write_text(json.dumps({"pools": {"web": {"max": 2}}, **settings}))
+        return commands.run(*BASE, "--private=none", "--dry-run", f"--inventory={inventory}")
+
+    assert "with --private none" in " ".join(dry_run().output.split())
+    assert dry_run(node_autoscaler={"external": True}).exit_code == 0
+    assert "with --private none" not in " ".join(dry_run(proxy="http://192.0.2.9:3128").output.split())

@@ -6,11 +6,13 @@ import os
 import pathlib
 import socket
 import sys
+from unittest import mock
 from urllib.parse import urlsplit
 
 import pytest
 
 from inventory.model import Provider
+from inventory.sources.cloud import TYPE_LABEL
 from provisioner.actions.cluster.cloud import ensure_endpoints
 from provisioner.actions.describe import (
     ClusterOptions,
@@ -25,10 +27,12 @@ from provisioner.actions.etcd.restore_on_new_hosts import (
     planned_move,
     with_endpoints,
 )
+from provisioner.cli import etcd as etcd_commands
 from provisioner.cli.frame import ConnectionOptions, new_run
-from provisioner.errors import InventoryError
+from provisioner.errors import InventoryError, ProvisionError
 from provisioner.machines.base import MachineState
 from provisioner.machines.cloud.driver import CapacityError, UncertainError
+from provisioner.machines.cloud.machines import _POLL_INTERVAL, CloudMachines
 from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.hetzner import session
 from provisioner.machines.hetzner.cluster_tokens import CONTROLLER_TOKEN, ControllerToken
@@ -38,6 +42,8 @@ from tests.clouds.accounts import HetznerAccount
 from tests.clouds.commands import Commands, documented
 from tests.clouds.faults import DESTROY, fail_at_every_write, fail_at_single_calls
 from tests.clouds.hetzner_clusters import Cluster, described, project as project
+from tests.clouds.scaled_pool import ScaledPool
+from tests.fakes import virtual_time
 from tests.hetzner_server import REVOKED, SCARCE, SCARCE_LATER, Project
 from tests.killed_runs import Reach, kill_everywhere
 from tests.long_runs import LONG, long_run
@@ -347,3 +353,90 @@ def test_rerun_converges_after_a_fault_at_any_call(commands: Commands, project: 
 @pytest.mark.parametrize("fault", ["lost", *(pytest.param(fault, marks=long_run) for fault in ("rejected", "outage"))])
 def test_reruns_converge_although_every_change_fails_once(commands: Commands, project: Project, fault: str) -> None:
     fail_at_every_write(commands, OPEN, project.faults.schedule, project.made, fault=fault)
+
+
+@pytest.fixture
+def pool(commands, project, monkeypatch):
+    """A pool in a project with Hetzner's own delays and pages, for a run in virtual time."""
+    commands.succeed("cluster", "prod", "--provider=hetzner", "--admin-cidr=198.51.100.7")
+    pool = ScaledPool(commands, monkeypatch)
+    pool.login_seconds = (10, 40)
+    monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "poll_interval", _POLL_INTERVAL)
+    project.clock.speed, project.skips_waits, project.page_size = 1, False, 50
+    project.requests.clear()
+    return pool
+
+
+def grow(pool, project, count):
+    begun = project.clock.now()
+    outcome = virtual_time.run(pool.grow(count), loop=virtual_time.ThreadedTimeLoop)
+    print(f"{len(outcome.added)} nodes: {len(project.requests)} requests")
+    running = {server["name"] for server in project.of("servers").values() if server["status"] == "running"}
+    assert running - {"prod-1"} == pool.members() == {*outcome.added}
+    assert project.clock.now() - begun > 60
+    return outcome
+
+
+def test_adding_30_nodes_uses_at_most_a_quarter_of_the_hourly_requests(pool, project):
+    assert len(grow(pool, project, 30).added) == 30
+    assert len(project.requests) <= project.allowance.size / 4
+
+
+@long_run
+def test_a_growing_pool_leaves_requests_for_the_projects_other_clients(pool, project):
+    project.allowance.left = 950
+
+    assert len(grow(pool, project, 30).added) == 30
+    assert project.allowance.lowest > 800
+
+
+def test_a_pool_grows_up_to_the_projects_limit(pool, project):
+    project.max_servers = 3
+
+    outcome = grow(pool, project, 3)
+
+    [(_, _, why)] = outcome.not_joined
+    assert (len(outcome.added), "server limit reached" in why) == (2, True)
+
+
+def test_a_retired_type_gets_a_fallback(commands, project):
+    commands.succeed("cluster", "prod", "--provider=hetzner", "--admin-cidr=198.51.100.7", "--instance-type=cx-small")
+    project.of("server_types")[1]["name"] = "cx-next"
+    assert "Append another type" in commands.fail("cluster", "prod", "--nodes=2")
+
+    commands.succeed("cluster", "prod", "--nodes=2", "--instance-type=cx-small,cx-next")
+
+    assert [host.labels[TYPE_LABEL] for host in commands.cluster.spec.hosts] == ["cx-small", "cx-next"]
+
+
+def test_a_rebuild_needs_neither_the_image_nor_the_type_of_the_lost_machines(commands, project, tmp_path, monkeypatch):
+    (inventory := tmp_path / "pools.yaml").write_text("pools: {web: {nodes: 1}}")
+    create = ("cluster", "prod", "--provider=hetzner", "--ssh-via=private", "--instance-type=cx-small", "--image=10")
+    commands.succeed(*create, f"--inventory={inventory}")
+    commands.home.write_record(dataclasses.replace(commands.home.read_record(), quorum_formed=True))
+    project.of("servers").clear()
+    del project.of("images")[10]
+    project.of("server_types")[1]["name"] = "cx-next"
+
+    async def only_machines(run, move, snapshot):
+        await run.provider.create(run.spec.hosts, run.progress.line)
+        raise ProvisionError("the machines run", why="", next_step="")
+
+    (snapshot := tmp_path / "snapshot.db").touch()
+    monkeypatch.setattr(etcd_commands, "chosen_snapshot", lambda *_: snapshot)
+    monkeypatch.setattr(etcd_commands, "fetch_missing_release", lambda *_: None)
+    monkeypatch.setattr(etcd_commands.moving, "check_before", lambda *_: None)
+    monkeypatch.setattr(etcd_commands.moving, "require_old_hosts_down", mock.AsyncMock())
+    monkeypatch.setattr(etcd_commands.moving, "restore_on_new_hosts", only_machines)
+    rebuild = ("etcd", "restore-on-new-hosts", "prod", "--yes")
+
+    assert "Specify another with --image" in commands.fail(*rebuild)
+    assert "no longer offers cx-small" in commands.fail(*rebuild, "--image=debian-13")
+    assert "the machines run" in commands.fail(*rebuild, "--instance-type=cx-next")
+    servers = {*project.of("servers")}
+    assert "the machines run" in commands.fail(*rebuild)
+
+    assert (len(servers), {*project.of("servers")}) == (2, servers)
+    record = commands.home.read_record()
+    [member], [pool] = record.pools.members, record.pools.pools
+    assert (record.quorum_formed, member.machine, pool.machine.image) == (True, pool.machine, "7")

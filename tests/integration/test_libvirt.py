@@ -1,5 +1,6 @@
 """The libvirt provider against a real libvirtd and QEMU. The disks are empty; tests/soak boots a cluster."""
 
+import asyncio
 import contextlib
 import shutil
 import subprocess
@@ -14,7 +15,7 @@ from provisioner.machines.registry import descriptor_of
 from provisioner.machines.ssh_keys import ensure_key
 from provisioner.testing import ContractCluster, ProviderContract
 from tests.clouds.commands import Commands, documented
-from tests.hypervisors.images import read_seed
+from tests.hypervisors.images import publish, read_seed
 from tests.hypervisors.libvirtd import running_libvirtd
 from tests.long_runs import long_run
 
@@ -157,4 +158,26 @@ def test_a_remote_hypervisor_is_used_over_ssh_with_its_bridge(libvirtd, machines
     assert b"vnet" in subprocess.check_output([*libvirtd.in_network, "ip", "link", "show", "master", "br0"])
     assert descriptor_of("libvirt").is_portable(cluster.record)
     assert not libvirtd.virsh("net-list", "--all", "--name")
+    cluster.destroy()
+
+
+@long_run
+def test_a_newer_build_replaces_a_lost_image_but_never_under_a_disk(libvirtd, machines, tmp_path, monkeypatch):
+    image = tmp_path / "published.qcow2"
+    shutil.copy(machines["image"], image)
+    publish(image, monkeypatch)
+    cluster = ContractCluster.described(tmp_path, machines | {"image": "debian-13"})
+    cluster.create()
+    subprocess.run(["qemu-img", "resize", "-q", image, "2G"], check=True)
+    publish(image, monkeypatch)
+    shutil.rmtree(cluster.home.cache / "cloud-images")
+    [marker] = libvirtd.images.rglob("*.complete")
+    libvirtd.virsh("vol-delete", marker.name, cluster.ids()["storage"])
+
+    with pytest.raises(CloudError, match=r"would corrupt contract-1\.qcow2"):
+        cluster.create()
+    asyncio.run(cluster.provider.remove(cluster.hosts, print))
+    assert "gets its successor" in " ".join(cluster.create())
+
+    assert cluster.states() == [MachineState.RUNNING]
     cluster.destroy()

@@ -6,6 +6,8 @@ import copy
 import itertools
 import os
 import shlex
+import shutil
+from pathlib import Path
 
 import pytest
 
@@ -16,7 +18,7 @@ from provisioner.machines.proxmox import session
 from provisioner.testing import ContractCluster, ProviderContract
 from tests.clouds.commands import Commands
 from tests.docs.guides import guide
-from tests.hypervisors.images import qcow2_header, read_seed
+from tests.hypervisors.images import publish, qcow2_header, read_seed
 from tests.hypervisors.proxmox import TOKEN, Vm, proxmox_server
 from tests.long_runs import long_run
 
@@ -166,3 +168,19 @@ def test_an_unusable_site_is_rejected_before_any_change(proxmox, machines, tmp_p
 
     assert "made-up-secret" not in str(raised.value)
     assert not proxmox.tasks
+
+
+def test_a_reinstalled_site_gets_the_current_build_of_its_image(proxmox, machines, tmp_path, monkeypatch):
+    publish(image := Path(machines["image"]), monkeypatch)
+    cluster = ContractCluster.described(tmp_path, {**machines, "image": "debian-13"})
+    cluster.create()
+    image.write_bytes(image.read_bytes() + b"newer")
+    publish(image, monkeypatch)
+    shutil.rmtree(cluster.home.cache / "cloud-images")
+    proxmox.vms.clear()
+    proxmox.files.clear()
+
+    assert "gets its successor" in " ".join(cluster.create())
+
+    assert image.read_bytes() in proxmox.files.values()
+    assert cluster.create() == []

@@ -3,6 +3,7 @@
 from enum import Enum, auto
 
 from inventory.model import ClusterSpec
+from inventory.sources.cloud import InternetAccess
 from provisioner.actions.autoscaler import credentials
 from provisioner.errors import InventoryError
 from provisioner.machines.registry import descriptor_of
@@ -44,9 +45,12 @@ def require_autoscaler_possible(home: ClusterHome, record: ClusterRecord, spec: 
         why = "new nodes need the inventory's `hooks` or `image_archives`, which are files on this machine"
     elif (release := read_release_state(home)) and not release.current.versions.python:
         why = f"their release has no Python of its own until you run `{home.command('upgrade')}`"
+    elif credentials.stored(home):
+        return
+    elif record.cloud and record.cloud.way_out == InternetAccess.NONE and not spec.settings.proxy:
+        why = "with --private none, they reach the cloud's APIs only through the inventory's `proxy`"
     else:
-        if not credentials.stored(home):
-            source.check()
+        source.check()
         return
     raise InventoryError(
         "the masters cannot run the node autoscaler",

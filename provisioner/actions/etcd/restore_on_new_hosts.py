@@ -16,8 +16,9 @@ from pathlib import Path
 
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
 from provisioner.actions.cluster.apply import apply_cluster, check_hosts, install_hosts
-from provisioner.actions.cluster.cloud import record_with_endpoints
-from provisioner.actions.describe import describe_record, free_subnet, with_inventory
+from provisioner.actions.cluster.cloud import next_placement_record, record_with_endpoints
+from provisioner.actions.describe import DescribedCluster, describe_record, free_subnet, with_inventory
+from provisioner.actions.describe_cloud import NO_CLOUD, with_successors
 from provisioner.actions.etcd.plan_restore import plan_restore
 from provisioner.actions.etcd.restore import restore_etcd, resume_or_start_restore
 from provisioner.actions.etcd.restored_nodes import reconcile_on_new_hosts
@@ -29,6 +30,7 @@ from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.actions import Action, ActionPlan, chain, hash_inputs
 from provisioner.execution.fan_out import for_each
 from provisioner.machines.base import MachineState
+from provisioner.machines.cloud.options import CloudOptions
 from provisioner.operation_record import MasterChange, Move, end_operation, read_operation, record_operation
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.units import restart_units
@@ -228,19 +230,33 @@ async def _remove_hosts(old: Run, move: Move, kept: Sequence[HostSpec]) -> None:
     await forget_hosts(old, [host.name for host in lost])
 
 
-def _place(record: ClusterRecord) -> ClusterRecord:
-    """Return the record without the values that are known only once the hosts exist."""
-    cloud = dataclasses.replace(record.cloud, addresses={}, load_balancer="") if record.cloud else None
-    return dataclasses.replace(record, quorum_formed=False, cloud=cloud)
+def _place(record: ClusterRecord) -> object:
+    """Return what tells the old hosts from the new ones. In a cloud, a move can change any machine setting."""
+    return record.cloud.generation if record.cloud else dataclasses.replace(record, quorum_formed=False)
 
 
-async def with_endpoints(home: ClusterHome, move: Move, progress: Progress) -> Move:
+async def with_endpoints(
+    home: ClusterHome, move: Move, progress: Progress, successors: CloudOptions = NO_CLOUD
+) -> Move:
     """Return the move with the masters' public cloud addresses. Call it after `leave_old_hosts`."""
     now = home.read_record()
     if now is None or now.cloud is None:
         return move
-    record = await record_with_endpoints(home, now, progress)
-    home.write_record(record)
+    record = await record_with_endpoints(home, await asyncio.to_thread(with_successors, now, successors), progress)
+    return _store(home, move, record)
+
+
+def with_fallback_placement(run: Run, move: Move, failure: BaseException) -> Move | None:
+    """Return the move with other placements for hosts that lacked capacity, or None if there is none to try."""
+    if move.is_restored or not (fallback := next_placement_record(DescribedCluster(run.spec, move.after), failure)):
+        return None
+    record, is_full = fallback
+    move = _store(run.home, move, record)
+    return None if is_full else move
+
+
+def _store(home: ClusterHome, move: Move, record: ClusterRecord) -> Move:
+    home.write_record(dataclasses.replace(record, quorum_formed=True))
     return dataclasses.replace(move, after=dataclasses.replace(record, quorum_formed=move.after.quorum_formed))
 
 

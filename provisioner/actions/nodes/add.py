@@ -20,7 +20,6 @@ from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step, self_checking
 from provisioner.execution.fan_out import raise_together
 from provisioner.facts.host_facts import RUNTIME_UNITS, units_of
-from provisioner.machines.base import MachineState
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.phases.configure_hosts import BatchedFiles, expecting_files
 from provisioner.phases.connect import connect_hosts, connect_reachable_hosts, locked_hosts, require_matching_clocks
@@ -46,7 +45,9 @@ from provisioner.run import Run
 from provisioner.state import ClusterRecord
 
 
-async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord, command: str = "") -> ActionPlan:
+async def add_nodes(
+    run: Run, new: Sequence[HostSpec], record: ClusterRecord, command: str = "", *, needs_all: bool = True
+) -> ActionPlan:
     """
     Add the hosts and return the plan. Completed actions are skipped. The caller holds the cluster lock.
 
@@ -55,10 +56,11 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord, co
         new: The new hosts.
         record: The record to store. It is written before the first change, so `provision cluster` can also resume.
         command: The command line that resumes the addition; empty for a pool, which has its own record.
+        needs_all: Whether to add no host unless the cloud's quotas allow all of them.
     """
     plan = plan_addition(run.spec, new)
     if isinstance(run.provider, CloudMachines):
-        await asyncio.to_thread(run.provider.require_quota, run.spec.hosts)
+        await asyncio.to_thread(run.provider.require_quota, run.spec.hosts, for_all=needs_all)
     if run.spec.provider.makes_machines:
         await require_clock_of_a_master(run)
     else:
@@ -175,10 +177,7 @@ class Joining:
         self._locked = True
 
     async def _is_reachable(self) -> bool:
-        state = await asyncio.to_thread(self._run.provider.observe, [self._host])
-        return (
-            state[self._host.name] is MachineState.RUNNING and self._locked and self._host.name in self._run.transports
-        )
+        return self._locked and self._host.name in self._run.transports
 
     async def _check(self) -> None:
         await self._facts()

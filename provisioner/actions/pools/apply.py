@@ -206,7 +206,7 @@ class PoolUpdater:
             async with self._running(record) as run:
                 hosts = hosts_named(run.spec, [member.name for member in members])
                 try:
-                    await add_nodes(run, hosts, record)
+                    await add_nodes(run, hosts, record, needs_all=not members[0].cause)
                 except (ProvisionError, ExceptionGroup) as failure:
                     fallback = with_fallback_placement(self._home, DescribedCluster(run.spec, record), failure)
                     if fallback is None:

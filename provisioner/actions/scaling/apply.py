@@ -13,7 +13,7 @@ from provisioner.actions.describe import DescribedCluster, describe_record
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.errors import ProvisionError
 from provisioner.execution.failpoints import reach
-from provisioner.operation_record import unfinished_operations
+from provisioner.operation_record import CaRotation, unfinished_operations
 from provisioner.pools.record import recorded_context, with_pools
 from provisioner.pools.scaling import Scaling, unfinished_members, with_resized_pools, with_scaling
 from provisioner.releases import read_release_state
@@ -21,6 +21,8 @@ from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
 
 RunFactory = Callable[[DescribedCluster], Run]
+BATCH_SIZE = 30
+"""At most this many machines share `join_seconds`, because clouds limit the rate of requests."""
 
 
 @dataclass(slots=True)
@@ -35,8 +37,9 @@ class Outcome:
 
 def pause_reason(home: ClusterHome, record: ClusterRecord) -> str:
     """Return why nothing may be changed now, or an empty string."""
-    if operations := unfinished_operations(home, [host.name for host in describe_record(home, record).hosts]):
-        return f"`{operations[0].resume_command(home)}` is unfinished"
+    for operation in unfinished_operations(home, [host.name for host in describe_record(home, record).hosts]):
+        if not (isinstance(operation, CaRotation) and operation.whole):  # hosts can join between its stages
+            return f"`{operation.resume_command(home)}` is unfinished"
     releases = read_release_state(home)
     if releases is None or (is_on_master(home) and not has_current_program(home)):
         return f"`{home.reconcile_command}` is unfinished"
@@ -73,7 +76,9 @@ class Scaler:
         await self._remove([member for member in leaving if member.name in down])
         joining = self._unfinished(MemberState.JOINING)
         for pool in dict.fromkeys(member.pool for member in joining):
-            await self._add([member for member in joining if member.pool == pool])
+            of_pool = [member for member in joining if member.pool == pool]
+            for start in range(0, len(of_pool), BATCH_SIZE):
+                await self._add(of_pool[start : start + BATCH_SIZE])
         await self._remove([member for member in self._unfinished(MemberState.LEAVING) if member.name not in down])
         return self._outcome
 
@@ -83,8 +88,11 @@ class Scaler:
         if not (failure := await _failure_of(updater.join(members), timeout)):
             return
         down = await updater.find_down(updater.record, members)
+        # One machine fails the whole batch, although the others may have come up.
+        up = [member for member in members if member.name not in down]
+        if down and len(up) > 1 and not await _failure_of(updater.join(up), timeout):
+            members = [member for member in members if member.name in down]
         for member in members:
-            # One machine fails the whole batch, although the others may have come up.
             if why := failure if member.name in down else await _failure_of(updater.join([member]), timeout):
                 self._outcome.not_joined.append((member.pool, member.zone, f"{member.name} did not join ({why})"))
                 given_up = dataclasses.replace(member, state=MemberState.LEAVING, cause=Cause.NOT_JOINED.value)

@@ -57,6 +57,12 @@ def autoscaler_policy(partition: str, cluster: str, cluster_id: str) -> dict[str
             "Resource": "*",
             "Condition": {"StringEquals": {"iam:AWSServiceName": "spot.amazonaws.com"}},
         },
+        {  # for the account's own default key for disks; the five actions that EC2 calls would not fit
+            "Effect": "Allow",
+            "Action": "kms:*",
+            "Resource": "*",
+            "Condition": {"StringLike": {"kms:ViaService": "ec2.*.amazonaws.com"}},
+        },
     ]
     return {"Version": "2012-10-17", "Statement": statements}
 

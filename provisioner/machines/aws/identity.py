@@ -12,7 +12,7 @@ from typing import Any
 
 from provisioner.errors import InventoryError
 from provisioner.machines.aws.observe import own_name
-from provisioner.machines.aws.session import Session, code_of, every, ignoring, translate_errors
+from provisioner.machines.aws.session import Session, code_of, every, filters_for, ignoring, translate_errors
 from provisioner.machines.cloud.driver import TERMINATING_STATES, CloudResource, ExistingResource
 from provisioner.machines.cloud.retries import Backoff
 
@@ -122,12 +122,11 @@ def observe_given(session: Session, machines: Mapping[str, ExistingResource]) ->
         for name, machine in machines.items()
         if machine.state not in TERMINATING_STATES
     }
-    if not names:
-        return {}
-    requested = [{"Name": "instance-id", "Values": sorted(names)}]
-    pages = session.ec2.get_paginator("describe_iam_instance_profile_associations").paginate(Filters=requested)
+    call, key = "describe_iam_instance_profile_associations", "IamInstanceProfileAssociations"
     instance_ids = [
-        association["InstanceId"] for page in pages for association in page["IamInstanceProfileAssociations"]
+        association["InstanceId"]
+        for wanted in filters_for("instance-id", names)
+        for association in every(session.ec2, call, key, Filters=[wanted])
     ]
     return {
         f"role-of/{names[instance_id]}": ExistingResource(instance_id)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from provisioner.machines.aws.observe import CLUSTER_TAG, THING_TAG, own_name
-from provisioner.machines.aws.session import Session, code_of, every, translate_errors
+from provisioner.machines.aws.session import Session, code_of, every, filters_for, translate_errors
 from provisioner.machines.cloud.costs import volume_cost
 from provisioner.machines.cloud.driver import Leftover, Volume
 
@@ -21,9 +21,8 @@ def volumes(session: Session, cluster: str, cluster_id: str, known: Collection[s
     ways: list[dict[str, Any]] = [
         {"Name": f"tag:{_cluster_tag(cluster)}", "Values": ["owned"]},
         {"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]},
+        *filters_for("volume-id", known),
     ]
-    if known:
-        ways.append({"Name": "volume-id", "Values": sorted(known)})
     by_id: dict[str, Volume] = {}
     with translate_errors("list volumes"):
         for way in ways:

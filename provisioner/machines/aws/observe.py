@@ -120,6 +120,7 @@ def _machines(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
             instance.get("PublicIpAddress") or "",
             f"aws:///{instance['Placement']['AvailabilityZone']}/{instance['InstanceId']}",
             token=instance.get("ClientToken") or "",
+            reason=(instance.get("StateReason") or {}).get("Message", ""),
         )
         for instance in listed
     }

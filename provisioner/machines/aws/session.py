@@ -6,7 +6,7 @@ boto3 is imported only here and lazily, because importing it takes half a second
 
 import contextlib
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import Any
 
@@ -20,6 +20,7 @@ from provisioner.machines.cloud.driver import (
     NotYetError,
     RejectedError,
     SpentTokenError,
+    ThrottledError,
     UncertainError,
 )
 
@@ -177,6 +178,12 @@ def every(client: Any, call: str, result_key: str, **parameters: Any) -> list[An
     return [item for page in pages for item in page.get(result_key, ())]
 
 
+def filters_for(name: str, values: Iterable[str]) -> list[dict[str, Any]]:
+    """Return filters that together match all the values, one for each call. EC2 accepts 200 values in a call."""
+    ordered = sorted(values)
+    return [{"Name": name, "Values": ordered[start : start + 200]} for start in range(0, len(ordered), 200)]
+
+
 def code_of(error: Exception) -> str:
     """Return the AWS error code, or "" if the error is not an AWS response."""
     response = getattr(error, "response", None) or {}
@@ -221,7 +228,8 @@ def _error_class(error: Exception) -> type[CloudError]:
         (_CAPACITY, CapacityError),
         (_DENIED, DeniedError),
         (("IdempotentInstanceTerminated",), SpentTokenError),
-        ((*_LATE, *_THROTTLED), NotYetError),
+        (_LATE, NotYetError),
+        (_THROTTLED, ThrottledError),
         (_REPEATED, UncertainError),
     )
     if error_class := next((kind for codes, kind in classes if code in codes), None):

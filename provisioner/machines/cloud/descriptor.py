@@ -1,6 +1,7 @@
 """The part of a provider's descriptor that all clouds share, and what each of them adds."""
 
 import dataclasses
+import functools
 from abc import abstractmethod
 from collections.abc import Mapping
 from typing import ClassVar
@@ -84,7 +85,23 @@ class CloudDescriptor(ProviderDescriptor):
             lambda host, identity: self.machine_resources(host, settings, identity),
             reach=reach,
             on_hypervisor=self.is_hypervisor,
+            current_image=functools.cache(functools.partial(self.current_image, home, record)),
         )
+
+    def current_image(self, home: ClusterHome, record: ClusterRecord, image: str) -> str:
+        """Return the image, or if it has vanished, the one that its name stands for now. Raises ProvisionError."""
+        settings = settings_of(record)
+        names = {
+            machine.image: (pool.requested.image or settings.image_name, machine.architecture)
+            for pool in record.pools.pools
+            for machine in (pool.machine, *(member.machine for member in record.pools.members_of(pool.name)))
+        }
+        name, architecture = {**names, settings.image: (settings.image_name, settings.architecture)}.get(
+            image, ("", "")
+        )
+        if name in ("", image) or self.image_exists(dataclasses.replace(settings, image=image)):
+            return image
+        return self.choose(dataclasses.replace(options_at(settings), architecture=architecture, image=name)).image
 
     def resolve_pool(self, record: ClusterRecord, requested: MachineSettings) -> MachineSettings:
         settings = settings_of(record)

@@ -33,7 +33,11 @@ class UncertainError(CloudError):
 
 
 class NotYetError(CloudError):
-    """A transient error caused by eventual consistency or throttling."""
+    """A transient error caused by eventual consistency."""
+
+
+class ThrottledError(NotYetError):
+    """The account has used up its requests for now."""
 
 
 class SpentTokenError(CloudError):
@@ -100,6 +104,8 @@ class ExistingResource:
     """The idempotency token that created a machine, if the cloud supports tokens."""
     has: frozenset[str] | None = None
     """The parts that were observed, to compare with `CloudResource.needs`. None if they are unknown."""
+    reason: str = ""
+    """For machines: why the cloud has stopped or terminated it."""
 
 
 @dataclass(frozen=True, slots=True)

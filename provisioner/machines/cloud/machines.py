@@ -6,15 +6,21 @@ resource by tag or requests it again with the same token. A tagged resource that
 """
 
 import asyncio
+import dataclasses
+import itertools
+import math
 import time
 import uuid
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 from functools import partial
 from pathlib import Path
 
 from cluster.clock import monotonic
 from inventory.model import HostSpec
 from provisioner.errors import ProvisionError
+from provisioner.execution.fan_out import MAX_CONCURRENT_HOSTS
 from provisioner.journal import Journal, JournalEntry
 from provisioner.machines.base import MachineState, Report
 from provisioner.machines.cloud.billing import billed_resources
@@ -36,7 +42,7 @@ from provisioner.machines.cloud.driver import (
 )
 from provisioner.machines.cloud.first_boot import with_login_keys
 from provisioner.machines.cloud.host_identities import first_identities, forget_identity
-from provisioner.machines.cloud.retries import Backoff
+from provisioner.machines.cloud.retries import Backoff, SharedCall
 from provisioner.machines.programs import require_ssh
 from provisioner.machines.ssh_keys import ensure_operator_key, login_keys
 from provisioner.state import ClusterHome
@@ -82,6 +88,7 @@ class CloudMachines:
         visibility_timeout: float = VISIBILITY_TIMEOUT,
         poll_interval: float = _POLL_INTERVAL,
         on_hypervisor: bool = False,
+        current_image: Callable[[str], str] = lambda image: image,
     ) -> None:
         """
         Args:
@@ -93,6 +100,7 @@ class CloudMachines:
             visibility_timeout: Seconds to wait for a requested resource to become visible.
             poll_interval: Seconds between polls.
             on_hypervisor: Whether the resources cost nothing and are visible immediately.
+            current_image: Returns an image, or its successor if it has vanished.
         """
         self._is_billed = not on_hypervisor
         visibility_timeout = 0.0 if on_hypervisor else visibility_timeout
@@ -100,6 +108,12 @@ class CloudMachines:
         self._journal = Journal(home.journal, lambda: home.checkpoint())
         self._ids: dict[str, str] = {}
         self._reach, self._visibility_timeout, self._poll_interval = reach, visibility_timeout, poll_interval
+        self._current_image = current_image
+        # Creating a server blocks for a minute, and asyncio's own threads are few.
+        self._creators = ThreadPoolExecutor(MAX_CONCURRENT_HOSTS)
+        # Hosts that join together share their observations, each of which takes 6 to 20 requests.
+        self._look = SharedCall(self._observe, itertools.repeat(0.0))
+        self._poll = SharedCall(self._observe, Backoff(math.inf, poll_interval).pauses())
 
     @property
     def _backoff(self) -> Backoff:
@@ -255,10 +269,14 @@ class CloudMachines:
         self, todo: Sequence[CloudResource], existing: Mapping[str, ExistingResource], report: Report
     ) -> dict[str, ExistingResource]:
         """Create resources concurrently. Those whose token belongs to a deleted resource are left out of the result."""
-        known = self._entries().keys()
+        known, loop = self._entries().keys(), asyncio.get_running_loop()
+        todo = await asyncio.to_thread(self._with_current_images, todo, report)
         tokens = self._journal_tokens([resource.name for resource in todo], existing)
         calls = (
-            asyncio.to_thread(self._make_one, resource, existing, tokens[resource.name], report) for resource in todo
+            loop.run_in_executor(
+                self._creators, copy_context().run, self._make_one, resource, existing, tokens[resource.name], report
+            )
+            for resource in todo
         )
         results = dict(zip(tokens, await asyncio.gather(*calls, return_exceptions=True), strict=True))
         not_created = [
@@ -274,6 +292,16 @@ class CloudMachines:
                 await self._delete_resources(stale, report)
         _raise_failures(results)
         return {name: result for name, result in results.items() if isinstance(result, ExistingResource)}
+
+    def _with_current_images(self, resources: Sequence[CloudResource], report: Report) -> list[CloudResource]:
+        """The record keeps the vanished image, because another one there would replace the members of its pools."""
+        current = list(resources)
+        for index, resource in enumerate(resources):
+            old = resource.settings.get("image")
+            if isinstance(old, str) and (new := self._backoff.retrying(partial(self._current_image, old))) != old:
+                report(f"the image {old} no longer exists; {resource.name} gets its successor {new}")
+                current[index] = dataclasses.replace(resource, settings={**resource.settings, "image": new})
+        return current
 
     def _update_one(
         self, resource: CloudResource, existing: Mapping[str, ExistingResource], report: Report
@@ -292,13 +320,19 @@ class CloudMachines:
         self._reach(f"updated {resource.name}")
         return refreshed()[resource.name]
 
-    def require_quota(self, hosts: Sequence[HostSpec], existing: Mapping[str, ExistingResource] | None = None) -> None:
-        """Raise ProvisionError if quotas, permissions or anything else that can be checked rule out these hosts."""
+    def require_quota(
+        self, hosts: Sequence[HostSpec], existing: Mapping[str, ExistingResource] | None = None, *, for_all: bool = True
+    ) -> None:
+        """
+        Raise ProvisionError if quotas, permissions or anything else that can be checked rule out these hosts.
+
+        Without `for_all`, quotas are left to the cloud, which rejects only the machines that exceed them.
+        """
         existing = self._observe() if existing is None else existing
         if not (left := missing(self.wanted(hosts), existing)):
             return
-        self._driver.check(left, existing)
-        if short := self._driver.shortages(left):
+        self._driver.check(self._with_current_images(left, lambda _: None), existing)
+        if for_all and (short := self._driver.shortages(left)):
             raise CloudError(
                 "the account's quotas are too low",
                 why="; ".join(short),
@@ -360,7 +394,7 @@ class CloudMachines:
         requested = self._entries().keys() & names
         while True:
             is_last = monotonic() >= deadline  # a slow observation shows the state at its start
-            existing = await asyncio.to_thread(self._observe)
+            existing = await self._look.result()
             if not requested - existing.keys() or is_last:
                 return existing
             await asyncio.sleep(self._poll_interval)
@@ -371,12 +405,14 @@ class CloudMachines:
         """Start stopped machines, wait until all are running, and return them. `created` has their IDs."""
         ids = {f"{MACHINE}/{host}": created[f"{MACHINE}/{host}"].id for host in hosts}
         started: set[str] = set()
-        for pause in Backoff(START_TIMEOUT, self._poll_interval).pauses():
-            existing = await asyncio.to_thread(self._observe)
+        observation = self._look if all(created[name].state == "running" for name in ids) else self._poll
+        for _ in Backoff(START_TIMEOUT, self._poll_interval).pauses():
+            existing, observation = await observation.result(), self._poll
             # The cloud may still list a machine's predecessor instead.
             machines = {name: resource for name, resource in existing.items() if ids.get(name) == resource.id}
             if ended := [name for name, resource in machines.items() if resource.state in TERMINATING_STATES]:
-                raise self._not_started(ended, "the cloud terminated them")
+                reasons = sorted({machines[name].reason for name in ended} - {""})
+                raise self._not_started(ended, ": ".join(["the cloud terminated them", *reasons]))
             for machine in {resource.id for resource in machines.values() if resource.state == "stopped"} - started:
                 await asyncio.to_thread(self._backoff.retrying, partial(self._driver.start, machine))
                 started.add(machine)
@@ -384,7 +420,6 @@ class CloudMachines:
             if not slow:
                 self._remember(existing)
                 return machines
-            await asyncio.sleep(pause)
         raise self._not_started(slow, f"the cloud did not report them as running within {START_TIMEOUT:g} s")
 
     def _not_started(self, names: Sequence[str], why: str) -> ProvisionError:
@@ -505,9 +540,9 @@ class CloudMachines:
 
         A machine holds its address and groups until it is terminated. Raises CloudError on timeout.
         """
-        deadline = monotonic() + DELETE_TIMEOUT
+        deadline, observation = monotonic() + DELETE_TIMEOUT, self._look
         while True:
-            existing = await asyncio.to_thread(self._observe)
+            existing, observation = await observation.result(), self._poll
             slow = [name for name in names if name in existing and not is_acceptable(existing[name].state)]
             if not slow:
                 return existing
@@ -517,7 +552,6 @@ class CloudMachines:
                     why=f"the cloud did not report them as terminated within {DELETE_TIMEOUT:g} s",
                     next_step="Check them in the cloud console, then run again.",
                 )
-            await asyncio.sleep(self._poll_interval)
 
     def _entries(self) -> dict[str, JournalEntry]:
         return {entry.name: entry for entry in self._journal.entries() if entry.kind == "cloud"}

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from provisioner.errors import InventoryError
+from provisioner.machines.cloud.driver import CapacityError
 from provisioner.machines.cloud.images import AMD64, ARM64, common_architecture, image_name
 from provisioner.machines.cloud.options import Choices, CloudOptions
 from provisioner.machines.hetzner.session import code_of, open_client, translate_errors
@@ -132,6 +133,16 @@ def _image(client: Any, name: str, architecture: str) -> Any:
             next_step="Specify --image debian-13, debian-12, ubuntu-24.04, or the numeric ID of a snapshot.",
         )
     return image
+
+
+def require_offered(client: Any, name: str, zone: str) -> None:
+    """Raise CapacityError if a type has been retired or is sold out, so that its fallbacks are tried."""
+    if not _offers(client.server_types.get_all(), name, zone):
+        raise CapacityError(
+            f"Hetzner no longer offers {name} in {zone}",
+            why="the type is sold out, deprecated or retired",
+            next_step="Append another type to --instance-type, as a fallback.",
+        )
 
 
 def _offers(types: Sequence[Any], name: str, zone: str) -> bool:

@@ -24,7 +24,7 @@ from provisioner.machines.cloud.driver import (
     Volume,
 )
 from provisioner.machines.cloud.retries import Backoff
-from provisioner.machines.hetzner.choose import image_exists, monthly_price
+from provisioner.machines.hetzner.choose import image_exists, monthly_price, require_offered
 from provisioner.machines.hetzner.cluster_resources import ADMIN_PORTS, HEALTHY_STATUSES, KINDS
 from provisioner.machines.hetzner.observe import MASTER_LABEL, THING_LABEL, found_resource, observed
 from provisioner.machines.hetzner.session import code_of, open_client, translate_errors
@@ -41,7 +41,8 @@ _CLIENTS = {
     "machine": "servers",
 }
 _MAX_LABEL = 63
-_CREATION = Backoff(timeout=600.0, interval=1.0)
+_INVALID = ("invalid_input", "invalid_server_type", "not_found")
+_CREATION = Backoff(timeout=600.0, interval=15.0)
 
 
 class HetznerDriver:
@@ -87,6 +88,8 @@ class HetznerDriver:
             try:
                 return found_resource(resource.kind, calls[resource.kind](resource, existing, name))
             except Exception as error:
+                if resource.kind == "machine" and code_of(error) in _INVALID:
+                    require_offered(self._client, resource.settings["type"], resource.settings["zone"])
                 if code_of(error) != "uniqueness_error":
                     raise
                 existing_object = getattr(self._client, _CLIENTS[resource.kind]).get_by_name(name)
@@ -298,7 +301,9 @@ class HetznerDriver:
     def _delete(self, client: str, id_: str, name: str) -> None:
         with translate_errors(f"remove {name}"):
             try:
-                getattr(self._client, client).get_by_id(int(id_)).delete()
+                action = getattr(self._client, client).get_by_id(int(id_)).delete()
+                if client == "servers":  # polling the action takes fewer requests than observing the cluster
+                    action.wait_until_finished()
             except Exception as error:
                 if code_of(error) != "not_found":
                     raise
@@ -369,13 +374,8 @@ class HetznerDriver:
             prices = {
                 server_type.name: monthly_price(server_type) for server_type in self._client.server_types.get_all()
             }
-        if unknown := sorted({*kinds} - prices.keys()):
-            raise CloudError(
-                f"Hetzner has no server type {', '.join(unknown)}",
-                why="it is not in the list of server types",
-                next_step="Specify another with --instance-type.",
-            )
-        total = sum(prices[kind] for kind in kinds)
+        # Servers of a retired type keep running, but it has no price.
+        total = sum(prices[kind] for kind in kinds) if prices.keys() >= {*kinds} else 0
         return (
             f"about {total:.0f} EUR per month for servers, excluding taxes, addresses and load balancer"
             if total

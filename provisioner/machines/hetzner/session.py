@@ -2,11 +2,15 @@
 
 import contextlib
 import os
+import threading
+import time
 from collections.abc import Iterator
 from typing import Any
 
 from cluster.cli_support.extras import install_command
+from cluster.clock import monotonic
 from provisioner.errors import InventoryError
+from provisioner.execution.fan_out import MAX_CONCURRENT_HOSTS
 from provisioner.machines.cloud.driver import (
     CapacityError,
     CloudError,
@@ -14,6 +18,7 @@ from provisioner.machines.cloud.driver import (
     InUseError,
     NotYetError,
     RejectedError,
+    ThrottledError,
     UncertainError,
 )
 
@@ -21,7 +26,7 @@ TOKEN, ENDPOINT = "HCLOUD_TOKEN", "HCLOUD_ENDPOINT"
 _IN_USE = ("resource_in_use", "locked", "conflict", "must_be_unassigned", "primary_ip_assigned")
 _CAPACITY = ("resource_unavailable", "placement_error")
 _AUTH_ERRORS = ("unauthorized", "forbidden", "token_readonly")
-_PASSING = ("no_subnet_available", "rate_limit_exceeded", "maintenance")
+_PASSING = ("no_subnet_available", "maintenance")
 _UNCERTAIN = ("service_error", "server_error", "unavailable", "bad_gateway", "timeout", "500", "502", "503", "504")
 TIMEOUT = (10.0, 60.0)  # seconds to connect, and to wait for a response
 
@@ -45,10 +50,35 @@ def open_client(token: str = "") -> Any:
         )
     endpoint = {"api_endpoint": os.environ[ENDPOINT]} if os.environ.get(ENDPOINT) else {}
     client = hcloud.Client(
-        token=token, application_name="hanse", poll_interval=0.5, poll_max_retries=1200, timeout=TIMEOUT, **endpoint
+        token=token,
+        application_name="hanse",
+        poll_interval=_poll_pause,
+        poll_max_retries=45,
+        timeout=TIMEOUT,
+        **endpoint,
     )
     _retry_reads(client)
+    client._client._session.hooks["response"].append(_Reserve())
     return client
+
+
+def _poll_pause(polls: int) -> float:
+    """Return the seconds until an action is read again. Creating a server takes more than a minute."""
+    return float(min(2 ** (polls - 1), 15))
+
+
+class _Reserve:
+    """A response hook that leaves a quarter of the project's hourly requests to others, such as the CSI driver."""
+
+    def __init__(self) -> None:
+        self._lock, self._next_turn = threading.Lock(), 0.0
+
+    def __call__(self, response: Any, **_: object) -> None:
+        limit, remaining = (response.headers.get(f"RateLimit-{name}", "") for name in ("Limit", "Remaining"))
+        if limit.isdecimal() and remaining.isdecimal() and int(remaining) < int(limit) / 4:
+            with self._lock:  # in each turn, the project gets one request back
+                turn = self._next_turn = max(self._next_turn, monotonic()) + 3600 / int(limit)
+            time.sleep(max(turn - monotonic(), 0))
 
 
 def _retry_reads(client: Any) -> None:
@@ -68,7 +98,7 @@ def _retry_reads(client: Any) -> None:
         respect_retry_after_header=False,
     )
     for scheme in ("https://", "http://"):
-        client._client._session.mount(scheme, HTTPAdapter(max_retries=retry))
+        client._client._session.mount(scheme, HTTPAdapter(max_retries=retry, pool_maxsize=MAX_CONCURRENT_HOSTS))
 
 
 def code_of(error: Exception) -> str:
@@ -92,6 +122,7 @@ def translate_errors(what: str) -> Iterator[None]:
             (_CAPACITY, CapacityError),
             (_AUTH_ERRORS, DeniedError),
             (_PASSING, NotYetError),
+            (("rate_limit_exceeded",), ThrottledError),
             (_UNCERTAIN, UncertainError),
             (("invalid_input", "invalid_server_type", "resource_limit_exceeded"), RejectedError),
         )

@@ -2,6 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Mapping
+from pathlib import Path
 from typing import NamedTuple
 
 from inventory.pools.model import MachineSettings
@@ -12,10 +13,10 @@ from provisioner.machines.cloud.images import AMD64
 from provisioner.machines.cloud.options import Choices, CloudOptions
 from provisioner.machines.cloud.provider_options import ProviderOption
 from provisioner.machines.descriptor import Feature
-from provisioner.machines.hypervisor.images import resolve_image
+from provisioner.machines.hypervisor.images import current_image, resolve_image
 from provisioner.machines.hypervisor.machine import DEFAULT_TYPE, parse_size
 from provisioner.machines.hypervisor.network import network_options
-from provisioner.state import ClusterRecord
+from provisioner.state import ClusterHome, ClusterRecord
 
 USER = "hanse-admin"
 COMMON_OPTIONS = {
@@ -76,5 +77,9 @@ class HypervisorDescriptor(CloudDescriptor):
         )
 
     def image_exists(self, settings: CloudSettings) -> bool:
-        """The hypervisor has its own copy once the cluster is prepared."""
-        return settings.is_prepared
+        """The hypervisor has its own copy once the cluster is prepared, but a lost file cannot be uploaded again."""
+        source = settings.image.rpartition("#")[0]
+        return settings.is_prepared and (not source.startswith("/") or Path(source).exists())
+
+    def current_image(self, home: ClusterHome, record: ClusterRecord, image: str) -> str:
+        return current_image(image, home.cache)

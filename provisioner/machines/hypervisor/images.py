@@ -40,6 +40,17 @@ def resolve_image(requested: str) -> str:
     return f"{directory}/{file}#{line[1]}"
 
 
+def current_image(image: str, cache: Path) -> str:
+    """Return the image, or if it is not in the cache, the build that the distribution has at its URL now."""
+    names = {f"{directory}/{file}": name for name, (directory, file, _) in PUBLISHED.items()}
+    name = names.get(image.rpartition("#")[0])
+    return resolve_image(name) if name and not _cached(image, cache).exists() else image
+
+
+def _cached(image: str, cache: Path) -> Path:
+    return cache / "cloud-images" / f"{short_checksum(image)}.qcow2"
+
+
 def short_checksum(image: str) -> str:
     return image.rpartition("#")[2][:12]
 
@@ -53,7 +64,7 @@ def image_file(image: str, cache: Path) -> Path:
         return Path(source)
     cache.mkdir(parents=True, exist_ok=True)
     with file_lock(cache / "cloud-images.lock", "the cloud images"):
-        return download(source, checksum, cache / "cloud-images" / f"{short_checksum(image)}.qcow2")
+        return download(source, checksum, _cached(image, cache))
 
 
 def _require_qcow2(path: str) -> None:

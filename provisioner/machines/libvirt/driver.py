@@ -93,7 +93,7 @@ class LibvirtDriver(HypervisorDriver):
         identifier = self._uuid(resource.name)
         with self._lock:
             if resource.kind == IMAGE:
-                return self._upload_image(resource.settings[IMAGE])
+                return self._upload_image(resource.name.partition("/")[2], resource.settings[IMAGE])
             if resource.kind == NETWORK:
                 xml = definitions.network_xml(self._name, identifier, self._settings.network, self._options["gateway"])
                 self._virsh.run("net-define", STDIN, stdin=xml)
@@ -105,9 +105,15 @@ class LibvirtDriver(HypervisorDriver):
             self.update(resource, existing)
         return ExistingResource(identifier)
 
-    def _upload_image(self, image: str) -> ExistingResource:
-        checksum = short_checksum(image)
+    def _upload_image(self, checksum: str, image: str) -> ExistingResource:
+        """`checksum` is that of the recorded image, whose name a successor takes."""
         if checksum + _COMPLETE not in self._storage.names():
+            if checksum != short_checksum(image) and (disks := self._storage.overlays_of(f"{checksum}.qcow2")):
+                raise CloudError(
+                    f"the image {self._storage.path(checksum)}.qcow2 is missing, and is no longer published",
+                    why=f"another build in its place would corrupt {', '.join(disks)}",
+                    next_step=f"Copy it to {self._home.cache}/cloud-images/{checksum}.qcow2, or delete these disks.",
+                )
             self._storage.upload(f"{checksum}.qcow2", image_file(image, self._home.cache))
             self._storage.create_empty(checksum + _COMPLETE)
         return ExistingResource(checksum)

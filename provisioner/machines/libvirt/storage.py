@@ -39,6 +39,15 @@ class Storage:
         xml = overlay_xml(self._prefix + name, max(gib << 30, minimum), self.path(image))
         self._virsh.run("vol-create", self._pool, STDIN, stdin=xml)
 
+    def overlays_of(self, image: str) -> list[str]:
+        """Return the disks that store only their differences from the image."""
+        return [
+            name
+            for name in sorted(self.names())
+            if self._virsh.xml("vol-dumpxml", self._pool, self._prefix + name).findtext("backingStore/path")
+            == self.path(image)
+        ]
+
     def delete(self, *names: str) -> None:
         """Delete those of the volumes that exist, in this order."""
         existing = self.names()

@@ -8,6 +8,7 @@ import botocore.session
 import pytest
 
 import provisioner.machines.aws as aws_package
+from provisioner.machines.aws.autoscaler_user import autoscaler_policy
 from provisioner.machines.aws.identity import control_policy
 from provisioner.machines.aws.permissions import _ACTIONS
 from tests.clouds.iam import is_allowed
@@ -43,6 +44,7 @@ def test_policies_allow_exactly_the_audited_calls() -> None:
     first_use = {action for rules in CALLS.values() for action in rules.get("linked", {}).get("also", ())}
 
     allowed = actions_of(POLICY) | actions_of(control_policy("one"))
+    allowed -= {action for action in allowed if action.startswith("kms:")}  # EC2 makes these calls
 
     assert allowed == CALLS.keys() - {"sts:GetCallerIdentity"} | IMPLIED | first_use
     assert {action for listed in _ACTIONS.values() for action in listed.split()} <= actions_of(POLICY)
@@ -52,3 +54,10 @@ def test_policies_allow_exactly_the_audited_calls() -> None:
 def test_operator_can_change_only_the_roles_of_clusters(action: str) -> None:
     assert is_allowed([POLICY], action, "arn:aws:iam::1:role/hanse-0123", {})
     assert not is_allowed([POLICY], action, "arn:aws:iam::1:role/admin", {})
+
+
+def test_keys_can_be_used_only_through_ec2() -> None:
+    for policy in (POLICY, autoscaler_policy("aws", "prod", "0")):
+        assert is_allowed([policy], "kms:CreateGrant", "*", {"kms:ViaService": "ec2.eu-west-1.amazonaws.com"})
+        assert not is_allowed([policy], "kms:Decrypt", "*", {"kms:ViaService": "s3.eu-west-1.amazonaws.com"})
+        assert not is_allowed([policy], "kms:Decrypt", "*", {})

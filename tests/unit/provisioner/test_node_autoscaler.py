@@ -17,6 +17,7 @@ from provisioner.actions.autoscaler.inputs import pool_input
 from provisioner.actions.scaling.leader import Leader
 from provisioner.actions.scaling.worker import apply_option
 from provisioner.errors import ProvisionError
+from provisioner.operation_record import unfinished_operations
 from provisioner.phases.join_nodes import start_node_services
 from provisioner.pools.scaling import Scaling, fingerprint
 from provisioner.state import ClusterHome, LockedError
@@ -203,3 +204,14 @@ def test_the_leader_explains_failed_removals_and_paused_pools(cluster):
     assert explanations() == {"web": ["The last attempt to remove sim-web-1 failed: a budget blocks it."]}
     cluster.team.run(["pools", "update", "sim", "web", "--min=2"], "did sim-web-2/machine")
     assert explanations() == {"web": ["Paused until `provision pools update sim web` has finished."]}
+
+
+def test_nodes_join_and_leave_while_a_ca_rotation_waits_for_its_last_stage(cluster):
+    cluster.apply(add=1)
+    cluster.team.succeed("certs", "rotate-ca", "sim")
+
+    cluster.apply(add=1, remove=["sim-web-1"])
+
+    assert cluster.settled_members() == {"sim-web-2"}
+    cluster.team.succeed("certs", "rotate-ca", "sim")
+    assert not unfinished_operations(cluster.home)

@@ -1,6 +1,5 @@
 """The manual's plug-in, installed through an entry point, and the settings that all hypervisors share."""
 
-import hashlib
 import json
 import re
 import sys
@@ -16,7 +15,7 @@ from provisioner.machines.registry import descriptor_of
 from provisioner.state import FEDERATION, ClusterHome
 from provisioner.testing import ProviderContract
 from tests.clouds.commands import Commands
-from tests.hypervisors.images import qcow2_header
+from tests.hypervisors.images import publish, qcow2_header
 
 MANUAL = Path(__file__).parents[3] / "docs/create/provider-plugins.md"
 CREATE = ("cluster", "prod", "--provider=example")
@@ -46,9 +45,7 @@ def plugin(tmp_path, monkeypatch):
 @pytest.fixture(autouse=True)
 def published(tmp_path, monkeypatch):
     image = Path(qcow2_header(tmp_path))
-    checksum = hashlib.sha512(image.read_bytes()).hexdigest()
-    (tmp_path / "SUMS").write_text(f"{'0' * 128}  {image.name}.json\n{checksum}  {image.name}\n")
-    monkeypatch.setattr(images, "PUBLISHED", {"debian-13": (tmp_path.as_uri(), image.name, "SUMS")})
+    publish(image, monkeypatch)
     return image
 
 
