@@ -47,6 +47,12 @@ class ReleaseFeature(StrEnum):
     """Hosts that a restore has excluded stop serving and rejoin. The name server accepts `--address-record`."""
     STORED_SOCKETS = "stored-sockets"
     """Cluster DNS takes its sockets back from systemd. An older one could not listen while systemd holds them."""
+    HOST_TUNING = "host-tuning"
+    """
+    Hosts get kubeadm's OOM scores, limits and kernel parameters, and upgrades only reload HAProxy.
+
+    An older release could run with them, but its cluster must not restart or change before it is upgraded.
+    """
 
 
 def features_missing_from(declared: Collection[str] | None, versions: ReleaseVersions) -> frozenset[ReleaseFeature]:

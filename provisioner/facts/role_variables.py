@@ -19,6 +19,7 @@ def cgroup_driver(facts: HostFacts, release: str) -> str:
 
 def role_variables(facts: HostFacts, release: str) -> dict[str, str | bool]:
     """Return additional entries of the variable `hanse_host`. Installing the roles does not change them."""
+    is_tuned = ReleaseFeature.HOST_TUNING not in facts.missing_features(release)
     return {
         **({} if ReleaseFeature.LOCAL_IMPORT in facts.missing_features(release) else {"local_import": True}),
         **({} if ReleaseFeature.ETCD_UPKEEP in facts.missing_features(release) else {"etcd_upkeep": True}),
@@ -26,7 +27,8 @@ def role_variables(facts: HostFacts, release: str) -> dict[str, str | bool]:
         **({} if ReleaseFeature.ETCD_GUARD in facts.missing_features(release) else {"etcd_guard": True}),
         **({} if ReleaseFeature.STORED_SOCKETS in facts.missing_features(release) else {"stored_sockets": True}),
         **({"apparmor": True} if facts.apparmor else {}),
-        **({"own_kernel": True} if facts.own_kernel else {}),
+        **({"tuned": True} if is_tuned else {}),
+        **({"own_kernel": True} if is_tuned and facts.own_kernel else {}),
         "cgroup_driver": cgroup_driver(facts, release),
         "resolv_conf": facts.resolv_conf,
         "network_manager": facts.network_manager,

@@ -18,7 +18,7 @@ def unit(control_role: str, provider: Provider = Provider.AWS) -> str:
     )
     shared = cluster_variables(cloud_cluster("prod", 1, settings, "/key", provider=provider))
     environment = jinja2.Environment(loader=jinja2.FileSystemLoader(TEMPLATES), trim_blocks=True)
-    return environment.get_template("kube-controller-manager.service.j2").render(hanse_cluster=shared)
+    return environment.get_template("kube-controller-manager.service.j2").render(hanse_cluster=shared, hanse_host={})
 
 
 def test_controller_manager_uses_the_cloud_only_with_a_role() -> None:
