@@ -75,17 +75,31 @@ def _is_ready(endpoint: Object) -> bool:
     return (endpoint.get("conditions") or {}).get("ready") is not False
 
 
+def _is_draining(endpoint: Object) -> bool:
+    return bool(endpoint["conditions"].get("terminating")) and endpoint["conditions"].get("serving") is not False
+
+
 def _slice_routes(endpoint_slice: Object) -> Object:
     metadata = _metadata(endpoint_slice, SERVICE_LABEL, HEADLESS_LABEL)
     endpoints = [
         _only(endpoint, "addresses", "conditions", "nodeName", "hints")
         for endpoint in endpoint_slice.get("endpoints") or ()
-        if HEADLESS_LABEL not in metadata["labels"] and (_is_ready(endpoint) or endpoint["conditions"].get("serving"))
+        if HEADLESS_LABEL not in metadata["labels"] and (_is_ready(endpoint) or _is_draining(endpoint))
     ]
     return {"metadata": metadata, **_only(endpoint_slice, "addressType", "ports"), "endpoints": endpoints}
 
 
-def _slice_names(endpoint_slice: Object) -> Object:
+def _slice_hosts(endpoint_slice: Object) -> Object:
+    endpoints = [
+        _only(endpoint, "addresses", "hostname")
+        for endpoint in endpoint_slice.get("endpoints") or ()
+        if _is_ready(endpoint)
+    ]
+    metadata = _only(endpoint_slice["metadata"], "name", "namespace", "uid", "labels")
+    return {"metadata": metadata, **_only(endpoint_slice, "addressType", "ports"), "endpoints": endpoints}
+
+
+def _headless_slice_names(endpoint_slice: Object) -> Object:
     metadata = _only(endpoint_slice["metadata"], "name", "namespace", "uid", "labels")
     labels = metadata.get("labels") or {}
     # Only the EndpointSlice controller is known to label the slices of headless Services.
@@ -103,7 +117,12 @@ POD_NETWORK = Projection("PodNetwork", "pods", _pod_network)
 """What NetworkPolicies match, for the Pods that have an address of their own."""
 SLICE_ROUTES = Projection("EndpointSliceRoutes", "endpointslices.discovery.k8s.io", _slice_routes)
 """The endpoints to which kube-proxy may send traffic."""
-SLICE_NAMES = Projection("EndpointSliceNames", "endpointslices.discovery.k8s.io", _slice_names)
-"""The endpoints that have DNS names. The others become one without an address, if any of them is ready."""
+SLICE_NAMES = Projection("EndpointSliceHosts", "endpointslices.discovery.k8s.io", _slice_hosts)
+"""The endpoints that have DNS names."""
+_HEADLESS_NAMES = Projection("EndpointSliceNames", "endpointslices.discovery.k8s.io", _headless_slice_names)
+"""For the DNS servers of releases that name only the endpoints of headless Services."""
 
-PROJECTIONS = {projection.name: projection for projection in (NODE_NETWORK, POD_NETWORK, SLICE_ROUTES, SLICE_NAMES)}
+PROJECTIONS = {
+    projection.name: projection
+    for projection in (NODE_NETWORK, POD_NETWORK, SLICE_ROUTES, SLICE_NAMES, _HEADLESS_NAMES)
+}

@@ -13,7 +13,16 @@ Source: Multi-Cluster Services API, DNS specification 1.0.0.
 from collections.abc import Iterable
 
 from cluster.dns.names import encode_name
-from cluster.dns.records import Records, add_address, add_srv, has_srv_records, ports_of, without_duplicates
+from cluster.dns.records import (
+    Records,
+    add_address,
+    add_srv,
+    dashed,
+    has_srv_records,
+    ports_of,
+    ready_addresses as ready_addresses,
+    without_duplicates,
+)
 from cluster.machinery.objects import Object
 
 CLUSTERSET_DOMAIN = "clusterset.local"
@@ -54,17 +63,9 @@ def _headless(records: Records, base: str, endpoint_slice: Object, with_ports: b
     labels = endpoint_slice["metadata"].get("labels") or {}
     cluster, ports = labels.get(CLUSTER_LABEL) or "", ports_of(endpoint_slice.get("ports")) if with_ports else []
     for hostname, address in ready_addresses(endpoint_slice):
-        host = hostname or address.replace(".", "-").replace(":", "-")
+        host = hostname or dashed(address)
         name = f"{host}.{cluster}.{base}" if cluster else base
         add_address(records, base, address)
         add_address(records, name, address)
         for port in ports:
             add_srv(records, base, port, name)
-
-
-def ready_addresses(endpoint_slice: Object) -> Iterable[tuple[str, str]]:
-    """Yield (hostname or "", address) for each ready endpoint. Unknown readiness counts as ready."""
-    for endpoint in endpoint_slice.get("endpoints") or ():
-        if (endpoint.get("conditions") or {}).get("ready") is not False:
-            for address in endpoint.get("addresses") or ():
-                yield endpoint.get("hostname") or "", address

@@ -19,6 +19,7 @@ from cluster.clock import monotonic
 from cluster.dns.names import name_end
 from cluster.dns.wire import HEADER, MAX_UDP_EDNS, Query, Rcode, Type, build_query
 from cluster.machinery.memo import MIB, Memo
+from cluster.net.families import FAMILIES
 
 log = logging.getLogger(__name__)
 
@@ -164,6 +165,10 @@ class Forwarder:
         reply = await asyncio.shield(task)
         return None if reply is None else (reply, 0)
 
+    async def finish(self) -> None:
+        """Wait for the queries in flight."""
+        await asyncio.gather(*self._in_flight.values(), return_exceptions=True)
+
     async def close(self) -> None:
         tasks = list(self._in_flight.values())
         for task in tasks:
@@ -236,11 +241,11 @@ def reply_message(query: Query, reply: Reply, age: int, *, max_size: int) -> byt
 
 
 def read_resolvers(path: Path, own: str) -> list[tuple[str, int]]:
-    """Return the IPv4 `nameserver` entries of a resolv.conf except `own`. A missing file gives an empty list."""
+    """Return the `nameserver` entries of a resolv.conf except `own`, IPv4 first. A missing file gives an empty list."""
     try:
-        lines = path.read_text().splitlines()
+        lines = path.read_text(errors="replace").splitlines()
     except FileNotFoundError:
-        log.warning("%s does not exist: names outside the cluster cannot be resolved", path)
         return []
     resolvers = [line.split()[1] for line in lines if line.startswith("nameserver") and len(line.split()) > 1]
-    return [(address, 53) for address in dict.fromkeys(resolvers) if address != own and ":" not in address]
+    valid = [address for family in FAMILIES for address in dict.fromkeys(resolvers) if family.address(address)]
+    return [(address, 53) for address in valid if address != own]

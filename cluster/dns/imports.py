@@ -32,6 +32,7 @@ class Imports:
         self._resource = SERVICE_IMPORTS
         self._is_defined = asyncio.Event()
         self._is_deleted = asyncio.Event()
+        self._has_served = asyncio.Event()
         self._definitions = Informer(
             client,
             resources.named("customresourcedefinitions.apiextensions.k8s.io"),
@@ -53,6 +54,12 @@ class Imports:
                 self._is_deleted.clear()
                 await self._follow()
 
+    async def wait_synced(self) -> None:
+        """Wait until the zone is served, or is known not to exist."""
+        await self._definitions.wait_synced()
+        if len(self._definitions):
+            await self._has_served.wait()
+
     def _on_crd_change(self, definition: Object) -> None:
         conditions = (definition.get("status") or {}).get("conditions") or ()
         if any(
@@ -72,6 +79,7 @@ class Imports:
                 running = tasks.create_task(imports.run())
                 await imports.wait_synced()
                 self._zone.serve_clusterset(True)
+                self._has_served.set()
                 log.info("serving zone %s: %s ServiceImports", CLUSTERSET_DOMAIN, len(imports))
                 await self._is_deleted.wait()
                 running.cancel()

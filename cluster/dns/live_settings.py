@@ -50,6 +50,9 @@ class LiveSettings:
             tasks.create_task(self._informer.run())
             tasks.create_task(self._locate())
 
+    async def wait_synced(self) -> None:
+        await self._informer.wait_synced()
+
     def _on_config_map_change(self, config_map: Object) -> None:
         try:
             settings = read_config_map(config_map.get("data") or {})

@@ -2,7 +2,7 @@
 Build the DNS records of a Service and its EndpointSlices. No I/O.
 
     <service>.<namespace>.svc.<domain>                       A, AAAA of the cluster IPs, or of endpoints (headless)
-    <hostname|dashed-ip>.<service>.<namespace>.svc.<domain>  A, AAAA of one endpoint of a headless Service
+    <hostname|dashed-ip>.<service>.<namespace>.svc.<domain>  A, AAAA of one ready endpoint
     _<port>._<protocol>.<service>.<namespace>.svc.<domain>   SRV
     <d.c.b.a>.in-addr.arpa, <…>.ip6.arpa                     PTR back to the name
     ExternalName                                             CNAME
@@ -44,7 +44,7 @@ def service_records(service: Object, slices: Iterable[Object], domain: str) -> R
     Every record of one Service.
 
     Args:
-        slices: its EndpointSlices; only read when it is headless.
+        slices: its EndpointSlices.
         domain: `cluster.local`.
     """
     metadata = service["metadata"]
@@ -57,6 +57,9 @@ def service_records(service: Object, slices: Iterable[Object], domain: str) -> R
         _headless(records, base, list(slices))
     else:
         _cluster_ip(records, base, spec)
+        for endpoint_slice in slices:
+            for name, address in _endpoint_names(base, endpoint_slice):
+                _endpoint(records, name, address)
     return without_duplicates(records)
 
 
@@ -99,27 +102,37 @@ def _cluster_ip(records: Records, base: str, spec: Object) -> None:
 def _headless(records: Records, base: str, slices: Sequence[Object]) -> None:
     with_ports = has_srv_records(base, slices)
     for endpoint_slice in slices:
-        if endpoint_slice.get("addressType") == "FQDN":
-            continue
         ports = ports_of(endpoint_slice.get("ports")) if with_ports else []
-        for endpoint in endpoint_slice.get("endpoints") or ():
-            # An unknown readiness counts as ready: EndpointSlice API, conditions.ready.
-            if (endpoint.get("conditions") or {}).get("ready") is False:
-                continue
+        for name, address in _endpoint_names(base, endpoint_slice):
+            add_address(records, base, address)
+            _endpoint(records, name, address)
+            for port in ports:
+                add_srv(records, base, port, name)
+
+
+def _endpoint_names(base: str, endpoint_slice: Object) -> Iterable[tuple[str, str]]:
+    for hostname, address in ready_addresses(endpoint_slice) if endpoint_slice.get("addressType") != "FQDN" else ():
+        if _is_address(address):
+            yield f"{hostname or dashed(address)}.{base}", address
+
+
+def ready_addresses(endpoint_slice: Object) -> Iterable[tuple[str, str]]:
+    """Yield (hostname or "", address) for each ready endpoint. Unknown readiness counts as ready."""
+    for endpoint in endpoint_slice.get("endpoints") or ():
+        if (endpoint.get("conditions") or {}).get("ready") is not False:
             for address in endpoint.get("addresses") or ():
-                if _is_address(address):
-                    dashed = address.replace(".", "-").replace(":", "-")
-                    _endpoint(records, base, endpoint.get("hostname") or dashed, address, ports)
+                yield endpoint.get("hostname") or "", address
 
 
-def _endpoint(records: Records, base: str, hostname: str, address: str, ports: Iterable[Port]) -> None:
-    name = f"{hostname}.{base}"
-    add_address(records, base, address)
+def dashed(address: str) -> str:
+    """Return the label of an endpoint without a hostname. A label must not end with a dash."""
+    return address.replace(".", "-").replace(":", "-") + ("0" if address.endswith(":") else "")
+
+
+def _endpoint(records: Records, name: str, address: str) -> None:
     add_address(records, name, address)
     with contextlib.suppress(ValueError):  # the name is too long for DNS
         _add_raw(records, reverse_name(address), Type.PTR, encode_name(name))
-    for port in ports:
-        add_srv(records, base, port, name)
 
 
 def ports_of(ports: Iterable[Object] | None) -> list[Port]:

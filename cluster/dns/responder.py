@@ -9,7 +9,7 @@ import struct
 
 from cluster.client.metrics import Counter
 from cluster.dns.access import Access
-from cluster.dns.forwarding import Reply, reply_message
+from cluster.dns.forwarding import TRY_TIMEOUT, Reply, reply_message
 from cluster.dns.routes import Routes
 from cluster.dns.server import MAX_TCP_MESSAGE, Send
 from cluster.dns.splicing import fits, read_ordinary
@@ -104,6 +104,8 @@ class Responder:
         return Answer(query.name, Rcode.NOERROR, [*prefix.answers, *records])
 
     async def close(self) -> None:
+        if self._tasks:  # a client whose query is dropped waits five seconds before it asks again
+            await asyncio.wait(self._tasks, timeout=TRY_TIMEOUT)
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

@@ -5,10 +5,13 @@ Zones can change at runtime. An unchanged zone keeps its cache.
 """
 
 import asyncio
+import logging
 from collections.abc import Iterable, Sequence
 
 from cluster.dns.forwarding import Forwarder, Reply
 from cluster.dns.names import ROOT, is_below
+
+log = logging.getLogger(__name__)
 
 
 class Routes:
@@ -18,13 +21,26 @@ class Routes:
         self._own = own
         self._default = tuple(default)
         self._by_zone: dict[bytes, Forwarder] = {ROOT: Forwarder(self._default)}
+        self._configured: dict[bytes, tuple[tuple[str, int], ...]] = {}
         self._closing: set[asyncio.Task[None]] = set()
+
+    def set_default(self, resolvers: Sequence[tuple[str, int]]) -> None:
+        """Set the host's resolvers."""
+        if tuple(resolvers) != self._default:
+            log.info("the host's name servers are now %s", ", ".join(address for address, _ in resolvers))
+            self._default = tuple(resolvers)
+            self._rebuild()
 
     def set_zones(
         self, zones: Iterable[tuple[bytes, Sequence[tuple[str, int]]]], upstream: Sequence[tuple[str, int]] = ()
     ) -> None:
         """Set the resolvers of each zone (in wire format). Other names go to `upstream` if it is not empty."""
-        wanted = {ROOT: tuple(upstream) or self._default, **{zone: tuple(servers) for zone, servers in zones}}
+        self._configured = {ROOT: tuple(upstream)} if upstream else {}
+        self._configured |= {zone: tuple(servers) for zone, servers in zones}
+        self._rebuild()
+
+    def _rebuild(self) -> None:
+        wanted = {ROOT: self._default, **self._configured}
         old, self._by_zone = self._by_zone, {}
         for zone, servers in sorted(wanted.items(), key=lambda item: -len(item[0])):  # longest match first
             resolvers = tuple(server for server in servers if server != (self._own, 53))
@@ -34,7 +50,7 @@ class Routes:
             else:
                 self._by_zone[zone] = Forwarder(resolvers)
         for forwarder in old.values():
-            task = asyncio.create_task(forwarder.close())
+            task = asyncio.create_task(forwarder.finish())
             self._closing.add(task)
             task.add_done_callback(self._closing.discard)
 

@@ -13,8 +13,11 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Any, Protocol, cast
 
+from cluster.dns.stored_sockets import lasting_socket
+
 log = logging.getLogger(__name__)
 
+BACKLOG = 128
 MAX_TCP_CONNECTIONS = 256
 MAX_TCP_PER_CLIENT = 64
 """Maximum number of connections from one client address."""
@@ -68,9 +71,8 @@ class UdpServer:
         except OSError as error:  # includes a full buffer; the client retries
             log.debug("cannot answer %s: %s", client, error)
 
-    def close(self) -> None:
+    def stop_reading(self) -> None:
         asyncio.get_running_loop().remove_reader(self._socket.fileno())
-        self._socket.close()
 
 
 class Connections:
@@ -210,23 +212,37 @@ class DnsServer:
         self._responder = responder
         self._address = address
         self.port = port
+        self._sockets: dict[socket.SocketKind, socket.socket] = {}
         self._udp: UdpServer | None = None
         self._tcp: asyncio.Server | None = None
         self._connections = Connections()
 
+    def bind(self, *, lasting: bool = False) -> None:
+        """
+        Open the sockets, in which queries then wait. Raises OSError if the address is in use or not local.
+
+        If `lasting`, systemd keeps them open while the service restarts.
+        """
+        for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
+            bind = partial(self._bound, kind)
+            try:
+                self._sockets[kind] = lasting_socket(kind, self._address, self.port, bind) if lasting else bind()
+            except OSError:
+                self._close_sockets()
+                raise
+            self.port = self._sockets[kind].getsockname()[1]
+        self._sockets[socket.SOCK_STREAM].listen(BACKLOG)
+
     async def __aenter__(self) -> "DnsServer":
-        """Start listening. Raises OSError if the port is in use or the address is not local."""
-        loop = asyncio.get_running_loop()
-        listener = self._bound(socket.SOCK_STREAM)
-        self._tcp = await loop.create_server(
-            lambda: TcpConnection(self._responder, self._connections), sock=listener, backlog=128
+        """Start responding. Calls `bind` if necessary."""
+        if not self._sockets:
+            self.bind()
+        self._tcp = await asyncio.get_running_loop().create_server(
+            lambda: TcpConnection(self._responder, self._connections),
+            sock=self._sockets.pop(socket.SOCK_STREAM),
+            backlog=BACKLOG,
         )
-        self.port = listener.getsockname()[1]
-        try:
-            self._udp = UdpServer(self._responder, self._bound(socket.SOCK_DGRAM))
-        except OSError:
-            self._tcp.close()
-            raise
+        self._udp = UdpServer(self._responder, self._sockets[socket.SOCK_DGRAM])
         return self
 
     def _bound(self, kind: socket.SocketKind) -> socket.socket:
@@ -250,8 +266,15 @@ class DnsServer:
 
     async def __aexit__(self, *_: object) -> None:
         if self._udp is not None:
-            self._udp.close()
+            self._udp.stop_reading()
         if self._tcp is not None:
             self._tcp.close()
-        self._connections.abort_all()
-        await self._responder.close()
+        try:
+            await self._responder.close()
+        finally:
+            self._connections.abort_all()
+            self._close_sockets()
+
+    def _close_sockets(self) -> None:
+        while self._sockets:
+            self._sockets.popitem()[1].close()

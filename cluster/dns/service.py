@@ -1,10 +1,12 @@
 """
 The cluster DNS service: informers fill the zone and the server responds from it.
 
-Cluster names get SERVFAIL until the informers have synced. External names resolve from the start.
+At the start, queries wait in the sockets until the informers have synced, but at most STARTUP_WAIT. After that,
+external names resolve, and cluster names get SERVFAIL until the informers have synced.
 """
 
 import asyncio
+import contextlib
 import logging
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -35,6 +37,8 @@ log = logging.getLogger(__name__)
 
 # systemd stops a unit that is not ready within 90 s. Forwarding must work even if the apiserver is unreachable.
 READY_TIMEOUT = 30.0  # seconds
+STARTUP_WAIT = 5.0  # seconds, as in CoreDNS
+RESOLV_CONF_INTERVAL = 2.0  # seconds between reads
 
 FAST_ANSWERS = CountedElsewhere("cluster_dns_spliced_answers_total", "Responses served from precompiled bytes.")
 SERVICES = Gauge("cluster_dns_services", "Services whose records are served.")
@@ -94,7 +98,7 @@ class ZoneFeeder:
         slices = self._slices.by_index("by-service", str(key))
         # Set readiness first, so that the new name resolves correctly as soon as it exists.
         self._zone.set_ready(key, _is_external(service) or any(map(has_ready, slices)))
-        self._zone.put(key, service_records(service, slices if _is_headless(service) else [], self._zone.domain))
+        self._zone.put(key, service_records(service, slices, self._zone.domain))
 
 
 def _is_external(service: Object) -> bool:
@@ -109,10 +113,6 @@ def has_ready(endpoint_slice: Object) -> bool:
     )
 
 
-def _is_headless(service: Object) -> bool:
-    return (service.get("spec") or {}).get("clusterIP") == "None"
-
-
 async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
     """Run until cancelled. Raises InterfaceError or OSError when it cannot listen."""
     if settings.interface:
@@ -123,8 +123,13 @@ async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
         [*settings.service_cidr.split(","), *settings.cluster_cidr.split(",")],
         settings.ttl,
     )
-    routes = Routes(read_resolvers(settings.forward, settings.bind_address), settings.bind_address)
+    resolvers = read_resolvers(settings.forward, settings.bind_address)
+    if not resolvers:
+        log.warning("%s lists no name server, so names outside the cluster cannot be resolved", settings.forward)
+    routes = Routes(resolvers, settings.bind_address)
     responder = Responder(zone, routes, Access(settings.cluster_cidr.split(",")))
+    server = DnsServer(responder, settings.bind_address, settings.port)
+    server.bind(lasting=True)
     live = LiveSettings(client, zone, routes, settings.names)
     services = Informer(client, resources.SERVICES, share=True)
     slices = Informer(client, resources.ENDPOINT_SLICES, projection=SLICE_NAMES, share=True)
@@ -143,17 +148,32 @@ async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
         async with (
             serving(health, host=settings.healthz[0], port=settings.healthz[1], context=None),
             serving(metrics, host=settings.metrics[0], port=settings.metrics[1], context=None),
-            DnsServer(responder, settings.bind_address, settings.port) as server,
             asyncio.TaskGroup() as tasks,
         ):
-            log.info("listening on %s:%s for %s", settings.bind_address, server.port, settings.cluster_domain)
             tasks.create_task(services.run())
             tasks.create_task(slices.run())
             tasks.create_task(live.run())
             tasks.create_task(imports.run())
-            await _announce(zone, services, slices)
+            tasks.create_task(_follow_resolv_conf(routes, settings))
+            tasks.create_task(_announce(zone, services, slices))
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(STARTUP_WAIT):
+                    for source in (services, slices, live, imports):
+                        await source.wait_synced()
+            async with server:
+                log.info("listening on %s:%s for %s", settings.bind_address, server.port, settings.cluster_domain)
+                await asyncio.Event().wait()
     finally:
         await routes.close()
+
+
+async def _follow_resolv_conf(routes: Routes, settings: DnsSettings) -> None:
+    """Keep the previous servers while the file has none, as it does while another program rewrites it."""
+    while True:
+        await asyncio.sleep(RESOLV_CONF_INTERVAL)
+        with contextlib.suppress(OSError):
+            if resolvers := read_resolvers(settings.forward, settings.bind_address):
+                routes.set_default(resolvers)
 
 
 async def _announce(zone: Zone, services: Informer, slices: Informer) -> None:

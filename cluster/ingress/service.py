@@ -182,6 +182,8 @@ class IngressService:
         self._external.follow(names)
         if self._external.is_complete:  # until then, a new route may return 503
             self._revision = self._ingresses.revision()
+        elif self._notes is None:
+            return None  # HAProxy still has the addresses from before the restart
         self._notes = [*notes, *external_name_notes(traffic, self._external_problem)]
         self._leader.trigger_sync()
         return replace(traffic, revision=self._revision)

@@ -4,6 +4,7 @@ Report service state to systemd: READY=1 once serving, WATCHDOG=1 while it respo
 Every service calls `notify_ready` once. Without NOTIFY_SOCKET (when started manually) nothing is sent.
 """
 
+import array
 import asyncio
 import logging
 import os
@@ -21,7 +22,7 @@ READY = threading.Event()
 """Set once this process has reported readiness."""
 
 
-def notify(state: str) -> bool:
+def notify(state: str, *descriptors: int) -> bool:
     """Send one state, such as "READY=1" or "STATUS=…". Return whether NOTIFY_SOCKET is set."""
     address = os.environ.get("NOTIFY_SOCKET", "")
     if not address:
@@ -29,7 +30,8 @@ def notify(state: str) -> bool:
     if address.startswith("@"):  # an abstract socket
         address = "\0" + address[1:]
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
-        channel.sendto(state.encode(), address)
+        rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", descriptors))] if descriptors else []
+        channel.sendmsg([state.encode()], rights, 0, address)
     return True
 
 

@@ -109,7 +109,7 @@ async def test_a_pod_is_sent_only_while_it_has_an_address(api, client):
 async def test_dns_and_kube_proxy_receive_the_endpoints_that_they_use(api, client):
     await api.namespace("team")
     managed = {"endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io"}
-    for labels, for_dns, for_proxy in ((managed, 2, 3), (managed | {HEADLESS_LABEL: ""}, 4, 1), ({}, 4, 3)):
+    for labels, for_dns, for_proxy in ((managed, 3, 3), (managed | {HEADLESS_LABEL: ""}, 3, 1), ({}, 3, 3)):
         names, routes = [await client.list(ENDPOINT_SLICES, projection=p) for p in (SLICE_NAMES, SLICE_ROUTES)]
         await create(client, ENDPOINT_SLICES, "web", labels, addressType="IPv4", endpoints=[])
         for states in ([True], [True, False], [True, True]):

@@ -27,13 +27,13 @@ from tests.integration.network.api import ClusterApi, cluster_api
 from tests.integration.network.namespaces import (
     Namespace,
     Relay,
-    Threaded,
     add_pod,
     connect,
     lacking,
     namespaces,
     service,
 )
+from tests.integration.network.resolver import Upstream
 from tests.scenario_files import read_yaml
 from tests.waiting import TIMEOUT, eventually
 
@@ -43,55 +43,6 @@ DNS = "10.96.0.10"
 POD = "10.244.0.11"
 
 
-class Upstream(Threaded):
-    """An upstream resolver that serves example.test, records queries and truncates long responses."""
-
-    def __init__(self, where: Namespace, address: str = "127.0.0.53") -> None:
-        self.questions: list[str] = []
-        udp, tcp = where.socket(socket.SOCK_DGRAM), where.socket()
-        tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        for sock in (udp, tcp):
-            sock.bind((address, 53))
-        tcp.listen(8)
-        super().__init__(udp, tcp)
-
-    def readable(self, which: socket.socket) -> None:
-        if which.type == socket.SOCK_DGRAM:
-            data, client = which.recvfrom(4096)
-            which.sendto(self.answer(data, datagram=True), client)
-            return
-        connection, _ = which.accept()
-        with connection:
-            connection.settimeout(1)
-            size = int.from_bytes(connection.recv(2), "big")
-            message = self.answer(connection.recv(size), datagram=False)
-            connection.sendall(len(message).to_bytes(2, "big") + message)
-
-    def answer(self, data: bytes, *, datagram: bool) -> bytes:
-        query = dns.message.from_wire(data)
-        name = query.question[0].name.to_text()
-        self.questions.append(name)
-        reply = dns.message.make_response(query, recursion_available=True)
-        if name == "www.example.test.":
-            reply.answer.append(dns.rrset.from_text(name, 20, "IN", "CNAME", "real.example.test."))
-            reply.answer.append(dns.rrset.from_text("real.example.test.", 20, "IN", "A", "203.0.113.7"))
-        elif name == "long.example.test.":
-            if datagram:
-                reply.flags |= dns.flags.TC
-            else:
-                texts = [f'"{number:03} {"x" * 90}"' for number in range(40)]
-                reply.answer.append(dns.rrset.from_text_list(name, 20, "IN", "TXT", texts))
-        elif name == "web.default.fed.svc.z1.r1.fed.test.":
-            reply.answer.append(dns.rrset.from_text(name, 5, "IN", "A", "198.51.100.7"))
-        elif name == "broken.example.test.":
-            reply.set_rcode(dns.rcode.SERVFAIL)
-        else:
-            reply.set_rcode(dns.rcode.NXDOMAIN)
-            soa = "ns.example.test. root.example.test. 1 2 3 4 20"
-            reply.authority.append(dns.rrset.from_text("example.test.", 20, "IN", "SOA", soa))
-        return reply.to_wire(max_size=65_535)
-
-
 @dataclass
 class Lab:
     api: ClusterApi
@@ -99,6 +50,7 @@ class Lab:
     pod: Namespace
     stranger: Namespace
     upstream: Upstream
+    resolv_conf: Path
 
     def ask(
         self, name: str, kind: str = "A", *, where: Namespace | None = None, tcp: bool = False, payload: int = 0
@@ -149,11 +101,13 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
                 directory=directory,
             )
         )
-        yield Lab(api, host, pod, stranger, upstream)
+        yield Lab(api, host, pod, stranger, upstream, directory / "resolv.conf")
 
 
 def _objects(api: ClusterApi) -> None:
     api.service("web", clusterIP="10.96.7.7")
+    api.service("pets")
+    api.endpoints("pets", {"addresses": ["10.244.3.2"], "hostname": "web-0"})
     api.service("db", clusterIP="None")
     port = [{"name": "pg", "port": 5432, "protocol": "TCP"}]
     named = {"addresses": ["10.244.3.3"], "hostname": "db-0", "conditions": {"ready": True}}
@@ -170,6 +124,7 @@ def _objects(api: ClusterApi) -> None:
     [
         ("web.default.svc.cluster.local.", "A", ["10.96.7.7"]),
         ("WEB.Default.svc.CLUSTER.local.", "A", ["10.96.7.7"]),
+        ("web-0.pets.default.svc.cluster.local.", "A", ["10.244.3.2"]),
         ("db.default.svc.cluster.local.", "A", ["10.244.3.3", "10.244.3.4"]),
         ("db-0.db.default.svc.cluster.local.", "A", ["10.244.3.3"]),
         ("10-244-3-4.db.default.svc.cluster.local.", "A", ["10.244.3.4"]),
@@ -453,3 +408,12 @@ def test_server_handles_thousands_of_queries_per_second(lab: Lab, name: str) -> 
         client.connect((DNS, 53))
         # The server may get no CPU during any one second.
         eventually(lambda: responses_in_one_second(client) > 1000, "more than 1,000 responses in one second")
+
+
+def test_a_change_of_resolv_conf_is_followed(lab: Lab) -> None:
+    before = lab.resolv_conf.read_text()
+    with contextlib.closing(Upstream(lab.host, "127.0.0.55")) as other:
+        for upstream, content in ((other, "nameserver 127.0.0.55\n"), (lab.upstream, before)):
+            upstream.questions.clear()
+            lab.resolv_conf.write_text(content)
+            eventually(lambda u=upstream: lab.ask("www.example.test.").answer and u.questions, "the server is asked")
