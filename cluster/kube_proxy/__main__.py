@@ -15,21 +15,23 @@ from cluster.client.server_pool import SHARED_WITH_WATCHES
 from cluster.kube_proxy import rules
 from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressError, remove_all as remove_addresses
 from cluster.kube_proxy.load_balancer.routed_addresses import DEVICE, delete_device
+from cluster.kube_proxy.localhost_ports import route_localhost_to
 from cluster.kube_proxy.network_policy import rules as policy_rules
 from cluster.kube_proxy.nftables import (
     Nftables,
     NftablesError,
-    addresses_in,
+    elements_in,
     open_nftables,
     remove_table,
     table_exists,
 )
 from cluster.kube_proxy.pod_network.cni_configuration import missing_plugins
 from cluster.kube_proxy.pod_network.links import PodNetworkError, remove_all
+from cluster.kube_proxy.pod_network.overlay_filter import ANY, read_sources
 from cluster.kube_proxy.pod_network.plan import Mode
 from cluster.kube_proxy.rules import ProxySettings
 from cluster.kube_proxy.service import KubeProxySettings, serve_proxy
-from cluster.net.families import FAMILIES, IPV4, Family, networks_by_family
+from cluster.net.families import FAMILIES, IPV4, Family, family_of, networks_by_family
 from cluster.process.error_messages import messages_of
 from cluster.process.flag_values import address_and_port
 from cluster.process.service import run_service, run_until_signal, start_logging
@@ -55,6 +57,13 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--healthz-bind-address", type=address_and_port, default=("0.0.0.0", 10256))  # noqa: S104
     parser.add_argument("--metrics-bind-address", type=address_and_port, default=("127.0.0.1", 10249))
     parser.add_argument("--pod-network", type=Mode, choices=list(Mode), default=Mode.VXLAN)
+    parser.add_argument(
+        "--overlay-sources",
+        type=read_sources,
+        default=os.environ.get("HANSE_OVERLAY_SOURCES", ANY),
+        metavar="any|nodes[,CIDR…]",
+        help="from where VXLAN packets are accepted; default $HANSE_OVERLAY_SOURCES, or any",
+    )
     parser.add_argument("--cni-conf-dir", type=Path, default=Path(contract.CNI_CONF_DIR))
     parser.add_argument("--cni-bin-dir", type=Path, help="directory to check for the required CNI plugins")
     parser.add_argument(
@@ -93,6 +102,8 @@ def _proxies(flags: argparse.Namespace) -> tuple[ProxySettings, ...]:
             f"--cluster-cidr {flags.cluster_cidr}, --service-cidr {flags.service_cidr} and --node-ip {flags.node_ip} "
             "must have the same IP families in the same order: IPv4, IPv6 or both"
         )
+    if flags.overlay_sources is not None and family_of(addresses[0]) not in pods:
+        raise ValueError(f"--overlay-sources needs a --cluster-cidr in the IP family of {addresses[0]}")
     return tuple(
         ProxySettings(
             cluster_cidr=pods[family],
@@ -124,6 +135,7 @@ def settings_from(flags: argparse.Namespace) -> KubeProxySettings:
         virtual_address=virtual,
         local_apiserver=flags.api_local_server,
         uses_bgp=flags.load_balancer_mode == "bgp",
+        overlay_networks=flags.overlay_sources,
     )
 
 
@@ -145,7 +157,7 @@ async def run(flags: argparse.Namespace, settings: KubeProxySettings) -> None:
 
 
 def _clean_up(nftables: Nftables, family: Family) -> None:
-    remove_addresses(addresses_in(nftables, rules.TABLE, "balanced-ips", family))
+    remove_addresses(elements_in(nftables, rules.TABLE, "balanced-ips", family))
     for table in (rules.TABLE, policy_rules.TABLE):
         if family is IPV4 or table_exists(nftables, table, family):  # some kernels lack IPv6 tables
             remove_table(nftables, table, family)
@@ -159,6 +171,7 @@ def main() -> int:
             nftables = open_nftables(flags.libnftables)
             for family in FAMILIES:
                 _clean_up(nftables, family)
+            route_localhost_to(nftables, ())
             delete_device()
             remove_all()
             return 0

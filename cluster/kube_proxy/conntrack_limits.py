@@ -34,7 +34,9 @@ def set_up(directory: Path = DIRECTORY, cores: int | None = None) -> None:
     for name, value in {**TIMEOUTS, BE_LIBERAL: 1}.items():
         _set(directory / name, value)
     # Keep a higher limit that an administrator has set.
-    _set(directory / "nf_conntrack_max", max_connections(cores or os.cpu_count() or 1), only_raise=True)
+    connections = max_connections(cores or os.cpu_count() or 1)
+    _set(directory / "nf_conntrack_max", connections, only_raise=True)
+    _set(directory / "nf_conntrack_buckets", connections // 4, only_raise=True)
 
 
 def _set(path: Path, value: int, *, only_raise: bool = False) -> None:

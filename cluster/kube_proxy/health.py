@@ -24,6 +24,7 @@ from cluster.kube_proxy.services import ProxiedService
 from cluster.machinery.objects import Key
 from cluster.net.bounded_site import BoundedSite
 from cluster.net.connection_budget import ConnectionBudget
+from cluster.net.families import IPV4, Family
 
 log = logging.getLogger(__name__)
 
@@ -70,11 +71,14 @@ class ProxyHealth:
 
 
 class ServiceHealthPorts:
-    """Opens and closes healthCheckNodePorts as Services change."""
+    """Opens and closes the healthCheckNodePorts of one IP family as Services change."""
 
-    def __init__(self, health: ProxyHealth, services: Callable[[], Mapping[Key, ProxiedService]]) -> None:
+    def __init__(
+        self, health: ProxyHealth, services: Callable[[], Mapping[Key, ProxiedService]], family: Family
+    ) -> None:
         self._health = health
         self._services = services
+        self._address = "0.0.0.0" if family is IPV4 else "::"  # noqa: S104  (for external load balancers)
         self._open: dict[int, web.ServerRunner] = {}
         self._budget = ConnectionBudget()
         self._wake = asyncio.Event()
@@ -108,7 +112,7 @@ class ServiceHealthPorts:
         runner = web.ServerRunner(web.Server(handle, access_log=None), shutdown_timeout=0.5)
         await runner.setup()
         try:
-            await BoundedSite(runner, "0.0.0.0", port, self._budget).start()  # noqa: S104  (for external load balancers)
+            await BoundedSite(runner, self._address, port, self._budget).start()
         except OSError as error:
             await runner.cleanup()
             log.error("cannot open health check port %s: %s. Free it or change healthCheckNodePort.", port, error)

@@ -97,10 +97,10 @@ def table_exists(nftables: Nftables, name: str, family: Family = IPV4) -> bool:
     return f"table {family.word} {name}" in nftables.run(f"list tables {family.word}\n").splitlines()
 
 
-def addresses_in(nftables: Nftables, table: str, name: str, family: Family = IPV4) -> list[str]:
-    """Return the addresses in a set, or an empty list if the set does not exist."""
+def elements_in(nftables: Nftables, table: str, name: str, family: Family = IPV4) -> list[str]:
+    """Return the elements of a set, each with its options such as `expires`. Empty if the set does not exist."""
     try:
         _, _, elements = nftables.run(f"list set {family.word} {table} {name}\n").partition("elements = {")
     except NftablesError:
         return []
-    return elements.partition("}")[0].replace(",", " ").split()
+    return [element.strip() for element in elements.partition("}")[0].split(",") if element.strip()]

@@ -13,13 +13,22 @@ from dataclasses import replace
 from cluster.client.metrics import Counter, Gauge, Histogram
 from cluster.clock import monotonic, unix_time
 from cluster.kube_proxy.conntrack_cleanup import Stale, delete_stale_flows
-from cluster.kube_proxy.nftables import Nftables, NftablesError, table_exists
-from cluster.kube_proxy.rules import TABLE, ProxySettings, compile_host_ports, compile_service, proxy_table
+from cluster.kube_proxy.localhost_ports import route_localhost_to
+from cluster.kube_proxy.nftables import Nftables, NftablesError, elements_in, table_exists
+from cluster.kube_proxy.rules import (
+    LOCALHOST,
+    TABLE,
+    ProxySettings,
+    compile_host_ports,
+    compile_service,
+    pods_on_localhost,
+    proxy_table,
+)
 from cluster.kube_proxy.services import Backend, Frontend, NodeContext, ProxiedService, read_service
 from cluster.kube_proxy.table import Rules
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import parse_time
-from cluster.net.families import Family, family_of
+from cluster.net.families import IPV4, Family, family_of
 from cluster.process.systemd import notify_failing
 
 log = logging.getLogger(__name__)
@@ -45,6 +54,8 @@ HOST_PORTS = Key("", "host-ports")
 """Owner of the host ports' elements; no Service can have this key."""
 BALANCED = Key("", "balanced-ips")
 """Owner of the LoadBalancer IPs. Connections to ports that no Service uses are rejected."""
+OVERLAY = Key("", "overlay")
+"""Owner of the addresses that may send VXLAN packets."""
 
 
 class ServiceProxy:
@@ -73,7 +84,8 @@ class ServiceProxy:
         self._changed: set[Key] = set()
         self._wake = asyncio.Event()
         self._host_ports = Rules()
-        self._balanced: frozenset[str] = frozenset()
+        self._node_rules: dict[Key, Rules] = {}
+        """The rules of BALANCED and OVERLAY."""
         self.proxied: dict[Key, ProxiedService] = {}
         self.on_health_ports: Callable[[], None] = lambda: None
         self.warn: Callable[[Object, str, str], None] = lambda service, reason, message: None
@@ -92,8 +104,14 @@ class ServiceProxy:
 
     def balance(self, addresses: frozenset[str]) -> None:
         """Set the LoadBalancer IPs. The node's own ports must not be reachable through them."""
-        self._balanced = frozenset(filter(None, map(self._family.address, addresses)))
-        self.touch(BALANCED)
+        own_family = filter(None, map(self._family.address, addresses))
+        self.put(BALANCED, Rules({"balanced-ips": dict.fromkeys(own_family, "")}))
+
+    def put(self, key: Key, rules: Rules) -> None:
+        """Replace rules that belong to no Service."""
+        if rules != self._node_rules.get(key):
+            self._node_rules[key] = rules
+            self.touch(key)
 
     def use_node(self, node: NodeContext) -> None:
         """Update the node context. A zone change affects which topology hints apply."""
@@ -149,10 +167,12 @@ class ServiceProxy:
         started = monotonic()
         keys, self._changed = self._changed, set()
         stale = await self._recompile_all(keys)
+        if self._family is IPV4 and (HOST_PORTS in keys or self._table.is_unknown):
+            await asyncio.to_thread(self._route_localhost, pods_on_localhost(self._host_ports))
         text = self._table.transaction()
         if text:
             try:
-                await asyncio.to_thread(self._nftables.run, text)
+                await asyncio.to_thread(self._apply, text, [] if self.is_refused else self._table.replaced_sets)
             finally:
                 if stale:
                     await asyncio.to_thread(_delete_stale, stale, self._family)
@@ -168,6 +188,19 @@ class ServiceProxy:
         if keys:
             SYNC_SECONDS.observe(monotonic() - started)
             self.on_health_ports()
+
+    def _apply(self, text: str, replaced_sets: Iterable[str]) -> None:
+        """Apply a transaction, and carry the clients with session affinity over into the new table. Blocking."""
+        for name in replaced_sets:
+            if clients := elements_in(self._nftables, TABLE, name, self._family):
+                text += f"add element {self._family.word} {TABLE} {name} {{ {', '.join(clients)} }}\n"
+        self._nftables.run(text)
+
+    def _route_localhost(self, pod_addresses: Iterable[str]) -> None:
+        try:
+            route_localhost_to(self._nftables, pod_addresses)
+        except (NftablesError, OSError) as error:
+            log.error("host ports cannot be reached at %s: %s", LOCALHOST, error)
 
     def _triggers(self, keys: Iterable[Key]) -> Iterable[float]:
         """Yield the last-change-trigger-time of each EndpointSlice of these Services."""
@@ -200,8 +233,8 @@ class ServiceProxy:
             before, self._host_ports = self._host_ports, compile_host_ports(self._pods(), self._family)
             self._table.put(key, self._host_ports)
             return stale_host_flows(before, self._host_ports, self._settings.node_port_addresses)
-        if key == BALANCED:
-            self._table.put(key, Rules({"balanced-ips": dict.fromkeys(self._balanced, "")}))
+        if key in self._node_rules:
+            self._table.put(key, self._node_rules[key])
             return []
         old = self.proxied.get(key)
         service = self._service_of(key)
@@ -233,6 +266,7 @@ def stale_host_flows(before: Rules, after: Rules, node_networks: Iterable[str]) 
     """Like `stale_flows`, for host ports. Single-address entries of `node_networks` are the node's IPs."""
     single = [network.partition("/") for network in node_networks]
     own = [address for address, _, size in single if int(size) == family_of(address).bits]
+    own += [LOCALHOST] if any(family_of(address) is IPV4 for address in own) else []
     old, new = _udp_host_ports(before, own), _udp_host_ports(after, own)
     return [
         Stale(*frontend, new.get(frontend, frozenset()))
@@ -255,7 +289,11 @@ def _udp_host_ports(rules: Rules, own: Iterable[str]) -> dict[tuple[str, int], f
 
 def _udp(service: ProxiedService | None) -> dict[tuple[str, int], frozenset[Backend]]:
     frontends: Iterable[Frontend] = service.frontends if service is not None else ()
-    return {(f.address, f.port): frozenset((*f.backends, *f.inside_backends)) for f in frontends if f.protocol == "udp"}
+    return {
+        (f.address, f.port): frozenset((*f.backends, *f.inside_backends, *f.draining))
+        for f in frontends
+        if f.protocol == "udp"
+    }
 
 
 def _delete_stale(stale: list[Stale], family: Family) -> None:

@@ -16,6 +16,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from cluster.kube_proxy.pod_address import address_in
+from cluster.kube_proxy.pod_network import overlay_filter
 from cluster.kube_proxy.services import Backend, Frontend, Origin, ProxiedService
 from cluster.kube_proxy.table import Rules, Table
 from cluster.machinery.objects import Key, Object
@@ -26,6 +27,10 @@ MASQUERADE_MARK = 0x4000
 """Upstream kube-proxy's mark bit. It is set during NAT and cleared in postrouting."""
 INSIDE_OFFSET = 65_536
 PROTOCOLS = ("tcp", "udp", "sctp")
+LOCALHOST = "127.0.0.1"
+"""The one loopback address that has host ports. Resolvers listen on others, and IPv6 cannot route from ::1."""
+OWN_LOOPBACK_PORTS = "2379, 2381, 6443, 8181, 9101, 9153, 9154, 10248-10259"
+"""The TCP ports at which the node's services reach each other. A host port must not take over their connections."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +63,11 @@ def base_table(settings: ProxySettings) -> str:
     leaving = (
         f"    ip saddr {pods} ip daddr != {{ {pods}, {groups} }} masquerade fully-random\n"
         if settings.masquerade_pods
+        else ""
+    )
+    localhost = (
+        f"    tcp dport {{ {OWN_LOOPBACK_PORTS} }} return\n    ip daddr {LOCALHOST} goto host-ports\n"
+        if settings.family is IPV4
         else ""
     )
     endpoints = "\n".join(_endpoint_maps(protocol) for protocol in PROTOCOLS)
@@ -108,7 +118,7 @@ def base_table(settings: ProxySettings) -> str:
     flags interval
     {node_ports}
   }}
-
+{overlay_filter.DECLARATIONS}
   chain mark-for-masquerade {{
     meta mark set meta mark or {MASQUERADE_MARK:#x}
   }}
@@ -126,10 +136,16 @@ def base_table(settings: ProxySettings) -> str:
   }}
   chain node-services {{
     ip daddr @balanced-ips return
+    ip daddr {settings.service_cidr} return
     ip daddr @nodeport-ips meta l4proto . th dport vmap @service-nodeports
-    dnat ip to ip daddr . meta l4proto . th dport map @host-ports-by-ip
-    ip daddr != {own} dnat ip to meta l4proto . th dport map @host-ports
+    ip daddr != {own} goto host-ports
   }}
+  chain host-ports {{
+    dnat ip to ip daddr . meta l4proto . th dport map @host-ports-by-ip
+    dnat ip to meta l4proto . th dport map @host-ports
+  }}
+  chain localhost {{
+{localhost}  }}
   chain unserved {{
     ct status dnat return
     ip daddr . meta l4proto . th dport vmap @unserved-ips
@@ -155,23 +171,27 @@ def base_table(settings: ProxySettings) -> str:
   chain output {{
     type nat hook output priority -100; policy accept;
     jump services
+    ip daddr {own} goto localhost
   }}
   chain filter-input {{
     type filter hook input priority 0; policy accept;
+    udp dport {overlay_filter.PORT} jump overlay-input
     ct state new jump unserved
   }}
   chain filter-forward {{
     type filter hook forward priority 0; policy accept;
+    udp dport {overlay_filter.PORT} jump overlay-forward
     ct state new jump unserved
   }}
   chain filter-output {{
     type filter hook output priority 0; policy accept;
-    ct state new jump unserved
+    oifname != "lo" ct state new jump unserved
   }}
   chain postrouting {{
     type nat hook postrouting priority 100; policy accept;
     meta mark and {MASQUERADE_MARK:#x} != 0 goto masquerade-marked
     ct status dnat ip saddr . ip daddr @hairpins masquerade fully-random
+    ct status dnat ip saddr {own} ip daddr != {own} masquerade fully-random
 {leaving}  }}
   chain masquerade-marked {{
     meta mark set meta mark and {0xFFFFFFFF ^ MASQUERADE_MARK:#x}
@@ -351,6 +371,14 @@ def compile_host_ports(pods: Iterable[Object], family: Family = IPV4) -> Rules:
                 if port.get("hostPort"):
                     _put_host_port(rules, address, port, family)
     return rules
+
+
+def pods_on_localhost(host_ports: Rules) -> set[str]:
+    """Return the addresses of the Pods that have a host port on localhost."""
+    by_ip = host_ports.elements.get("host-ports-by-ip", {})
+    targets = [*host_ports.elements.get("host-ports", {}).values()]
+    targets += [target for key, target in by_ip.items() if key.startswith(f"{LOCALHOST} ")]
+    return {target.partition(" ")[0] for target in targets}
 
 
 def _put_host_port(rules: Rules, address: str, port: Object, family: Family) -> None:

@@ -1,6 +1,7 @@
 """The kube-proxy service: runs the informers, service proxy, pod network agent, virtual IP and health ports."""
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -24,15 +25,17 @@ from cluster.kube_proxy.load_balancer.balancer import Balancer
 from cluster.kube_proxy.load_balancer.routed_addresses import RoutedAddresses, delete_device
 from cluster.kube_proxy.network_policy.enforcement import PolicyEnforcer
 from cluster.kube_proxy.network_policy.node_peers import is_control_plane
-from cluster.kube_proxy.nftables import Nftables
-from cluster.kube_proxy.pod_network.agent import PodNetworkAgent
+from cluster.kube_proxy.nftables import Nftables, table_exists
+from cluster.kube_proxy.pod_network.agent import PERIOD, PodNetworkAgent
+from cluster.kube_proxy.pod_network.links import is_on_tunnel
+from cluster.kube_proxy.pod_network.overlay_filter import addresses_of, compile_filter
 from cluster.kube_proxy.pod_network.plan import Mode, pod_cidr
-from cluster.kube_proxy.proxy import HOST_PORTS, ServiceProxy
-from cluster.kube_proxy.rules import ProxySettings
+from cluster.kube_proxy.proxy import HOST_PORTS, OVERLAY, ServiceProxy
+from cluster.kube_proxy.rules import TABLE, ProxySettings
 from cluster.kube_proxy.services import NodeContext, ProxiedService
 from cluster.kube_proxy.virtual_address import hold_virtual_address, is_only_master
 from cluster.machinery.objects import Key, Object, key_of
-from cluster.net.node_addresses import node_ips
+from cluster.net.families import IPV4, family_of
 from cluster.net.node_prober import NodeProber, addresses_of_others
 from cluster.process.systemd import notify, notify_ready
 
@@ -61,6 +64,8 @@ class KubeProxySettings:
     """URL, for the virtual address only."""
     uses_bgp: bool = False
     """Whether LoadBalancer IPs are advertised over BGP instead of announced on the local network."""
+    overlay_networks: tuple[str, ...] | None = None
+    """The networks that may send VXLAN packets besides the nodes. None accepts every source."""
 
 
 class _PlainServer(HealthServer):
@@ -115,6 +120,33 @@ class Informers:
         self.services.add_handler(service_changed, lambda _, new: service_changed(new), service_changed)
         self.slices.add_handler(slice_changed, slice_updated, slice_changed)
         self.pods.add_handler(pod_changed, lambda _, new: pod_changed(new), pod_changed)
+
+
+class _OverlayFilter:
+    """Keeps the sources that may send VXLAN packets in sync with the Nodes."""
+
+    def __init__(self, settings: KubeProxySettings, nodes: Informer, proxies: Sequence[ServiceProxy]) -> None:
+        self._address, self._nodes = settings.node_addresses[0], nodes
+        self._networks = settings.overlay_networks if settings.pod_network is Mode.VXLAN else None
+        self._proxies = {wanted.family: proxy for wanted, proxy in zip(settings.proxies, proxies, strict=True)}
+        self._wake = asyncio.Event()
+
+    def touch(self) -> None:
+        self._wake.set()
+
+    async def update(self) -> None:
+        self._wake.clear()
+        if self._networks is not None:
+            is_tunnelled = await asyncio.to_thread(is_on_tunnel, self._address)
+            rules = compile_filter(self._nodes.list(), self._address, self._networks, is_tunnelled=is_tunnelled)
+            self._proxies[family_of(self._address)].put(OVERLAY, rules)
+
+    async def run(self) -> None:
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(PERIOD):  # a VPN interface may appear after the start
+                    await self._wake.wait()
+            await self.update()
 
 
 def _has_host_ports(pod: Object) -> bool:
@@ -183,17 +215,28 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         informers.feed(proxy)
     policies.nodes = informers.nodes.list
 
+    overlay = _OverlayFilter(settings, informers.nodes, proxies)
+
     def network_changed() -> None:
         agent.touch()
+        overlay.touch()
         policies.nodes_changed()
 
     _follow_nodes(informers.nodes, settings.node_name, proxies, network_changed)
     health = ProxyHealth(proxies, lambda: _is_eligible(informers.nodes.get(Key("", settings.node_name))))
-    ports = ServiceHealthPorts(health, lambda: _proxied(proxies))
+    ports = [
+        ServiceHealthPorts(health, partial(_proxied, proxies if wanted.family is IPV4 else [proxy]), wanted.family)
+        for proxy, wanted in zip(proxies, settings.proxies, strict=True)
+    ]
+
+    def touch_ports() -> None:
+        for own in ports:
+            own.touch()
+
     events = EventRecorder(client, "kube-proxy", host=settings.node_name)
     policies.warn = partial(_warn, events, "networking.k8s.io/v1", "NetworkPolicy")
     for proxy in proxies:
-        proxy.on_health_ports = ports.touch
+        proxy.on_health_ports = touch_ports
         proxy.warn = partial(_warn, events, "v1", "Service")
     pages = {"/proxyMode": "nftables"}
     metrics = HealthServer({"proxy": lambda: health.is_live}, allow=_metrics_are_open, pages=pages)
@@ -205,7 +248,8 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         for informer in (informers.services, informers.slices, informers.nodes, informers.pods):
             tasks.create_task(informer.run(), name=f"watch {informer.resource.plural}")
         tasks.create_task(events.run(), name="events")
-        tasks.create_task(ports.run(), name="service health ports")
+        for own in ports:
+            tasks.create_task(own.run(), name="service health ports")
         if settings.virtual_address is not None:
             holding = hold_virtual_address(
                 settings.virtual_address,
@@ -221,8 +265,7 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
             tasks.create_task(policies.run(settings.pod_starts_socket), name="network policies")
         tasks.create_task(balancer.run(), name="addresses of Services")
         tasks.create_task(neighbours.run(), name="other nodes")
-        for proxy in proxies:
-            tasks.create_task(_run_proxy(proxy, informers), name="service proxy")
+        tasks.create_task(_run_proxies(proxies, informers, overlay, nftables), name="service proxy")
         tasks.create_task(_configure_conntrack(proxies[0]), name="connection tracking")
         await _announce(proxies)
 
@@ -249,11 +292,20 @@ async def _run_agent(agent: PodNetworkAgent, informers: Informers) -> None:
     await agent.run()
 
 
-async def _run_proxy(proxy: ServiceProxy, informers: Informers) -> None:
-    # The previous run's table keeps working until the informers have synced and is then replaced atomically.
-    await informers.services.wait_synced()
-    await informers.slices.wait_synced()
-    await proxy.run()
+async def _run_proxies(
+    proxies: Sequence[ServiceProxy], informers: Informers, overlay: _OverlayFilter, nftables: Nftables
+) -> None:
+    # The previous run's table keeps working until all its inputs are known, and is then replaced atomically.
+    for informer in (informers.services, informers.slices, informers.nodes):
+        await informer.wait_synced()
+    # In a new cluster, kube-proxy may start before it has the right to list Pods.
+    if await asyncio.to_thread(table_exists, nftables, TABLE):
+        await informers.pods.wait_synced()
+    await overlay.update()
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(overlay.run())
+        for proxy in proxies:
+            tasks.create_task(proxy.run())
 
 
 async def _configure_conntrack(proxy: ServiceProxy) -> None:
@@ -296,7 +348,7 @@ def _follow_nodes(
 
 
 def _network_of(node: Object) -> tuple[object, object, bool]:
-    return (node.get("spec") or {}).get("podCIDR"), node_ips(node), is_control_plane(node)
+    return (node.get("spec") or {}).get("podCIDR"), addresses_of(node), is_control_plane(node)
 
 
 def _is_eligible(node: Object | None) -> bool:

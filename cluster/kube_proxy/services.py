@@ -60,6 +60,8 @@ class Frontend:
     """Session affinity timeout; 0 disables affinity."""
     source_ranges: tuple[str, ...] | None
     """Allowed source CIDRs; None allows all."""
+    draining: tuple[Backend, ...] = ()
+    """Terminating backends that still serve, and so keep their UDP flows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +145,7 @@ def _port_frontends(
     spec = service["spec"]
     everywhere = choose_backends(_hinted(_reachable(endpoints, node), node))
     local_backends = choose_backends([e for e in endpoints if e.node == node.name])
+    draining = tuple(e.backend for e in endpoints if e.serving and e.terminating and e.node not in node.silent)
     inside_local = spec.get("internalTrafficPolicy") == "Local"
     outside_local = spec.get("externalTrafficPolicy") == "Local"
 
@@ -160,6 +163,7 @@ def _port_frontends(
             exists_elsewhere=bool(everywhere),
             affinity_seconds=_affinity(spec),
             source_ranges=ranges,
+            draining=draining,
         )
 
     for address in cluster_ips:
@@ -218,8 +222,6 @@ def _endpoints_of(slices: Iterable[tuple[int, Object]], family: Family) -> list[
     for number, endpoint_slice in slices:
         for endpoint in endpoint_slice.get("endpoints") or ():
             conditions = endpoint.get("conditions") or {}
-            # Unknown counts as ready; an unknown serving follows ready. Source: EndpointSlice API.
-            ready = conditions.get("ready") is not False
             hints = endpoint.get("hints") or {}
             address = family.address(next(iter(endpoint.get("addresses") or ()), ""))
             if not address:
@@ -227,8 +229,9 @@ def _endpoints_of(slices: Iterable[tuple[int, Object]], family: Family) -> list[
             endpoints.append(
                 _Endpoint(
                     Backend(address, number),
-                    ready,
-                    ready if conditions.get("serving") is None else bool(conditions["serving"]),
+                    # Unknown counts as ready and as serving. Source: EndpointSlice API.
+                    conditions.get("ready") is not False,
+                    conditions.get("serving") is not False,
                     bool(conditions.get("terminating")),
                     endpoint.get("nodeName") or "",
                     tuple(zone.get("name") or "" for zone in hints.get("forZones") or ()),

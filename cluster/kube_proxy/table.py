@@ -158,6 +158,16 @@ class Table:
         self._kernel_chains, self._kernel_sets, self._leaving = self._next
 
     @property
+    def replaced_sets(self) -> list[str]:
+        """The owners' sets that the pending transaction deletes and creates again, without the kernel's elements."""
+        return list(self._next[1]) if self._in_kernel is None else []
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether the next transaction replaces the entire table."""
+        return self._in_kernel is None
+
+    @property
     def has_pending_deletions(self) -> bool:
         """Whether emptied chains or sets are waiting to be deleted by the next transaction."""
         return bool(self._leaving)

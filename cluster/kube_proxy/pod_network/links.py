@@ -80,6 +80,23 @@ def parent_of(address: str) -> tuple[str, int]:
     raise PodNetworkError(f"no interface has the node's address {address}. Correct --node-ip.")
 
 
+def is_on_tunnel(address: str) -> bool:
+    """Return whether the address is on an interface without a link layer, such as WireGuard's."""
+    return any(
+        link.get("link_type") == "none" and any(held.get("local") == address for held in link.get("addr_info", ()))
+        for link in _json(["ip", "-j", "address", "show"])
+    )
+
+
+def interface_to(address: str) -> str:
+    """Return the interface on whose link the address is, or an empty string if there is none."""
+    try:
+        (route,) = _json(["ip", "-j", "route", "get", address])
+    except PodNetworkError:  # unreachable
+        return ""
+    return "" if "gateway" in route else str(route["dev"])
+
+
 def ensure_device(address: str, cidrs: Sequence[str]) -> int:
     """
     Create or update the VXLAN device and return its MTU. Raises PodNetworkError.

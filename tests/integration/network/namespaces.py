@@ -140,8 +140,8 @@ def attach(switch: Namespace, port: str, host: Namespace, *addresses: str) -> No
         host.ip(f"address add {address} dev eth0{' nodad' if ':' in address else ''}")
 
 
-def add_pod(host: Namespace, pod: Namespace, address: str, gateway: str) -> None:
-    """Attach a pod to its host as the ptp plugin does: a routed link whose host end has the gateway address."""
+def add_pod(host: Namespace, pod: Namespace, address: str, gateway: str) -> str:
+    """Attach a pod as the ptp plugin does, by a routed link. Return the host's end, which has the gateway address."""
     link = f"p{address.replace('.', '').replace(':', '')[-12:]}"
     connect(pod, "eth0", host, link)
     bits, flags = (128, " nodad") if ":" in address else (32, "")
@@ -150,6 +150,7 @@ def add_pod(host: Namespace, pod: Namespace, address: str, gateway: str) -> None
     pod.ip(f"address add {address}/{bits} dev eth0{flags}")
     pod.ip(f"route add {gateway}/{bits} dev eth0 scope link")
     pod.ip(f"route add default via {gateway}")
+    return link
 
 
 # --- programs inside -----------------------------------------------------------------------------------------

@@ -21,6 +21,22 @@ def lacking_plugins() -> str:
     return lacking() or ("" if PLUGINS else missing)
 
 
+def call_plugin(command: str, configuration: dict[str, Any], host: Namespace, pod: Namespace) -> Any:
+    environment = {
+        "CNI_COMMAND": command,
+        "CNI_CONTAINERID": pod.name,
+        "CNI_NETNS": f"/run/netns/{pod.name}",
+        "CNI_IFNAME": "eth0",
+        "CNI_PATH": str(PLUGINS),
+    }
+    done = subprocess.run(
+        ["ip", "netns", "exec", host.name, f"{PLUGINS}/{configuration['type']}"],
+        input=json.dumps(configuration), capture_output=True, text=True, check=False, env={**os.environ, **environment},
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
+    return json.loads(done.stdout) if done.stdout else None
+
+
 @dataclass
 class Node:
     where: Namespace
@@ -44,6 +60,7 @@ class Node:
                 f"--hostname-override={self.name}",
                 f"--node-ip={self.address}",
                 f"--pod-network={mode}",
+                "--overlay-sources=nodes",
                 f"--cni-conf-dir={self.directory}",
                 f"--cni-bin-dir={PLUGINS}",
                 f"--pod-starts-socket={self.pod_starts}",
@@ -57,20 +74,7 @@ class Node:
         conf = json.loads((self.directory / FILE_NAME).read_text())
         (plugin,) = conf["plugins"]
         plugin["ipam"]["dataDir"] = str(self.directory / "addresses")
-        text = json.dumps({"cniVersion": conf["cniVersion"], "name": conf["name"], **plugin})
-        environment = {
-            "CNI_COMMAND": command,
-            "CNI_CONTAINERID": pod.name,
-            "CNI_NETNS": f"/run/netns/{pod.name}",
-            "CNI_IFNAME": "eth0",
-            "CNI_PATH": str(PLUGINS),
-        }
-        done = subprocess.run(
-            ["ip", "netns", "exec", self.where.name, f"{PLUGINS}/{plugin['type']}"],
-            input=text, capture_output=True, text=True, check=False, env={**os.environ, **environment},
-        )  # fmt: skip
-        assert done.returncode == 0, done.stdout + done.stderr
-        return json.loads(done.stdout) if done.stdout else None
+        return call_plugin(command, {"cniVersion": conf["cniVersion"], "name": conf["name"], **plugin}, self.where, pod)
 
     def routes(self) -> str:
         return self.where.ip("route show proto 142")

@@ -7,6 +7,7 @@ Two nodes with the pod network between them; pods are attached by the real CNI p
 import asyncio
 import contextlib
 import socket
+import struct
 import sys
 import threading
 import time
@@ -17,11 +18,12 @@ from typing import Any
 import pytest
 
 from cluster.kube_proxy.pod_network.cni_configuration import FILE_NAME
+from cluster.kube_proxy.pod_network.plan import PORT, VNI, device_mac
 from cluster.kubelet.network.pod_starts import announce
 from tests.integration.network.api import ClusterApi, cluster_api
 from tests.integration.network.namespaces import Echo, Namespace, Relay, ask_tcp, ask_udp, attach, namespaces
 from tests.integration.network.nodes import Node, lacking_plugins
-from tests.waiting import eventually
+from tests.waiting import TIMEOUT, eventually
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking_plugins()), reason=lacking_plugins())]
 
@@ -118,6 +120,57 @@ def test_service_reaches_pod_behind_tunnel(lab: Lab) -> None:
     eventually(lambda: answered(lab.pods[1])[0] == "pod2", "it does on the other node, too")
 
 
+def _encapsulated(lab: Lab, text: str) -> bytes:
+    """Return a VXLAN packet for n2 with a datagram from pod1 to port 9100 of pod2."""
+    datagram = struct.pack("!4H", 9100, 9100, 8 + len(text), 0) + text.encode()
+    start, addresses = (0x4500, 20 + len(datagram), 0, 0, 0x4011), b"".join(map(socket.inet_aton, lab.addresses))
+    checksum = -sum((*start, *struct.unpack("!4H", addresses))) % 0xFFFF
+    macs = bytes.fromhex((device_mac("192.0.2.2") + device_mac("192.0.2.1")).replace(":", ""))
+    header = struct.pack("!II", 1 << 27, VNI << 8) + macs + b"\x08\0"
+    return header + struct.pack("!6H", *start, checksum) + addresses + datagram
+
+
+def _accepted_senders(lab: Lab) -> set[str]:
+    senders = {
+        "node": (lab.nodes[0].where, "192.0.2.1"),
+        "second address": (lab.nodes[0].where, "192.0.2.101"),
+        "outside": (lab.outside, "192.0.2.9"),
+        "masqueraded Pod": (lab.pods[0], lab.addresses[0]),
+        "Pod with a node's address": (lab.pods[1], "192.0.2.1"),
+    }
+    with lab.pods[1].socket(socket.SOCK_DGRAM) as server:
+        server.bind(("", 9100))
+        server.settimeout(TIMEOUT)
+        for name, (where, source) in senders.items():
+            with where.socket(socket.SOCK_DGRAM) as client:
+                client.setsockopt(socket.SOL_IP, socket.IP_TRANSPARENT, 1)
+                client.bind((source, 0))
+                client.sendto(_encapsulated(lab, name), ("192.0.2.2", PORT))
+        with lab.nodes[1].where.socket(socket.SOCK_DGRAM) as client:
+            client.sendto(b"end", (lab.addresses[1], 9100))
+        return {name.decode() for name in iter(lambda: server.recv(100), b"end")}
+
+
+def test_overlay_packets_are_accepted_only_from_nodes(lab: Lab) -> None:
+    node = lab.nodes[1]
+    eventually(lambda: _accepted_senders(lab) == {"node"}, "only the node's packet arrives")
+    addresses = [{"type": "InternalIP", "address": "192.0.2.1"}, {"type": "ExternalIP", "address": "192.0.2.101"}]
+    status = {"status": {"addresses": addresses}}
+    lab.api.call("PATCH", "/api/v1/nodes/n1/status", status, "application/merge-patch+json")
+    eventually(lambda: _accepted_senders(lab) == {"node", "second address"}, "both addresses of the node count")
+
+    node.where.run("nft", "add element ip hanse-proxy overlay-tunnelled { 192.0.2.2 }")  # as if it were on WireGuard
+    assert _accepted_senders(lab) == set()
+
+    for sources, more in (
+        ("any", {"outside", "Pod with a node's address"}),
+        ("nodes,192.0.2.8/31,192.0.2.9", {"outside"}),
+    ):
+        node.running.close()
+        node.start("vxlan", f"--overlay-sources={sources}")
+        assert _accepted_senders(lab) == {"node", "second address", *more}
+
+
 def _pod(name: str, node: str, address: str) -> dict[str, Any]:
     return {
         "metadata": {"name": name, "namespace": "default", "uid": name, "labels": {"app": name}},
@@ -168,6 +221,23 @@ def test_policy_applies_to_all_but_the_pods_own_node(closed: Lab) -> None:
     eventually(lambda: talks(closed.pods[1], closed.addresses[0]), "it may begin what it likes")
     assert not talks(closed.nodes[0].where, closed.addresses[1])
     assert not talks(closed.pods[0], closed.addresses[1])
+
+
+def test_restart_keeps_policies_and_the_connections_that_they_allow(closed: Lab) -> None:
+    node = closed.nodes[1]
+    with closed.pods[0].socket() as server, closed.pods[1].socket() as client:
+        server.bind((closed.addresses[0], 9002))
+        server.listen(1)
+        client.settimeout(TIMEOUT)
+        client.connect((closed.addresses[0], 9002))
+        with server.accept()[0] as connection, _callers(closed.pods[0], closed.addresses[1], 8080) as results:
+            handles = node.where.run("nft", "--handle", "list", "table", "ip", "hanse-policy").splitlines()[0]
+            node.running.close()
+            node.start()
+            eventually(lambda: handles not in node.where.run("nft", "--handle", "list", "ruleset"), "a new table")
+            connection.send(b"x")
+            assert client.recv(1) == b"x"
+    assert set(results) == {"TimeoutError"}
 
 
 def test_new_pod_is_blocked_until_its_rules_are_applied(closed: Lab) -> None:
@@ -256,31 +326,41 @@ def test_drained_node_releases_load_balancer_ip(balanced: Lab) -> None:
 
 
 @contextlib.contextmanager
-def _callers(lab: Lab) -> Iterator[list[str]]:
-    """Connect to the LoadBalancer IP repeatedly and yield the list of errors."""
-    ended, faults = threading.Event(), list[str]()
+def _callers(where: Namespace, address: str, port: int) -> Iterator[list[str]]:
+    """Connect repeatedly, and yield the list of the servers' names and the errors."""
+    ended, results = threading.Event(), list[str]()
 
     def call() -> None:
         while not ended.wait(0.02):
             try:
-                ask_tcp(lab.outside, BALANCED, 80, timeout=0.5)
+                results.append(ask_tcp(where, address, port, timeout=0.5)[0])
             except OSError as error:
-                faults.append(repr(error))
+                results.append(type(error).__name__)
 
     thread = threading.Thread(target=call)
     thread.start()
     try:
-        yield faults
+        yield results
     finally:
         ended.set()
         thread.join()
+
+
+@pytest.mark.usefixtures("known")
+def test_restart_interrupts_neither_a_load_balancer_ip_nor_a_host_port(balanced: Lab) -> None:
+    (holder,) = (node for node in balanced.nodes if node.name in _holders(balanced))
+    with _callers(balanced.outside, BALANCED, 80) as served, _callers(balanced.outside, holder.address, 8081) as mapped:
+        holder.running.close()
+        holder.start()
+    assert (set(served), set(mapped)) == ({"pod2"}, {holder.name.replace("n", "pod")})
+    eventually(lambda: len(_holders(balanced)) == 1, "one node has the address")
 
 
 def test_node_without_api_serves_load_balancer_ip_until_takeover(balanced: Lab) -> None:
     (holder,) = _holders(balanced)
     (other,) = {"n1", "n2"} - {holder}
     where = next(node.where for node in balanced.nodes if node.name == holder)
-    with _callers(balanced) as faults:
+    with _callers(balanced.outside, BALANCED, 80) as results:
         where.ip("link set lo down")  # the API is reached through loopback
         try:
             eventually(lambda: other in _holders(balanced), "the other node takes the address")
@@ -288,7 +368,7 @@ def test_node_without_api_serves_load_balancer_ip_until_takeover(balanced: Lab) 
             time.sleep(1.5)  # until neighbours refresh their ARP entry
         finally:
             where.ip("link set lo up")
-    assert faults == []
+    assert set(results) == {"pod2"}
 
 
 def test_packets_to_unassigned_pod_ips_stay_on_node(lab: Lab) -> None:

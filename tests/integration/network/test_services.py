@@ -337,6 +337,36 @@ def test_host_ports_reach_pod_and_preserve_client_ip(lab: Lab) -> None:
     lab.api.call("DELETE", path, {"gracePeriodSeconds": 0})
 
 
+def test_host_ports_on_localhost_neither_expose_nor_replace_the_nodes_own_services(lab: Lab) -> None:
+    ports = [{"containerPort": 8080, "hostPort": number} for number in (53, 9153)]
+    ports.append({"containerPort": 8080, "hostPort": 5001, "hostIP": "127.0.0.1"})
+    spec = {"nodeName": "n1", "containers": [{"name": "c", "image": "web:1", "ports": ports}]}
+    path, status = "/api/v1/namespaces/default/pods", {"status": {"podIP": PODS["two"]}}
+    lab.api.call("POST", path, {"metadata": {"name": "registry"}, "spec": spec})
+    lab.api.call("PATCH", f"{path}/registry/status", status, "application/merge-patch+json")
+    eventually(served(lab.node, "127.0.0.1", 5001), "the host port answers")
+
+    lab.node.ip("address add 10.96.0.10/32 dev lo")
+    for address, port in (("127.0.0.1", 9153), ("127.0.0.53", 53), ("10.96.0.10", 53)):
+        with contextlib.closing(Echo(lab.node, port, "node", address)):
+            assert ask_tcp(lab.node, address, port)[0] == "node"
+    lab.node.ip("address del 10.96.0.10/32 dev lo")
+
+    with contextlib.closing(Echo(lab.node, 5002, "node", "127.0.0.1")):
+        for neighbour, gateway in ((lab.pods["two"], "10.244.0.1"), (lab.outside, NODE)):
+            neighbour.run("sysctl", "-qw", "net.ipv4.conf.eth0.route_localnet=1")
+            neighbour.ip("address del 127.0.0.1/8 dev lo")
+            neighbour.ip(f"route add 127.0.0.1 via {gateway}")
+            assert silent(neighbour, "127.0.0.1", 5001)
+            assert silent(neighbour, "127.0.0.1", 5002)
+        lab.node.run("nft", "flush chain ip hanse-localhost prerouting")
+        assert served(lab.pods["two"], "127.0.0.1", 5002)()  # so it was the rule that stopped the Pod
+
+    lab.api.call("DELETE", f"{path}/registry", {"gracePeriodSeconds": 0})
+    eventually(lambda: "hanse-localhost" not in lab.table(), "the table is gone")
+    assert "route_localnet = 1" not in lab.node.run("sysctl", "net.ipv4.conf")
+
+
 def _account() -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}
 

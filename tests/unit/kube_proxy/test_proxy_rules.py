@@ -10,7 +10,7 @@ from cluster.client.health_server import HealthServer
 from cluster.kube_proxy.announced_address import arp_announcement
 from cluster.kube_proxy.conntrack import Flow
 from cluster.kube_proxy.conntrack_cleanup import Stale, choose_stale
-from cluster.kube_proxy.conntrack_limits import BE_LIBERAL, TIMEOUTS, set_up
+from cluster.kube_proxy.conntrack_limits import BE_LIBERAL, TIMEOUTS, max_connections, set_up
 from cluster.kube_proxy.pod_network.plan import Mode, Observed, Peer, desired, device_mac, plan_changes
 from cluster.kube_proxy.proxy import stale_flows
 from cluster.kube_proxy.rules import ProxySettings, compile_host_ports, compile_service, proxy_table
@@ -197,14 +197,15 @@ def test_announcement_is_a_gratuitous_arp() -> None:
     ("cores", "allowed", "most"), [(2, "65536", 131072), (8, "65536", 262144), (2, "999999", 999999)]
 )
 def test_conntrack_limits_and_timeouts_are_set(tmp_path: Path, cores: int, allowed: str, most: int) -> None:
-    for name in (*TIMEOUTS, BE_LIBERAL):
+    for name in (*TIMEOUTS, BE_LIBERAL, "nf_conntrack_buckets"):
         (tmp_path / name).write_text("60\n")
     (tmp_path / "nf_conntrack_max").write_text(allowed)
 
     set_up(tmp_path, cores)
 
     values = {path.name: int(path.read_text()) for path in tmp_path.iterdir()}
-    assert values == {**TIMEOUTS, BE_LIBERAL: 1, "nf_conntrack_max": most}
+    cores_share = max_connections(cores) // 4
+    assert values == {**TIMEOUTS, BE_LIBERAL: 1, "nf_conntrack_max": most, "nf_conntrack_buckets": cores_share}
 
 
 def test_unwritable_sysctls_are_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
