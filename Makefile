@@ -17,7 +17,7 @@ TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static cata
 	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients qemu-system-x86 qemu-utils dnsmasq-base iptables pebble restic \
 	tinyproxy-bin
 # What the long tests need to boot a virtual machine, to delay traffic between sites and to copy databases.
-SOAK_PACKAGES := qemu-user vde-switch vde-wirefilter btrfs-progs mariadb-server postgresql sqlite3
+SOAK_PACKAGES := qemu-user vde-switch vde-wirefilter wireguard-go wireguard-tools btrfs-progs mariadb-server postgresql sqlite3
 # pytest, with cleanup of leftover processes.
 RUN_TESTS := $(BIN)/python -m tests.run
 BY_FILE := --dist=loadfile --no-loadscope-reorder
@@ -161,7 +161,7 @@ bench: programs  ## Run the benchmarks and write bench.json (SUITES=... selects 
 	@$(call install,wrk)
 	$(WITH_ETCD) $(BIN)/python -m tests.bench $(SUITES)
 
-compare: programs apt-tests  ## Compare the kubelet and controllers with upstream's, which must be on the PATH (SUITES=... selects some)
+compare: programs apt-tests  ## Compare the node services and controllers with upstream's, which must be on the PATH (SUITES=... selects some)
 	$(WITH_ETCD) $(BIN)/python -m tests.compare $(SUITES)
 
 soak: programs apt-tests  ## Run groups of the pool (MINUTES=60 takes the most urgent, PART=... names some, SEED=N repeats a run)

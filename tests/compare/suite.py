@@ -57,6 +57,6 @@ def upstream_program(name: str) -> str:
     path = shutil.which(name)
     if path is None:
         raise ComparisonError(
-            f"{name} is not on the PATH; conda-forge's packages kubernetes-node and kubernetes-server provide it"
+            f"{name} is not on the PATH; conda-forge's kubernetes-node, kubernetes-server or coredns provides it"
         )
     return path

@@ -95,12 +95,12 @@ class Site(KubectlUser):
 
 
 @contextlib.contextmanager
-def plain_site(operator, name, count, folder):
+def plain_site(operator, name, count, folder, image=MINIMAL_DEBIAN_13):
     def destroy():
         operator.provision("destroy", name, "--purge", "--forget-unreachable")
 
     destroy()
-    with booted_hosts(ClusterHome(operator.home, f"{name}-hosts"), name, [MINIMAL_DEBIAN_13] * count) as hosts:
+    with booted_hosts(ClusterHome(operator.home, f"{name}-hosts"), name, [image] * count) as hosts:
         try:
             yield Site(name, operator, hosts, folder)
         finally:
