@@ -11,16 +11,18 @@ import contextlib
 import datetime as dt
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path
 
 from yarl import URL
 
 from cluster.api import versions
-from cluster.client.component import Background, add_bool, add_component_flags, go_duration, parse_flags, run_component
+from cluster.client.component import add_bool, add_component_flags, go_duration, parse_flags, run_component
 from cluster.client.rest import ApiClient
 from cluster.process.environment import collect_garbage_rarely
 from federation.controllers.dns.prober import probing
+from federation.controllers.member_lookout import MemberLookout
+from federation.controllers.watch_members import ClusterStatusController
 from federation.dns.flags import add_name_servers_flag
 from federation.dns.key_files import KeyFileError
 from federation.dns.providers.choose import EMBEDDED, PROVIDERS, OptionsError, ProviderOptions, check_options
@@ -105,7 +107,9 @@ def _provider(options: argparse.Namespace) -> ProviderOptions:
     )
 
 
-async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch: int | None) -> None:
+async def run_controllers(
+    client: ApiClient, options: argparse.Namespace, epoch: int | None, outages: Mapping[str, float] | None = None
+) -> None:
     """Run all controllers until cancelled. `epoch` identifies this term as leader, if there is an election."""
     # Imported late because only the leader needs these modules.
     from federation.controller_manager.collect_dependents import DependentCollector
@@ -119,10 +123,9 @@ async def run_controllers(client: ApiClient, options: argparse.Namespace, epoch:
     from federation.controllers.import_services import ServiceImportController
     from federation.controllers.keep_remedies import ClusterRemedyController
     from federation.controllers.propagation import run_propagation
-    from federation.controllers.watch_members import ClusterStatusController
     from federation.problems.reporter import ProblemReporter
 
-    members = ClusterStatusController(client)
+    members = ClusterStatusController(client, outages=outages)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(members.run(), name="members")
         propagation = run_propagation(
@@ -178,11 +181,17 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stderr.write(f"federation-controller-manager: {error}\n")
         return 1
 
+    lookout = MemberLookout()
+
     async def lead(client: ApiClient) -> None:
-        await run_controllers(client, options, epochs[-1] if epochs else None)
+        await run_controllers(client, options, epochs[-1] if epochs else None, await lookout.hand_over())
+
+    @contextlib.asynccontextmanager
+    async def background(client: ApiClient) -> AsyncIterator[None]:
+        async with lookout.watching(client), probing(client) if options.dns_zone else contextlib.nullcontext():
+            yield
 
     collect_garbage_rarely()
-    background: Background = probing if options.dns_zone else contextlib.nullcontext
     return run_component(options, "federation-controller-manager", lead, elected=epochs.append, background=background)
 
 

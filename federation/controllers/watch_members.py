@@ -7,6 +7,7 @@ report their own facts. The status is written only when it changes. federation.m
 
 import asyncio
 import contextlib
+import datetime as dt
 import logging
 from collections.abc import Callable, Mapping
 
@@ -43,13 +44,28 @@ STATUS_WRITERS = 16
 """Concurrent status writes. No member is probed until all of a round are done."""
 RENEW_INTERVAL = 60.0
 """Seconds between attempts to renew a token that is due."""
+MAX_BACKDATING = 30.0
+"""The seconds that an election may take. A follower that saw a longer outage may have been cut off itself."""
 
 
 class ClusterStatusController:
-    """Tracks the health of all member clusters. Call `run` in a task."""
+    """
+    Tracks the health of all member clusters. Call `run` in a task.
 
-    def __init__(self, client: ApiClient, clock: Callable[[], float] = monotonic) -> None:
+    Only the leader writes. `outages` are those that it saw as a follower; they count once its own probes agree.
+    """
+
+    def __init__(
+        self,
+        client: ApiClient,
+        clock: Callable[[], float] = monotonic,
+        *,
+        is_leader: bool = True,
+        outages: Mapping[str, float] | None = None,
+    ) -> None:
         self._client = client
+        self._is_leader = is_leader
+        self._earlier_outages = dict(outages or {})
         self._clock = clock
         self.clusters = Informer(client, CLUSTERS, last_backoff=MAX_BACKOFF)
         self.secrets = Informer(client, resources.SECRETS, namespace=SYSTEM_NAMESPACE, last_backoff=MAX_BACKOFF)
@@ -87,6 +103,10 @@ class ClusterStatusController:
             return any(map(is_isolated_from, self.clusters.list()))
         return self._isolation.isolated or any(self._status_lags(name) for name in self._returning)
 
+    def outages(self) -> dict[str, float]:
+        """Return since when each Unreachable member has had that phase."""
+        return {name: known.since for name, known in self._health.items() if known.phase == health.UNREACHABLE}
+
     def _status_lags(self, name: str) -> bool:
         """Return whether the member is healthy but its Cluster status does not show that yet."""
         cluster, current = self.clusters.get(Key("", name)), self._health.get(name)
@@ -103,8 +123,9 @@ class ClusterStatusController:
                 for informer in (self.clusters, self.secrets, self.leases):
                     await informer.wait_synced()
                 self._arrived.clear()  # existing members are covered by the first round
-                tasks.create_task(self._probe_new_members(tasks), name="members that join")
-                tasks.create_task(self._collect_evidence(), name="evidence against isolation")
+                if self._is_leader:
+                    tasks.create_task(self._probe_new_members(tasks), name="members that join")
+                    tasks.create_task(self._collect_evidence(), name="evidence against isolation")
                 while True:
                     until = self._clock() + PROBE_INTERVAL
                     await self._round(tasks)
@@ -161,7 +182,7 @@ class ClusterStatusController:
                 self._health[name] = stored
         await self._check_health(present)
         self._judge_isolation()
-        remaining = iter(present.items())
+        remaining = iter(present.items() if self._is_leader else ())
 
         async def update_statuses() -> None:
             for name, cluster in remaining:
@@ -250,6 +271,8 @@ class ClusterStatusController:
         before = self._health.get(name, Health())
         if after.phase != before.phase:
             log.info("cluster %s is %s%s", name, after.phase, f": {why}" if why else "")
+        if not after.misses:
+            self._earlier_outages.pop(name, None)
         self._health[name] = after
 
     async def _collect_facts(self, name: str, cluster: Object) -> None:
@@ -309,11 +332,13 @@ class ClusterStatusController:
         if before.get("phase") == health.LEAVING or (current.phase == health.PENDING and before.get("phase")):
             return True  # the stored status is still better than anything known since startup
         now = format_time(utc_now())
+        backdating = min(self._clock() - self._earlier_outages.get(name, self._clock()), MAX_BACKDATING)
         wanted = status_of(
             before,
             current,
             self._facts.get(name),
             now,
+            offline_since=format_time(utc_now() - dt.timedelta(seconds=backdating)),
             isolated=name in self._isolation.doubtful,
             missing_evidence=self._evidence.missing,
             more=self._agent_conditions(before) if is_pull(cluster) else self.more_conditions(name),

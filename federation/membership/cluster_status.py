@@ -30,6 +30,7 @@ def status_of(
     now: str,
     *,
     isolated: bool,
+    offline_since: str = "",
     missing_evidence: str = "",
     more: Iterable[Object] = (),
 ) -> Object:
@@ -41,7 +42,8 @@ def status_of(
         facts: newly collected facts; None keeps the previous ones.
         now: RFC 3339.
         isolated: the federation considers itself cut off from this member and others.
-        missing_evidence: why it cannot rule that out.
+        offline_since: when a member that becomes Offline did so, if that was before `now`.
+        missing_evidence: why the federation cannot rule out its isolation.
         more: additional conditions, without times.
     """
     status, reason = _READY.get(health.phase, _UNREACHABLE)
@@ -57,7 +59,8 @@ def status_of(
     for condition in wanted:
         old = known.get(condition["type"], {})
         same = old.get("status") == condition["status"]
-        condition["lastTransitionTime"] = old.get("lastTransitionTime", now) if same else now
+        began = offline_since if offline_since and gone and condition is offline else now
+        condition["lastTransitionTime"] = old.get("lastTransitionTime", now) if same else began
         if same and old.get("reason") == condition["reason"] and condition["type"] != "Isolated":
             # Keep the first message. Later probe failures add nothing and would cause a write every two seconds.
             condition["message"] = old.get("message", condition["message"])

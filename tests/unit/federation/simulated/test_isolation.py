@@ -4,12 +4,18 @@ import asyncio
 
 import pytest
 
+from cluster.acme.conditions import condition_in
 from cluster.api import resources
 from cluster.backups.kinds import SCHEDULES
+from cluster.clock import utc_now
+from cluster.machinery.timestamps import parse_time
 from federation.api.resources import CLUSTERS
+from federation.controllers.member_lookout import MemberLookout
+from federation.controllers.watch_members import ClusterStatusController
 from federation.membership.isolation import evidence
 from federation.membership.isolation.holds import CONFIRMED_LOST, failover_holds, outage_start
 from tests.federations.names import address, simulated_names
+from tests.federations.simulated.stack import background
 
 EVERY_ADDRESS, SURVIVOR = [address(number) for number in range(3)], [address(2)]
 
@@ -121,3 +127,22 @@ def test_remedies_and_peers_that_hold_a_failover_are_named():
     ]
     commands = [hold.command for hold in failover_holds(clusters)]
     assert commands == ["kubectl delete clusterremedy night", "federate taint b lost:NoExecute"]
+
+
+@pytest.mark.parametrize(("election", "offline_for"), [(20, range(20, 26)), (300, range(30, 36))])
+async def test_an_outage_that_a_follower_saw_counts_for_the_toleration(tmp_path, election, offline_for):
+    async with simulated_names(tmp_path, 3) as names:
+        api, lookout = names.world.api, MemberLookout()
+        await names.world.stop_manager()
+        async with lookout.watching(api):
+            await asyncio.sleep(3)
+            await names.world.members["m0"].crash()
+            await asyncio.sleep(election)
+            outages = await lookout.hand_over()
+        assert ((await api.get(CLUSTERS, "m0"))["status"]["phase"], list(outages)) == ("Ready", ["m0"])
+
+        async with background(ClusterStatusController(api, outages={**outages, "m1": 0.0}).run()):
+            await asyncio.sleep(11)
+        lost, other = [condition_in(await api.get(CLUSTERS, name), "Offline") for name in ("m0", "m1")]
+        assert int((utc_now() - parse_time(lost["lastTransitionTime"])).total_seconds()) in offline_for
+        assert other["status"] == "False"
