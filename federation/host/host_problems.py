@@ -1,6 +1,5 @@
 """The problems of a control plane's hosts or local services, each with the command that solves it. Pure."""
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -60,8 +59,9 @@ def _problems(status: Mapping[str, Any]) -> Iterator[HostProblem]:
     for host in status["hosts"]:
         if faults := _faults(host):
             kind = HostProblemKind.HOST_DOWN if host["reachable"] else HostProblemKind.HOST_UNHEALTHY
-            own = (entry for entry in advice if host["name"] in re.findall(r"[-.\w]*\w", entry["reason"]))
-            entry: Mapping[str, str] = next(iter([*own, *advice]), {})
+            own = (entry for entry in advice if host["name"] in entry["hosts"])
+            general = (entry for entry in advice if not entry["hosts"])
+            entry: Mapping[str, str] = next(iter([*own, *general]), {})
             command = entry.get("command") or f"provision federation status {status['name']}"
             message = f"Host {host['name']}: {'; '.join(faults)}. {entry.get('manual_step', '')}".rstrip()
             used.add(command)

@@ -6,7 +6,7 @@ respond is unknown, not lost, so no command is advised that would replace it or 
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cluster.snapshots.guard.layout import WAITING
 from cluster.wording import are
@@ -29,6 +29,8 @@ class Advice:
     """What a person must do before the command, because no command can."""
     finding: str = ""
     """The ID by which it can be acknowledged; empty for a fault."""
+    hosts: tuple[str, ...] = ()
+    """The hosts whose fault it addresses; empty if it is not about particular hosts."""
 
 
 def advise(status: ClusterStatus) -> list[Advice]:
@@ -52,7 +54,9 @@ def advise(status: ClusterStatus) -> list[Advice]:
     advice += unacknowledged(status, _upkeep(status))
     by_command: dict[str, Advice] = {}
     for entry in advice:
-        by_command.setdefault(entry.command + (entry.finding if entry.manual_step else ""), entry)
+        key = entry.command + (entry.finding if entry.manual_step else "")
+        first = by_command.get(key, entry)
+        by_command[key] = replace(first, hosts=tuple(dict.fromkeys((*first.hosts, *entry.hosts))))
     return list(by_command.values())
 
 
@@ -84,7 +88,7 @@ def _clocks(status: ClusterStatus) -> list[Advice]:
         return []
     reason = f"{skewed[0].name}: {describe_skew(skewed[0].clock_skew)}."
     manual_step = f"Compare `date -u` here and on {_names(skewed)}, and correct the clock that is wrong."
-    return [Advice(status.command("status"), reason, manual_step)]
+    return [_about(skewed, status.command("status"), reason, manual_step)]
 
 
 def _resumption(status: ClusterStatus, work: Unfinished) -> Iterator[Advice]:
@@ -95,7 +99,7 @@ def _resumption(status: ClusterStatus, work: Unfinished) -> Iterator[Advice]:
         manual_step = f"Check the power, the network and the SSH access of {_names(unknown)}."
         if any(host.name in work.leaving_hosts for host in unknown):
             manual_step += " If the loss is permanent, add --dead."
-    yield Advice(work.command, work.summary, manual_step)
+    yield _about(unknown, work.command, work.summary, manual_step)
 
 
 def _starts(status: ClusterStatus, hosts: Iterable[HostStatus], reason: str) -> Iterator[Advice]:
@@ -103,9 +107,13 @@ def _starts(status: ClusterStatus, hosts: Iterable[HostStatus], reason: str) -> 
     stopped = [host for host in hosts if host.machine == MachineState.STOPPED]
     if Provider(status.provider).is_local:
         start = status.command("machines start" if status.kind == CLUSTER else "start")
-        yield from (Advice(f"{start} {host.name}", f"{reason} {host.name} is needed, but stopped.") for host in stopped)
+        yield from (
+            _about([host], f"{start} {host.name}", f"{reason} {host.name} is needed, but stopped.") for host in stopped
+        )
     elif stopped:
-        yield Advice(status.command("status"), reason, f"Start {_names(stopped)} with the provider's own tools.")
+        yield _about(
+            stopped, status.command("status"), reason, f"Start {_names(stopped)} with the provider's own tools."
+        )
 
 
 def _resumptions(status: ClusterStatus) -> Iterator[Advice]:
@@ -131,7 +139,7 @@ def _alarms(status: ClusterStatus) -> Iterator[Advice]:
     for host in status.hosts:
         if CORRUPT in host.alarms:
             reason = f"etcd has raised the CORRUPT alarm: the data of {host.name} differs from the others'."
-            yield Advice(f"{status.command('etcd replace')} {host.name}", reason)
+            yield _about([host], f"{status.command('etcd replace')} {host.name}", reason)
     if any(NOSPACE in host.alarms for host in status.hosts):
         yield Advice(
             status.command("etcd repair"),
@@ -168,17 +176,17 @@ def _excluded(status: ClusterStatus) -> Iterator[Advice]:
     excluded = [host for host in status.hosts if host.is_excluded or host.has_outdated_store]
     for host in (host for host in excluded if not host.reachable):
         reason = f"{host.name} has not rejoined etcd after a restore. It should do so by itself within a minute."
-        yield Advice(f"{status.command('etcd replace')} {host.name}", reason)
+        yield _about([host], f"{status.command('etcd replace')} {host.name}", reason)
     yield from _starts(status, excluded, "A restore has excluded a host, which rejoins when it starts.")
     if deleted := [host for host in excluded if host.machine == MachineState.ABSENT]:
         reason = f"{_names(deleted)} no longer exist{'s' * (len(deleted) == 1)}."
-        yield Advice(f"{status.command('nodes replace')} {_names(deleted, ' ')} --dead", reason)
+        yield _about(deleted, f"{status.command('nodes replace')} {_names(deleted, ' ')} --dead", reason)
 
 
 def _waiting(status: ClusterStatus) -> Iterator[Advice]:
     if waiting := [host for host in status.hosts if host.hold.startswith(WAITING) and host.etcd == "healthy"]:
         reason = f"{_names(waiting)} will not serve while {waiting[0].hold}. If it has not, they can serve without it."
-        yield Advice(status.command("etcd repair"), reason)
+        yield _about(waiting, status.command("etcd repair"), reason)
 
 
 def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
@@ -196,15 +204,16 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
         return  # the right recovery depends on the members that are unknown
     elif 2 * len(others) > len(members):
         if deleted:
-            yield Advice(f"{status.command('nodes replace')} {_names(deleted, ' ')} --dead", reason)
-        yield from (Advice(f"{status.command('etcd replace')} {host.name}", reason) for host in empty)
+            yield _about(deleted, f"{status.command('nodes replace')} {_names(deleted, ' ')} --dead", reason)
+        yield from (_about([host], f"{status.command('etcd replace')} {host.name}", reason) for host in empty)
     elif len(deleted) == len(members):
-        yield Advice(status.command("etcd restore-on-new-hosts"), f"{reason} Writes after the snapshot are lost.")
+        reason += " Writes after the snapshot are lost."
+        yield _about(deleted, status.command("etcd restore-on-new-hosts"), reason)
     else:
         source = f" --from-data-dir {others[0].name}" if others else ""
         without = "".join(f" --without {host.name}" for host in deleted)
         loss = "" if others else " Writes after the snapshot are lost."
-        yield Advice(f"{status.command('etcd restore')}{source}{without}", f"{reason}{loss}")
+        yield _about((*deleted, *empty), f"{status.command('etcd restore')}{source}{without}", f"{reason}{loss}")
 
 
 def _has_unknown_host(status: ClusterStatus) -> bool:
@@ -224,7 +233,7 @@ def _unknown_hosts(status: ClusterStatus) -> Iterator[Advice]:
         steps.append(f"Check the power, the network and the SSH access of {_names(silent)}.")
         steps.append(f"After a permanent loss, see `provision runbook show {_runbook(status, silent)}`.")
     if unknown:
-        yield Advice(status.command("status"), " ".join(reasons), " ".join(steps))
+        yield _about(unknown, status.command("status"), " ".join(reasons), " ".join(steps))
 
 
 def _runbook(status: ClusterStatus, lost: list[HostStatus]) -> str:
@@ -243,9 +252,9 @@ def _runbook(status: ClusterStatus, lost: list[HostStatus]) -> str:
 
 def _stopped(status: ClusterStatus) -> Iterator[Advice]:
     if off := [host for host in status.hosts if host.machine != MachineState.RUNNING]:
-        yield Advice(status.command(RECONCILE), f"{_names(off)} {are(len(off))} not running.")
+        yield _about(off, status.command(RECONCILE), f"{_names(off)} {are(len(off))} not running.")
     elif idle := [host for host in status.hosts if host.idle_units and not host.hold]:
-        yield Advice(status.command(RECONCILE), f"Services are not running on {_names(idle)}.")
+        yield _about(idle, status.command(RECONCILE), f"Services are not running on {_names(idle)}.")
 
 
 def _lost_claims(status: ClusterStatus) -> Iterator[Advice]:
@@ -297,6 +306,10 @@ def _offsite(status: ClusterStatus) -> Iterator[Advice]:
     if not offsite.is_key_saved:
         reason = "The recovery key has not been saved, and the off-site copy cannot be read without it."
         yield Advice(f"{status.command('etcd recovery-key')} {status.name}-{offsite.key_id}.key", reason)
+
+
+def _about(hosts: Iterable[HostStatus], command: str, reason: str, manual_step: str = "") -> Advice:
+    return Advice(command, reason, manual_step, hosts=tuple(host.name for host in hosts))
 
 
 def _names(hosts: Iterable[HostStatus], separator: str = ", ") -> str:
