@@ -176,6 +176,8 @@ def _init_hosts(
             why="a federation on dedicated hosts uses the default ports, directories and timeouts",
             next_step="Remove one of the options.",
         )
+    if options.inventory and not options.provider and (present := home.read()):  # it may list only settings
+        options = dataclasses.replace(options, provider=present.provider)
     wanted = _desired_config(home, settings, provider=options.chosen_provider)
     config, changes, warnings = hosts_of_its_own.init(home, wanted, options, progress_printer(as_json), files)
     key = home.transfer_key(config)

@@ -64,7 +64,7 @@ async def init(
             next_step=f"Omit these options, or run `federate destroy {home.name}` first.",
         )
     try:
-        warnings = await configure_provider(home, present, wanted, files)
+        warnings = await configure_provider(home, present, wanted, files, must_respond=True)
         home.write(wanted)
         services = prepare(home, wanted)
     except (OSError, PkiError, KeyFileError) as error:

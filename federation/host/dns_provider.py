@@ -31,13 +31,18 @@ NO_FILES = ProviderFiles()
 
 
 async def configure_provider(
-    home: Home, present: FederationConfig | None, wanted: FederationConfig, files: ProviderFiles
+    home: Home,
+    present: FederationConfig | None,
+    wanted: FederationConfig,
+    files: ProviderFiles,
+    *,
+    must_respond: bool = False,
 ) -> Sequence[str]:
     """
     Validate the provider, test it if it is new or changed, and copy its files. Return warnings.
 
-    An unchanged provider is not tested again, because the federation must be able to start during a DNS outage. For
-    dedicated hosts a failed test is only a warning: they may reach a zone that this host cannot.
+    An unchanged provider is not tested again, because the federation must be able to start during a DNS outage. Without
+    `must_respond`, a failed test is only a warning: dedicated hosts may reach a zone that this host cannot.
 
     Raises WrongInputError, UnreachableError or OSError.
     """
@@ -63,7 +68,7 @@ async def configure_provider(
         try:
             warnings = await provider.check()
         except ProviderError as error:
-            if not wanted.on_hosts:
+            if must_respond:
                 raise UnreachableError(
                     f"cannot update zone {wanted.dns_zone}",
                     why=str(error),

@@ -22,7 +22,8 @@ from federation.errors import FederateError, UnfitHostError, UnreachableError, W
 from federation.host.control_plane import client
 from federation.host.fleet import fleet
 from federation.host.home import Home
-from federation.host.member_kubeconfig import is_loopback, load_member_config, reachable_from_hosts
+from federation.host.lifecycle.choose import deployment_of
+from federation.host.member_kubeconfig import is_loopback, load_member_config
 from federation.membership import invite as inviting, join as joining, leave as leaving
 from federation.membership.agent_manifest import agent_objects, arguments, manifest
 from federation.membership.bootstrap_tokens import LIFETIME
@@ -41,10 +42,8 @@ READY_WAIT = 15.0  # maximum seconds to wait for Ready after joining
 
 async def join(home: Home, name: str, kubeconfig: Path | None, context: str | None, claim: Claim = NO_CLAIM) -> Object:
     """Register a cluster and return its Cluster, waiting briefly for it to become Ready. Raises FederateError."""
-    on_hosts = home.require().on_hosts
-    config = await load_member_config(name, kubeconfig, context)
-    if on_hosts:
-        config = await reachable_from_hosts(name, config)
+    home.require()
+    config = await deployment_of(home).usable_login(name, await load_member_config(name, kubeconfig, context))
     async with client(home) as federation:
         try:
             await joining.join(federation, name, config, claim=replace(claim, name=home.name))
@@ -90,9 +89,7 @@ def member_dns_settings(home: Home, servers: Sequence[str]) -> MemberDnsSettings
     WrongInputError.
     """
     description = home.require()
-    own = list(description.name_servers)
-    if not description.on_hosts:
-        own = [f"{description.bind_address}:{description.dns_port}"]
+    own = [address if port == 53 else f"{address}:{port}" for address, port in description.embedded_name_servers]
     own += filter(None, description.dns_secondaries.split(","))
     external = list(home.provider(description).name_servers)
     configured = list(servers) or (external if description.dns_provider != EMBEDDED else own)

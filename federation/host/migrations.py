@@ -18,6 +18,7 @@ from federation.host.control_plane import client
 from federation.host.fleet import Fleet, fleet
 from federation.host.home import Home
 from federation.host.kinds import find_kind, served
+from federation.host.lifecycle.choose import deployment_of
 from federation.migration.moves.command import Command
 from federation.migration.moves.record import Request, Settings
 from federation.migration.progress import Unfinished
@@ -73,7 +74,7 @@ async def move(home: Home, objects: Sequence[str], options: MoveOptions, report:
         with _convert_errors(f"nothing was moved from {source} to {target}"):
             request = await _request(members, await _resolve_objects(members, objects), options)
             repository = _repository(options.repository)
-            if repository and isinstance(repository.location, Directory) and home.require().on_hosts:
+            if repository and isinstance(repository.location, Directory) and not deployment_of(home).sees_local_files:
                 report(f"Warning: the federation cannot reach {repository.location}, and uses a temporary repository.")
                 repository = None
             settings = Settings(image=options.image, timeout_seconds=options.seconds)

@@ -39,7 +39,7 @@ def context_name(name: str) -> str:
 
 
 def url(description: FederationConfig) -> str:
-    if description.on_hosts:
+    if description.server:
         return description.server
     address = _reachable(description.bind_address)
     return f"https://{f'[{address}]' if ':' in address else address}:{description.secure_port}"

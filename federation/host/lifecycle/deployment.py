@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import ClassVar
 
 from cluster.api import versions
+from cluster.client.kubeconfig import ClientConfig
 from federation.host.home import FederationConfig, Home
 from federation.host.host_problems import ControlPlaneState
 from federation.host.provisioning import ProgressCallback
@@ -53,6 +54,8 @@ class Deployment(ABC):
 
     has_releases: ClassVar[bool]
     """Whether it can run another version of Hanse than the installed one."""
+    sees_local_files: ClassVar[bool]
+    """Whether its controllers can use the files of this machine."""
 
     home: Home
     report: ProgressCallback = lambda _: None
@@ -65,6 +68,10 @@ class Deployment(ABC):
 
     @abstractmethod
     def may_be_running(self) -> bool: ...
+
+    @abstractmethod
+    async def usable_login(self, member: str, config: ClientConfig) -> ClientConfig:
+        """Return the operator's login to a member without the servers that the controllers cannot reach."""
 
     @abstractmethod
     def stop(self) -> list[str]:

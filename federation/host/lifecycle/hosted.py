@@ -5,17 +5,20 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
+from cluster.client.kubeconfig import ClientConfig
 from federation.errors import WrongInputError
 from federation.host.home import FederationConfig
 from federation.host.host_problems import ControlPlaneState, state_of_hosts
 from federation.host.hosts import has_hosts
 from federation.host.lifecycle.deployment import Deployment, Upgraded, UpgradeOptions
 from federation.host.lifecycle.sequences import hold_writes
+from federation.host.member_kubeconfig import reachable_from_hosts
 from federation.host.provisioning import Event, provision
 
 
 class HostedDeployment(Deployment):
     has_releases = True
+    sees_local_files = False
 
     def _provision(self, verb: str, *arguments: str) -> Event:
         return provision([verb, self.home.name, *arguments, *self.host_options], self.report)
@@ -25,6 +28,9 @@ class HostedDeployment(Deployment):
 
     def may_be_running(self) -> bool:
         return True
+
+    async def usable_login(self, member: str, config: ClientConfig) -> ClientConfig:
+        return await reachable_from_hosts(member, config)
 
     def stop(self) -> list[str]:
         return list(self._provision("stop")["stopped"])

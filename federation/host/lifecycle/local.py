@@ -10,6 +10,7 @@ from pathlib import Path
 
 from cluster.cli_support import version_checks
 from cluster.cli_support.operator_files import state_folder
+from cluster.client.kubeconfig import ClientConfig
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.process.atomic_file import write_atomically
@@ -31,6 +32,7 @@ REPLACED = "store.db.replaced"
 
 class LocalDeployment(Deployment):
     has_releases = False
+    sees_local_files = True
 
     def state(self) -> ControlPlaneState:
         running = {name: processes(self.home).running(name) for name in (*expected(self.home.require()), SUPERVISOR)}
@@ -38,6 +40,9 @@ class LocalDeployment(Deployment):
 
     def may_be_running(self) -> bool:
         return control_plane.is_running(self.home)
+
+    async def usable_login(self, member: str, config: ClientConfig) -> ClientConfig:
+        return config
 
     def stop(self) -> list[str]:
         boot.disable(self.home)
