@@ -18,10 +18,14 @@ from pathlib import Path
 
 from cluster.api import resources
 from cluster.api.resources import DEPLOYMENTS, Resource
+from cluster.cli_support.notification_test import request_test
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden
+from cluster.notifications.receivers import NAME as RECEIVERS
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS, OVERRIDE_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
+from federation.errors import FederateError
 from federation.membership.join import join
 from federation.membership.leave import leave
 from federation.migration.recovery.run import adopt, overwrite
@@ -31,6 +35,7 @@ from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED_CLUST
 from federation.placement.workloads import is_finished
 from tests.fakes import virtual_time
 from tests.fakes.fake_member import FakeMember
+from tests.fakes.notification_receiver import serving
 from tests.federations.simulated.pods import BAD, JOBS, QUOTAS, image_of
 from tests.federations.simulated.properties import (
     ALLOWED,
@@ -119,6 +124,7 @@ async def live_through(seed: int, home: Path, script: Sequence[str]) -> Properti
             await asyncio.sleep(45)
         if not script:
             await _random_events(history)
+            await _test_notifications(history)
             await _calm_down(history)
         for record in errors.buffer[:1]:
             history.holds.fail(logging.Formatter().format(record))
@@ -135,6 +141,20 @@ async def _random_events(history: History) -> None:
         await asyncio.sleep(chance.choice((0.5, 5, 20, 40)) * chance.random())
         if chance.random() < 0.4:
             history.holds.tell(f"* {await history.staged.approve()}")
+
+
+async def _test_notifications(history: History) -> None:
+    """`federate notify test` works whatever the events have left broken."""
+    api, metadata = history.stack.api, {"name": RECEIVERS, "namespace": SYSTEM_NAMESPACE}
+    async with serving() as listener:
+        urls = {"webhook": f"{listener.url}/hook"}
+        await api.create(
+            resources.SECRETS, {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": urls}
+        )
+        errors = await request_test(api, SYSTEM_NAMESPACE, FederateError)
+        await api.delete(resources.SECRETS, RECEIVERS, namespace=SYSTEM_NAMESPACE)
+    if errors != {"webhook": ""} or listener.told().count(("firing", "Test", "")) != 1:
+        history.holds.fail(f"the test message had the results {errors}, and the webhook got {listener.told()}")
 
 
 def _binding(role: str) -> Object:
