@@ -11,6 +11,7 @@ Every machine is a node. Masters are tainted as long as an untainted node remain
 """
 
 import dataclasses
+import ipaddress
 from collections.abc import Collection, Mapping
 
 from inventory.errors import FieldError
@@ -100,12 +101,12 @@ def with_federation_roles(spec: ClusterSpec) -> ClusterSpec:
     """
     Give every host the federation roles, unless it runs only etcd.
 
-    A single host uses a local store; several hosts form an etcd cluster.
+    Several hosts form an etcd cluster. A single host uses a local store, until `nodes add` makes it the first member.
     """
     roles = {Role.FEDERATION}
     if spec.federation is None or spec.federation.serves_zone:
         roles.add(Role.NAME_SERVER)
-    if len(spec.hosts) > 1:
+    if len(spec.hosts) > 1 or (spec.quorum_formed and spec.with_role(Role.ETCD)):
         roles.add(Role.ETCD)
     if spec.control_plane.virtual_address:
         roles.add(Role.API_ADDRESS)
@@ -113,6 +114,13 @@ def with_federation_roles(spec: ClusterSpec) -> ClusterSpec:
         host if host.roles == ONLY_ETCD else dataclasses.replace(host, roles=frozenset(roles)) for host in spec.hosts
     )
     return dataclasses.replace(spec, hosts=hosts)
+
+
+def spans_networks(spec: ClusterSpec) -> bool:
+    """Return whether the hosts seem to be in several sites: behind NAT, or in more than one /24 or /64 network."""
+    addresses = (host.address for host in spec.hosts)
+    networks = {ipaddress.ip_network((address, 64 if ":" in address else 24), strict=False) for address in addresses}
+    return len(spec.hosts) > 1 and (len(networks) > 1 or any(host.public_address for host in spec.hosts))
 
 
 def with_monitoring(spec: ClusterSpec) -> ClusterSpec:

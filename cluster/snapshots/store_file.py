@@ -9,6 +9,7 @@ import contextlib
 import shutil
 import sys
 from pathlib import Path
+from typing import NamedTuple
 
 LOG = "-wal"
 BUMP = 100_000_000
@@ -22,6 +23,12 @@ _RESTORED_KEY = b"/hanse/restored"
 
 class StoreCopyError(OSError):
     """The file is not a usable store, or could not be copied."""
+
+
+class Key(NamedTuple):
+    name: bytes
+    value: bytes
+    lease: int
 
 
 def copy_files(store: Path, copy: Path) -> None:
@@ -76,6 +83,17 @@ def seal_copy(copy: Path, *, above: int | None = None) -> int:
     except sqlite3.Error as error:
         raise StoreCopyError(f"the store is not usable: {error}") from error
     return revision
+
+
+def current_keys(copy: Path) -> tuple[list[Key], dict[int, int]]:
+    """Return the keys of a sealed copy in the order of their last change, and the seconds of each lease by its ID."""
+    import sqlite3
+
+    newest = "SELECT max(id) FROM history GROUP BY key"
+    query = f"SELECT key, value, lease FROM history WHERE id IN ({newest}) AND create_revision > 0 ORDER BY id"  # noqa: S608
+    with contextlib.closing(sqlite3.connect(copy)) as connection:
+        leases = dict(connection.execute("SELECT id, seconds FROM lease"))
+        return [Key(*row) for row in connection.execute(query)], leases
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from cluster.wording import pluralize
-from inventory.model import HostSpec
+from inventory.model import HostSpec, Role
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_placement
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
 from provisioner.actions.nodes.add import add_nodes
@@ -20,6 +20,7 @@ from provisioner.actions.nodes.begin_change import (
     without,
 )
 from provisioner.actions.nodes.change_control_plane import Plan
+from provisioner.actions.nodes.first_member import as_first_member, move_store_to_etcd, plan_growth
 from provisioner.actions.nodes.new_inventory import removed_host_warnings
 from provisioner.actions.nodes.plan import check_addition, plan_addition, plan_removal
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange
@@ -337,9 +338,25 @@ def _add_new(
     check_addition(cluster.spec, new)
     for warning in removed_host_warnings(work.home, cluster.record):
         work.progress.line(warning)
+    has_store_file = not work.cluster.spec.with_role(Role.ETCD)
+    before = as_first_member(work.home, work.cluster) if has_store_file else work.cluster
     change, begins = first_change(
-        work.home, work.cluster.spec, "nodes add", cluster.record, new, (), dead=False, command=command_line
+        work.home,
+        before.spec,
+        "nodes add",
+        cluster.record,
+        new,
+        (),
+        dead=False,
+        command=command_line,
+        current=before.record,
     )
+    if has_store_file:
+        if not wanted(plan_growth(change)):
+            return []
+        run = work.run()
+        work.finish(run, move_store_to_etcd(run, before))
+        work.cluster, wanted = before, _already_approved
     if not change.concerns_masters:
         return _add_workers(work, cluster, new, command_line, wanted)
     done = _execute_change(work, change, begins, wanted, resumed=False)

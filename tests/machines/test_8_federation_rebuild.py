@@ -1,4 +1,7 @@
-"""A federation replaces a destroyed host, and is rebuilt from its bucket, while a member's Pods run. Runs in order."""
+"""
+A federation grows from one host to three, replaces a destroyed one, updates them, and is rebuilt from its bucket, while
+a member's Pods run. The tests run in order.
+"""
 
 import asyncio
 import json
@@ -17,7 +20,7 @@ from tests.s3_server import ENVIRONMENT, offsite_settings, seaweedfs
 from tests.waiting import eventually
 
 pytestmark = [long_run, pytest.mark.timeout(900)]
-NAME, MEMBER = "hos-hq", "hos-member"
+NAME, MEMBER = "rebuilt", "rebuilt-member"
 
 
 class Site(Federation):
@@ -45,10 +48,7 @@ def site(operator, tmp_path_factory):
         gateway = ClusterHome(operator.home, MEMBER).read_record().subnet.replace(".0/24", ".1")
         with seaweedfs(folder, gateway) as endpoint:
             site.offsite = offsite_settings(folder, endpoint)
-            settings = {"etcd": {"offsite": site.offsite}}
-            (folder / "inventory.yaml").write_text(yaml.safe_dump(settings))
-            options = ("--provider=local", "--nodes=3", f"--inventory={folder / 'inventory.yaml'}")
-            site.federate("init", *options, f"--dns-zone={ZONE}")
+            site.federate("init", "--nodes=1", f"--dns-zone={ZONE}")
             site.run_federate("join", MEMBER, f"--kubeconfig={site.member.kubeconfig}")
             site.kubectl("create", "deployment", "web", f"--image={WEB}")
             eventually(lambda: site.containers() - {None}, "the Pod runs in the member", timeout=120)
@@ -57,6 +57,21 @@ def site(operator, tmp_path_factory):
         operator.provision("federation", "destroy", NAME, "--purge")
         run([str(BIN / "federate"), "destroy", NAME, "--yes"], env=operator.env)
         operator.provision("destroy", MEMBER, "--purge")
+
+
+def test_one_host_grows_to_three_and_keeps_its_objects(site):
+    containers, secret = site.containers(), site.kubectl("create", "secret", "generic", "kept", "--from-literal=a=b")
+    assert "copy the store into etcd" in site.must("nodes", "add", "NAME", "--dry-run")
+
+    site.must("nodes", "add", "NAME")
+
+    assert len(site.hosts()) == len(site.status()["etcd_members"]) == 3
+    kept = site.kubectl("get", "secret", "kept")
+    assert (kept["data"], kept["metadata"]["uid"]) == (secret["data"], secret["metadata"]["uid"])
+    assert int(kept["metadata"]["resourceVersion"]) > int(secret["metadata"]["resourceVersion"])
+    assert "Nothing to do" in site.must("init", "NAME")
+    assert not json.loads(site.federate("status", "--json"))["clusters"][0]["blocked"]
+    assert site.containers() == containers
 
 
 def test_a_destroyed_host_is_replaced_under_load(site):
@@ -85,6 +100,8 @@ def test_the_hosts_update_their_packages_and_reboot(site):
 def test_the_bucket_and_the_recovery_key_rebuild_it_and_no_pod_restarts(site, tmp_path, monkeypatch):
     before, home = site.containers(), ClusterHome(site.operator.home, NAME, kind=FEDERATION)
     uid = site.kubectl("get", "deployment", "web")["metadata"]["uid"]
+    (tmp_path / "inventory.yaml").write_text(yaml.safe_dump({"etcd": {"offsite": site.offsite}}))
+    site.federate("init", f"--inventory={tmp_path / 'inventory.yaml'}")
     site.must("etcd", "recovery-key", "NAME", str(tmp_path / "key"))
     site.must("etcd", "upload", "NAME")
     asyncio.run(machine_provider(home, home.read_record()).destroy(print))

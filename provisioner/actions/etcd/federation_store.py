@@ -43,7 +43,7 @@ async def back_up_store(run: Run) -> Snapshot:
     await require_matching_clocks(run, [host])
     with tempfile.TemporaryDirectory(dir=run.home.path) as scratch:
         copy = Path(scratch, "store.db")
-        revision = await _download(run.transport(host), copy)
+        revision = await download_store(run.transport(host), copy)
         taken = utc_now()
         label = SnapshotLabel(run.spec.name, revision, 0, taken.isoformat(timespec="seconds"))
         partial, target = Path(scratch, "sealed"), run.home.snapshots / file_name(run.spec.name, taken, revision)
@@ -63,7 +63,7 @@ async def restore_store(run: Run, snapshot: Path) -> None:
     async with locked_hosts(run, [host]):
         with run.progress.phase("Restore the store"), tempfile.TemporaryDirectory(dir=run.home.path) as scratch:
             try:
-                revision = await _download(transport, Path(scratch, "present.db"))
+                revision = await download_store(transport, Path(scratch, "present.db"))
             except ProvisionError as error:
                 run.progress.line(f"the present store cannot be read: {error.why}", host.name)
                 revision = highest_revision(run.home)
@@ -77,7 +77,7 @@ async def restore_store(run: Run, snapshot: Path) -> None:
             await start_control_plane(run)
 
 
-async def _download(transport: Transport, copy: Path) -> int:
+async def download_store(transport: Transport, copy: Path) -> int:
     """Download a consistent copy of the store and return its revision."""
     suffixes: Sequence[str] = ("", store_file.LOG)
     argv = ["sh", "-c", 'umask 077; exec python3 -c "$@"', "sh", inspect.getsource(store_file), STORE, _COPY]

@@ -94,11 +94,11 @@ def highest_revision(home: ClusterHome) -> int:
 
 def restored_revision(home: ClusterHome) -> int:
     """Return the revision at which the last restore continued, or 0 if there was none."""
-    file = _highest(home)
+    file = highest_revision_file(home)
     return int(file.read_text()) if file.exists() else 0
 
 
-def _highest(home: ClusterHome) -> Path:
+def highest_revision_file(home: ClusterHome) -> Path:
     return home.path / "highest-revision"
 
 
@@ -217,7 +217,7 @@ class _RestoreSteps:
         await etcd.run_checked(transport, ["rm", "-rf", f"{DATA}/restoring"], "remove files left by an earlier run")
         revision = (await etcd.snapshot_facts(transport, ON_HOST)).revision
         raised = bump(revision, self._operation.floor)
-        write_atomically(_highest(self._run.home), str(revision + raised).encode(), mode=0o600)
+        write_atomically(highest_revision_file(self._run.home), str(revision + raised).encode(), mode=0o600)
         peers = ",".join(f"{member.name}={member.etcd_peer_url}" for member in self._members)
         argv = [
             await etcdutl_on(self._run, transport),

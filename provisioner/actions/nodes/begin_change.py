@@ -40,6 +40,7 @@ def first_change(
     *,
     dead: bool,
     command: str,
+    current: ClusterRecord | None = None,
 ) -> tuple[ControlPlaneChange, MasterChange]:
     """
     Return a new change and its pending record.
@@ -49,6 +50,7 @@ def first_change(
         record: The record to store when the change is complete.
         dead: Whether the removed hosts are down.
         command: The command line that repeats this command, without --dead.
+        current: The record of `before`, if that is not stored yet.
 
     Raises:
         InventoryError: The result would not be a valid cluster, or has other settings.
@@ -56,8 +58,8 @@ def first_change(
     names = tuple(host.name for host in leaving)
     pending = MasterChange(command, tuple(host.name for host in joining_hosts), names, names if dead else (), record)
     change = _change(home, before, verb, pending)
-    check_change(change)
-    if joining_hosts and (stored := home.read_record()) and stored.inventory != record.inventory:
+    check_change(change, is_undo=read_operation(home, MasterChange) is not None)
+    if joining_hosts and (stored := current or home.read_record()) and stored.inventory != record.inventory:
         require_same_settings(home, stored, record)
     return change, pending
 
@@ -172,7 +174,8 @@ async def _with_endpoints(run: Run, plan: Plan, pending: MasterChange) -> tuple[
         pending = dataclasses.replace(pending, after=after)
         record_operation(run.home, pending)
         change = dataclasses.replace(_change(run.home, run.spec, change.verb, pending), data=change.data)
-        # The remaining masters may now share a DNS name with the new ones.
+    if after != before or change.after.control_plane != run.spec.control_plane:
+        # The remaining masters may now share a DNS name or a virtual address with the new ones.
         await asyncio.to_thread(issue_certificates, change.after, run.home.pki, utc_now())
     provider = machine_provider(run.home, after) if after.cloud else run.provider
     next_run = dataclasses.replace(run, spec=change.after, provider=provider)

@@ -250,11 +250,11 @@ def _names(spec: ClusterSpec, role: Role) -> list[str]:
     return [host.name for host in spec.with_role(role)]
 
 
-def check_change(change: ControlPlaneChange) -> None:
+def check_change(change: ControlPlaneChange, *, is_undo: bool = False) -> None:
     """Raise InventoryError if the result would not be a valid cluster. etcd membership is checked separately."""
     after = change.after
     if after.federation:
-        _check_federation(change)
+        _check_federation(change, is_undo=is_undo)
         return
     if not after.with_role(Role.CONTROL_PLANE):
         raise InventoryError(
@@ -277,15 +277,15 @@ def check_change(change: ControlPlaneChange) -> None:
             )
 
 
-def _check_federation(change: ControlPlaneChange) -> None:
+def _check_federation(change: ControlPlaneChange, *, is_undo: bool) -> None:
     name, count = change.after.name, len(change.after.hosts)
     if not change.before.with_role(Role.ETCD):
         raise InventoryError(
             f"federation {name} cannot change its only host",
             why="that host stores its data in a file, which other hosts cannot replicate",
-            next_step="Create a federation on three hosts, and adopt the members' objects with `federate recover`.",
+            next_step=f"Add two hosts with `provision federation nodes add {name}`, and replace this one afterwards.",
         )
-    if count not in FEDERATION_SIZES[1:]:
+    if count not in FEDERATION_SIZES[0 if is_undo else 1 :]:
         raise InventoryError(
             f"federation {name} would have {pluralize(count, 'host')}",
             why="a federation with etcd has 3 or 5 hosts",
