@@ -148,6 +148,8 @@ def describe_options(home: ClusterHome, options: ClusterOptions, *, adopting: bo
     if current:
         reject_immutable_changes(home, current, spec)
         record = dataclasses.replace(record, earlier_issuers=issuers_to_remember(current, spec))
+    else:
+        record = _with_waiting_members(record, spec)
     require_numbers(home, spec, options.masters, options.etcd_members)
     return DescribedCluster(describe_record(home, record), record)
 
@@ -203,6 +205,15 @@ def _with_ingress(record: ClusterRecord, network: NetworkSettings, current: Clus
     if not (default if network.ingress is None else network.ingress):
         return record
     edits = {**record.edits, "network": {**record.edits.get("network", {}), "ingress": True}}
+    return dataclasses.replace(record, edits=edits)
+
+
+def _with_waiting_members(record: ClusterRecord, spec: ClusterSpec) -> ClusterRecord:
+    """Only hosts in several sites get this default. In one site, a power loss restarts all of them together."""
+    is_stated = "wait_for_all_members" in (values_of(record.inventory).get("etcd") or {})
+    if is_stated or not spec.federation or spec.provider.makes_machines or not topology.spans_networks(spec):
+        return record
+    edits = {**record.edits, "etcd": {**record.edits.get("etcd", {}), "wait_for_all_members": True}}
     return dataclasses.replace(record, edits=edits)
 
 

@@ -12,7 +12,7 @@ from tests.packages import call, installed
 
 pytestmark = [long_run, pytest.mark.timeout(900)]
 RELEASED = "46a73a25"
-NAME = "hos-old"
+NAME = "released"
 
 
 @pytest.fixture(scope="module")

@@ -19,7 +19,7 @@ from tests.machines.wide_area import wide_area
 from tests.waiting import eventually
 
 pytestmark = [long_run, pytest.mark.timeout(900)]
-NAME = "hos-two"
+NAME = "pair"
 TAKE_OVER = f"provision federation etcd restore {NAME} --from-data-dir home --without main --without witness"
 
 
@@ -91,7 +91,6 @@ def sites(operator, tmp_path_factory):
                 {"name": "main", "address": main.address(0), "ssh": main.ssh_settings(0)},
                 {"name": "witness", "address": main.address(1), "ssh": main.ssh_settings(1), "roles": ["etcd"]},
             ],
-            "etcd": {"wait_for_all_members": True},
         }
         file = tmp_path_factory.mktemp("two-sites") / "inventory.yaml"
         file.write_text(yaml.safe_dump(inventory))
