@@ -6,14 +6,16 @@ The roles read these variables:
 - hanse_cluster: each setting that names a `variable`, and name, node_cidr_mask_size, node_cidr_mask_size_ipv6
   (dual-stack only), dns_address, api_servers (URLs), etcd (list of {name, address, client_url, peer_url}),
   waits_for_all_members and service_account_issuer. For a federation also has_forwarded_ports, api_name (or ""),
-  dns_zone (or ""), zone_served (provider, servers, zone_id, private, secondaries) and name_servers (the
-  addresses of its own name servers).
+  api_name_addresses, dns_zone (or ""), zone_served (provider, servers, zone_id, private, secondaries) and name_servers
+  (the addresses of its own name servers).
 - hanse_cluster.monitoring (empty if disabled): url of Prometheus, retention_days, retention_gigabytes,
   memory_megabytes, alertmanagers (a list), remote_write (list of {url, username, password}, the last two optional).
 - hanse_host: name, address, roles, labels, taints, interface, snapshot_times (systemd OnCalendar= values), monitors
   (whether it runs Prometheus), measured (whether Prometheus scrapes its host metrics), ships_logs, node_ips (dual-stack
   only; both addresses, comma-separated), etcd_release (the release that its etcd member runs).
 - hanse_host.api_url, client_url and peer_url: where the other hosts reach its API server and its etcd member.
+- hanse_host.ports (api, etcd_client, etcd_peer): where they listen, which depends on hanse_host.shares_machine.
+- hanse_python (only with shares_machine): the command that runs Python in the host's container.
 - hanse_host.renews_expired: whether the release renews expired certificates and checks the clock.
 - hanse_host.targets (only the host that runs Prometheus): masters, etcd, ingress and log_shippers (lists of {name,
   address}; only nodes, whose kubelets expose their metrics). Ansible evaluates shared variables again for each host, so
@@ -35,7 +37,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from inventory.field import variables_of
-from inventory.model import PROMETHEUS_PORT, ClusterSpec, HostSpec, NetworkSettings, Role, url_host
+from inventory.model import CONTAINER_DIR, PROMETHEUS_PORT, ClusterSpec, HostSpec, NetworkSettings, Role, url_host
 from inventory.settings.node_labels import kubelet_labels
 from inventory.snapshot_times import calendar
 
@@ -124,6 +126,7 @@ def cluster_variables(spec: ClusterSpec) -> dict[str, Any]:
         "waits_for_all_members": spec.etcd.wait_for_all_members,
         "has_forwarded_ports": any(host.public_address for host in spec.hosts),
         "api_name": spec.api_name,
+        "api_name_addresses": list(spec.api_name_addresses),
         "service_account_issuer": spec.service_account_issuer,
         "monitoring": _monitoring(spec),
         "dns_zone": spec.federation.zone if spec.federation else "",
@@ -222,6 +225,8 @@ def _host_variables(spec: ClusterSpec, host: HostSpec, context: ExportContext) -
         "hanse_host": {
             **_member(host),
             "api_url": host.advertised_api_url,
+            "ports": asdict(host.ports),
+            "shares_machine": host.shares_machine,
             **({"node_ips": ",".join(host.addresses)} if host.second_address else {}),
             "roles": sorted(role.value for role in host.roles),
             "labels": kubelet_labels(host.labels),
@@ -235,6 +240,9 @@ def _host_variables(spec: ClusterSpec, host: HostSpec, context: ExportContext) -
         },
         "hanse_pki": dict(context.pki.get(host.name, {})),
     }
+    if host.shares_machine:  # the operator's own playbooks run on the machine
+        variables["hanse_python"] = [f"{CONTAINER_DIR}/enter", variables["ansible_python_interpreter"]]
+        variables["ansible_python_interpreter"] = "/usr/bin/python3"
     if host.has(Role.NODE):
         variables["hanse_log_files"] = dict(context.log_files) if host.ships_logs else {}
     if host.has(Role.CONTROL_PLANE):

@@ -51,6 +51,12 @@ HOST: Final[Mapping[str, Field]] = {
         section=fields_of(PublicPorts),
         description="The forwarded ports of `public_address`, if they differ from the host's.",
     ),
+    "shares_machine": Field(
+        kind="boolean",
+        default=False,
+        description="Federations only: run in a container, on ports 7443, 7379 and 7380, so that the machine can also "
+        "be a host of a cluster. The machine needs systemd-nspawn.",
+    ),
     "roles": Field(
         kind="words",
         choices=ROLES,

@@ -16,6 +16,7 @@ from inventory.errors import FieldError, InvalidInventoryError, Path, did_you_me
 from inventory.field import arguments_of
 from inventory.fields import Field
 from inventory.model import (
+    SHARED_MACHINE_PORTS,
     ClusterSpec,
     ComponentBuild,
     ComponentDownload,
@@ -315,12 +316,15 @@ def _build_host(values: Mapping[str, Any], cluster: Mapping[str, Any]) -> HostSp
     layers = settings.layers_of(values, cluster)
     roles = frozenset(Role.CONTROL_PLANE if role == "master" else Role(role) for role in values.get("roles", []))
     address, _, second_address = values["address"].partition(",")
+    shares_machine = values.get("shares_machine", False)
+    ports = SHARED_MACHINE_PORTS if shares_machine else PublicPorts()
     return HostSpec(
         name=values["name"],
         address=address,
         second_address=str(ipaddress.ip_address(second_address)) if second_address else "",
         public_address=values.get("public_address", ""),
-        public_ports=PublicPorts(**values.get("public_ports", {})),
+        public_ports=dataclasses.replace(ports, **values.get("public_ports", {})),
+        shares_machine=shares_machine,
         roles=roles,
         ssh=SshSettings(**{**cluster.get("ssh", {}), **values.get("ssh", {})}),
         labels=settings.merged(layers, "labels"),

@@ -135,11 +135,16 @@ class SshSettings:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PublicPorts:
-    """The TCP ports of a host's `public_address` that are forwarded to the host."""
+    """The TCP ports of a host's API server and etcd member, or those of its `public_address` that lead to them."""
 
     api: Annotated[int, setting("The port that is forwarded to port 6443.", minimum=1, maximum=65535)] = 6443
     etcd_client: Annotated[int, setting("The port that is forwarded to port 2379.", minimum=1, maximum=65535)] = 2379
     etcd_peer: Annotated[int, setting("The port that is forwarded to port 2380.", minimum=1, maximum=65535)] = 2380
+
+
+SHARED_MACHINE_PORTS = PublicPorts(api=7443, etcd_client=7379, etcd_peer=7380)
+CONTAINER_DIR = "/var/lib/hanse-federation-host"
+"""The ports and the files of a federation host that shares its machine."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -154,6 +159,9 @@ class HostSpec:
     public_address: str = ""
     """The address that everyone else uses for a federation's host behind NAT."""
     public_ports: PublicPorts = PublicPorts()
+    """The ports that everyone else uses. They equal `ports` unless the host has a public address."""
+    shares_machine: bool = False
+    """Whether a federation's host runs in a container, so that the machine can also belong to a cluster."""
     roles: frozenset[Role] = frozenset()
     """If empty, `inventory.topology` assigns the roles."""
     ssh: SshSettings = SshSettings()
@@ -187,6 +195,11 @@ class HostSpec:
         return (self.address, self.second_address) if self.second_address else (self.address,)
 
     @property
+    def ports(self) -> PublicPorts:
+        """The ports that the host's services listen on."""
+        return SHARED_MACHINE_PORTS if self.shares_machine else PublicPorts()
+
+    @property
     def reached_at(self) -> str:
         """The address that the operator connects to."""
         return self.ssh.address or self.advertised_address
@@ -211,7 +224,8 @@ class HostSpec:
     @property
     def api_url(self) -> str:
         """The URL at which the operator reaches this host's apiserver."""
-        return self.advertised_api_url if self.public_address else f"https://{url_host(self.reached_at)}:6443"
+        address = self.public_address or self.reached_at
+        return f"https://{url_host(address)}:{self.public_ports.api}"
 
     @property
     def serves_api(self) -> bool:
@@ -686,12 +700,28 @@ class ClusterSpec:
     def api_endpoint(self) -> str:
         """The URL at which the operator reaches the API."""
         address = self.control_plane.shared_address
-        return f"https://{url_host(address)}:6443" if address else self.api_urls[0]
+        return f"https://{url_host(address)}:{self._shared_api_port}" if address else self.api_urls[0]
+
+    @property
+    def _shared_api_port(self) -> int:
+        """A name that resolves to the hosts themselves has the port that most of them use."""
+        if not (self.api_name or any(host.shares_machine for host in self.masters)):
+            return 6443
+        ports = [host.public_ports.api for host in self.masters]
+        return max(ports, key=lambda port: (ports.count(port), port == 6443, port))
 
     @property
     def name_servers(self) -> tuple[str, ...]:
         """The public addresses of a federation's name servers. In a cloud they differ from the host addresses."""
-        hosts = self.with_role(Role.NAME_SERVER)
+        return self._public_addresses(self.with_role(Role.NAME_SERVER))
+
+    @property
+    def api_name_addresses(self) -> tuple[str, ...]:
+        """The addresses of `api_name`. On another host, the name's port may belong to a cluster's API server."""
+        hosts = self.with_role(Role.NAME_SERVER) if self.api_name else ()
+        return self._public_addresses(tuple(host for host in hosts if host.public_ports.api == self._shared_api_port))
+
+    def _public_addresses(self, hosts: tuple[HostSpec, ...]) -> tuple[str, ...]:
         addresses = (host.reached_at if self.provider.is_cloud else host.advertised_address for host in hosts)
         return tuple(dict.fromkeys(addresses))
 

@@ -13,7 +13,7 @@ from itertools import combinations
 
 from inventory.errors import FieldError, Path, not_allowed
 from inventory.fields import CLUSTER_NAME_HINT, CLUSTER_NAME_PATTERN
-from inventory.model import ZONE_PROVIDERS, ClusterSpec, HostSpec, Network, PublicPorts, Role, ZoneSettings
+from inventory.model import ZONE_PROVIDERS, ClusterSpec, HostSpec, Network, Role, ZoneSettings
 from inventory.patterns import LABEL_PATTERN
 from inventory.settings.validate import validate_settings
 from inventory.snapshot_times import SHORTEST
@@ -67,7 +67,10 @@ def _public_addresses(spec: ClusterSpec) -> list[FieldError]:
     owners: dict[tuple[str, int], int] = {}
     for number, host in enumerate(spec.hosts):
         path: Path = ("hosts", number, "public_address")
-        if not host.public_address and host.public_ports != PublicPorts():
+        if host.shares_machine and (not spec.federation or spec.control_plane.virtual_address):
+            why = "this key is for the hosts of a federation that has no control_plane.virtual_address"
+            errors.append(FieldError(("hosts", number, "shares_machine"), why))
+        if not host.public_address and host.public_ports != host.ports:
             errors.append(FieldError(("hosts", number, "public_ports"), "this key requires public_address"))
         elif host.public_address and not spec.federation:
             errors.append(FieldError(path, "a cluster's hosts must reach each other directly; remove this key"))

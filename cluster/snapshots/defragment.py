@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster import settings
-from cluster.snapshots.programs import EtcdPrograms
+from cluster.snapshots.programs import OWN_MEMBER, EtcdPrograms
 from cluster.snapshots.take import SnapshotError, run_tool
 
 TURN_KEY = "/hanse/defragmenting"
@@ -111,9 +111,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="etcd-defragment", description=__doc__, allow_abbrev=False)
     parser.add_argument("--quota-bytes", type=int, required=True, help="the member's quota")
     parser.add_argument("--host-lock", type=Path, required=True, help="the file that `provision` locks")
+    parser.add_argument("--endpoint", default=OWN_MEMBER, help="etcd member URL (%(default)s)")
     flags = parser.parse_args()
+    etcd = EtcdPrograms(endpoint=flags.endpoint)
     try:
-        if freed := defragment_if_due(EtcdPrograms(), flags.quota_bytes, Path(settings.ETCD_DATA_DIR), flags.host_lock):
+        if freed := defragment_if_due(etcd, flags.quota_bytes, Path(settings.ETCD_DATA_DIR), flags.host_lock):
             sys.stdout.write(f"freed {freed / 1e6:.1f} MB\n")
     except PostponedError as reason:
         sys.stdout.write(f"defragmentation is postponed: {reason}\n")

@@ -9,7 +9,13 @@ from typing import NamedTuple
 from cluster import settings
 
 _ON_FILES = 'tool=$1/etcdutl; [ -x "$tool" ] || tool=$1/etcdctl; shift; exec "$tool" "$@"'
-OWN_MEMBER = f"https://127.0.0.1:{settings.ETCD_CLIENT_PORT}"
+
+
+def own_member(port: int = settings.ETCD_CLIENT_PORT) -> str:
+    return f"https://127.0.0.1:{port}"
+
+
+OWN_MEMBER = own_member()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -45,8 +45,10 @@ class ActionModule(ActionBase):  # type: ignore[misc]  # ansible publishes no ty
             use_proxy(roles, proxy)
         state = arguments.get("state", "present")
         request = {"state": state, "roles": roles, "contents": contents, "check": bool(self._task.check_mode)}
+        variables = task_vars or {}
+        python = variables.get("hanse_python") or [variables.get("ansible_python_interpreter", "/usr/bin/python3")]
         done = self._low_level_execute_command(
-            shlex.join([(task_vars or {}).get("ansible_python_interpreter", "/usr/bin/python3"), *PYTHON_ARGUMENTS]),
+            shlex.join([*python, *PYTHON_ARGUMENTS]),
             in_data=f"{json.dumps(MODULE.read_text())}\n{json.dumps(request)}\n".encode(),
         )
         # A login script may print other lines.

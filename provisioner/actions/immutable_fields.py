@@ -16,6 +16,7 @@ def reject_immutable_changes(home: ClusterHome, current: ClusterSpec, wanted: Cl
     """Raise InventoryError if `wanted` changes an immutable field."""
     _reject_changed_ip_families(home, current, wanted)
     _reject_changed_members(home, current, wanted)
+    _reject_changed_sharing(home, current, wanted)
     _reject_changed_public_addresses(home, current, wanted)
     if current.quorum_formed and not current.federation:
         _reject_changed_settings(home, current, wanted)
@@ -46,6 +47,17 @@ def _reject_changed_data_directories(home: ClusterHome, current: ClusterSpec, wa
                 why="the host's services have data in the current directories",
                 next_step=f"Restore the previous value, or run `provision nodes remove {home.name} {host.name}` and "
                 "add the host again with the new one.",
+            )
+
+
+def _reject_changed_sharing(home: ClusterHome, current: ClusterSpec, wanted: ClusterSpec) -> None:
+    before = {host.name: host.shares_machine for host in current.hosts}
+    for host in wanted.hosts:
+        if before.get(host.name, host.shares_machine) != host.shares_machine:
+            raise InventoryError(
+                f"cannot change shares_machine of {host.name}",
+                why="the host's data would stay where it is installed now",
+                next_step=f"Restore the previous value, or run `{home.command('nodes replace')} {host.name}`.",
             )
 
 

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from cluster import settings
 from cluster.snapshots.guard.decide import Store
-from cluster.snapshots.programs import OWN_MEMBER, EtcdPrograms, checked, counted
+from cluster.snapshots.programs import EtcdPrograms, checked, counted, own_member
 from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
 from provisioner.transports.base import CommandResult, Transport
@@ -27,9 +27,13 @@ class EtcdMember(NamedTuple):
     is_learner: bool
 
 
-async def etcdctl(transport: Transport, *arguments: str, endpoint: str = OWN_MEMBER) -> CommandResult:
+def _programs(transport: Transport, endpoint: str = "") -> EtcdPrograms:
+    return EtcdPrograms(endpoint=endpoint or own_member(transport.etcd_port))
+
+
+async def etcdctl(transport: Transport, *arguments: str, endpoint: str = "") -> CommandResult:
     """Run the current release's etcdctl against the host's own member."""
-    return await transport.run(EtcdPrograms(endpoint=endpoint).etcdctl(*arguments))
+    return await transport.run(_programs(transport, endpoint).etcdctl(*arguments))
 
 
 async def is_healthy(transport: Transport) -> bool:
@@ -144,19 +148,19 @@ class SnapshotFacts(NamedTuple):
     """The file size."""
 
 
-async def save_snapshot(transport: Transport, path: str, *, endpoint: str = OWN_MEMBER) -> SnapshotFacts:
+async def save_snapshot(transport: Transport, path: str, *, endpoint: str = "") -> SnapshotFacts:
     """Save and verify a snapshot of the host's own member. Raises ProvisionError."""
     folder = path.rpartition("/")[0]
     await run_checked(transport, ["install", "-d", "-m", "0700", folder], "create the snapshot directory")
-    result = await transport.run(EtcdPrograms(endpoint=endpoint).save(path))
+    result = await transport.run(_programs(transport, endpoint).save(path))
     if result.exit_code != 0:
         raise _etcd_error(transport, "take a snapshot", result)
     return await snapshot_facts(transport, path)
 
 
-async def count_objects(transport: Transport, revision: int = 0, *, endpoint: str = OWN_MEMBER) -> int:
+async def count_objects(transport: Transport, revision: int = 0, *, endpoint: str = "") -> int:
     """Count the keys, now or at a revision. Raises ProvisionError, including for a compacted revision."""
-    result = await transport.run(EtcdPrograms(endpoint=endpoint).count(revision))
+    result = await transport.run(_programs(transport, endpoint).count(revision))
     count = counted(result.stdout)
     if result.exit_code != 0 or count is None:
         raise _etcd_error(transport, "count objects", result)
@@ -210,12 +214,12 @@ async def disarm(transport: Transport) -> None:
 
 async def put_key(transport: Transport, key: str, value: str) -> None:
     """Raises ProvisionError."""
-    await run_checked(transport, EtcdPrograms().etcdctl("put", key, value), f"write {key}")
+    await run_checked(transport, _programs(transport).etcdctl("put", key, value), f"write {key}")
 
 
 async def delete_key(transport: Transport, key: str, *options: str) -> None:
     """Raises ProvisionError."""
-    await run_checked(transport, EtcdPrograms().etcdctl("del", key, *options), f"delete {key}")
+    await run_checked(transport, _programs(transport).etcdctl("del", key, *options), f"delete {key}")
 
 
 async def has_data(transport: Transport) -> bool:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from cluster import settings
 from cluster.snapshots.guard.decide import outdated_hosts
-from cluster.snapshots.programs import OWN_MEMBER
+from cluster.snapshots.programs import own_member
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
@@ -122,7 +122,8 @@ async def _quorum(
 
 def _client_url(host: HostSpec, transport: Transport) -> str:
     """A host behind NAT may be unable to reach its own public address."""
-    return OWN_MEMBER if host.public_address and host.name == transport.host else host.etcd_client_url
+    is_own = host.public_address and host.name == transport.host
+    return own_member(transport.etcd_port) if is_own else host.etcd_client_url
 
 
 async def _healthy(transport: Transport, urls: Collection[str]) -> set[str]:
@@ -146,7 +147,8 @@ async def _leader(transport: Transport) -> str:
 
 async def cluster_version(transport: Transport) -> str:
     """Return the cluster version (the lowest member version), e.g. 3.5.0, or "" if this member does not respond."""
-    result = await transport.run(["python3", "-I", "-", str(settings.ETCD_PKI_DIR), OWN_MEMBER], stdin=_VERSION)
+    argv = ["python3", "-I", "-", str(settings.ETCD_PKI_DIR), own_member(transport.etcd_port)]
+    result = await transport.run(argv, stdin=_VERSION)
     return result.stdout.strip() if result.exit_code == 0 else ""
 
 

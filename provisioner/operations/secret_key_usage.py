@@ -72,7 +72,7 @@ async def scan_secrets(transport: Transport, wanted: str) -> KeyUsage:
     query = {
         "etcdctl": [
             str(settings.CURRENT_RELEASE / "bin" / "etcdctl"),
-            f"--endpoints=https://127.0.0.1:{settings.ETCD_CLIENT_PORT}",
+            f"--endpoints=https://127.0.0.1:{transport.etcd_port}",
             f"--cacert={pki}/ca.crt",
             f"--cert={pki}/healthcheck-client.crt",
             f"--key={pki}/healthcheck-client.key",

@@ -3,7 +3,7 @@
 import ipaddress
 from collections.abc import Iterator, Mapping
 
-from inventory.model import Role
+from inventory.model import HostSpec, PublicPorts, Role
 from provisioner.facts.host_facts import BGP_UNIT
 from provisioner.facts.ownership import INSTALLERS, Installer
 from provisioner.preflight.model import Check, Finding, Severity, Subject
@@ -37,9 +37,15 @@ def _interface(subject: Subject) -> Iterator[str]:
         yield f"{subject.host.address} is on {actual}, but the inventory specifies {wanted}"
 
 
+def ports_of(host: HostSpec, ports: PublicPorts) -> list[tuple[int, str]]:
+    """Return the port and the unit for each of the host's services. `ports` has those that can differ from PORTS."""
+    own = {6443: ports.api, 2379: ports.etcd_client, 2380: ports.etcd_peer}
+    return [(own.get(port, port), unit) for role in sorted(host.roles) for port, unit in PORTS[role].items()]
+
+
 def foreign_ports(subject: Subject) -> list[tuple[int, str, str]]:
     """Return (port, unit, program) for each TCP port that a unit needs and another program listens on."""
-    needed = [port for role in sorted(subject.host.roles) for port in PORTS[role].items()]
+    needed = ports_of(subject.host, subject.host.ports)
     if subject.host.tells_routes:
         needed.append((BGP_PORT, BGP_UNIT))
     return [

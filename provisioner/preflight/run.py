@@ -11,12 +11,12 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 from cluster.clock import monotonic
-from inventory.model import HostSpec
+from inventory.model import HostSpec, PublicPorts
 from inventory.settings.export import bind_mounts
 from provisioner.errors import HostUnfitError, InventoryError
 from provisioner.execution.fan_out import for_each
 from provisioner.preflight import checks, examine_host, probe_peers
-from provisioner.preflight.check_network import PORTS
+from provisioner.preflight.check_network import ports_of
 from provisioner.preflight.model import Examined, Fleet, Reach, Result, Subject
 from provisioner.run import Run
 from provisioner.transports.base import Transport
@@ -109,18 +109,12 @@ def _targets(subjects: Sequence[Subject]) -> dict[str, Sequence[Subject]]:
     return {subject.host.name: ring[start : start + count] for start, subject in enumerate(subjects, 1)}
 
 
-def _ports(subject: Subject) -> list[int]:
-    return sorted(port for role in subject.host.roles for port in PORTS[role] if port not in _LOCAL_PORTS)
-
-
-def _advertised_ports(subject: Subject) -> list[int]:
-    public = subject.host.public_ports
-    forwarded = {6443: public.api, 2379: public.etcd_client, 2380: public.etcd_peer}
-    return [forwarded.get(port, port) for port in _ports(subject)]
+def _ports(host: HostSpec, ports: PublicPorts) -> list[int]:
+    return sorted(port for port, _ in ports_of(host, ports) if port not in _LOCAL_PORTS)
 
 
 async def _listen(run: Run, subject: Subject, seconds: float) -> None:
-    free = [port for port in _ports(subject) if port not in subject.facts.listening]
+    free = [port for port in _ports(subject.host, subject.host.ports) if port not in subject.facts.listening]
     request = {"ports": free, "address": subject.host.address, "seconds": seconds}
     argv = ["python3", "-I", "-", "listen", json.dumps(request)]
     await run.transport(subject.host).run(argv, stdin=_PROBE)
@@ -129,7 +123,11 @@ async def _listen(run: Run, subject: Subject, seconds: float) -> None:
 async def _probe(run: Run, host: HostSpec, targets: Sequence[Subject], seconds: float) -> list[Reach]:
     size = _mtu(run, host)
     peers = [
-        {"address": target.host.advertised_address, "ports": _advertised_ports(target), "size": size}
+        {
+            "address": target.host.advertised_address,
+            "ports": _ports(target.host, target.host.public_ports),
+            "size": size,
+        }
         for target in targets
     ]
     request = json.dumps({"targets": peers, "seconds": seconds})

@@ -33,6 +33,8 @@ class Transport(Protocol):
 
     host: str
     """The host's name in the inventory."""
+    etcd_port: int
+    """The client port of the host's own etcd member."""
 
     async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = False) -> CommandResult:
         """

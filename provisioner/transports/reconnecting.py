@@ -37,6 +37,7 @@ class ReconnectingTransport:
         timeout: float = RECONNECT_TIMEOUT,
     ) -> None:
         self.host = first.host
+        self.etcd_port = first.etcd_port
         self._connection = first
         self._dial = dial
         self._report = report

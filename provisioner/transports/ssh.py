@@ -26,7 +26,7 @@ from cluster.clock import monotonic
 from inventory.model import HostSpec
 from provisioner.errors import ConnectionLostError, HostUnfitError, HostUnreachableError
 from provisioner.state import LockedError
-from provisioner.transports import host_agent
+from provisioner.transports import container, host_agent
 from provisioner.transports.base import CHUNK_SIZE, CommandResult
 from provisioner.transports.host_python import PYTHON_CHECK, HostRuntime, provide_runtime
 from provisioner.transports.login import NoLoginError, SshAccess, find_become, hang_up, log_in
@@ -49,6 +49,8 @@ class SshTransport:
 
     def __init__(self, spec: HostSpec, access: SshAccess, connection: Any, become: Sequence[str]) -> None:
         self.host = spec.name
+        self.etcd_port = spec.ports.etcd_client
+        self._shares_machine = spec.shares_machine
         self._log_in = functools.partial(log_in, spec, access)
         self._connections = [connection]
         self._become = tuple(become)
@@ -196,6 +198,8 @@ class SshTransport:
             if code == -1:
                 raise  # the connection was lost, which is not Python's failure
             stderr = self._channel.makefile_stderr("rb").read().decode(errors="replace").strip()
+            if self._shares_machine and code == container.UNAVAILABLE:
+                raise container.container_error(self.host, stderr) from error
             raise HostUnfitError(
                 "cannot start Python on the host",
                 why=stderr or f"python3 ended with exit code {code}",
@@ -210,7 +214,9 @@ class SshTransport:
         channel = self._open_session()
         needs_password = "-S" in self._become
         announce = ["sh", "-c", f'printf {_STARTED} >&2; exec "$@"', "sh"] if needs_password else []
-        channel.exec_command(shlex.join([*self._become, *announce, *remote_command(argv, self._runtime)]))
+        command = remote_command(argv, self._runtime)
+        command = container.in_container(command) if self._shares_machine else command
+        channel.exec_command(shlex.join([*self._become, *announce, *command]))
         if needs_password:
             _enter_password(channel, self._password)
         return channel
@@ -327,6 +333,8 @@ async def connect(spec: HostSpec, access: SshAccess) -> SshTransport:
         transport = SshTransport(spec, access, connection, become)
         try:
             await _in_thread(transport.start_helper)
+        except container.ContainerError:
+            raise
         except HostUnfitError:
             runtime = await provide_runtime(transport, access.runtime_archive)
             await _in_thread(functools.partial(transport.start_helper, runtime))

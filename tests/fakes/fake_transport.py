@@ -14,7 +14,7 @@ class FakeTransport:
     """Records `commands`. `answers` maps a program name to its result; an unknown program exits with 127."""
 
     def __init__(self, host: str = "fake", locks: set[str] | None = None) -> None:
-        self.host = host
+        self.host, self.etcd_port = host, 2379
         self.commands: list[list[str]] = []
         self.answers: dict[str, Answer] = {
             "cat": lambda argv, stdin: CommandResult(0, stdin.decode(), ""),

@@ -10,6 +10,7 @@ from cluster.process.systemd import notify_ready
 from cluster.snapshots.guard.gateway import Gateway, GatewayError
 from cluster.snapshots.guard.guard import Guard
 from cluster.snapshots.guard.host import Host
+from cluster.snapshots.programs import OWN_MEMBER
 
 log = logging.getLogger("cluster.snapshots.guard")
 
@@ -26,11 +27,11 @@ def main() -> None:
         action="store_true",
         help="after a boot, serve only once all members have responded, or one that is serving",
     )
+    parser.add_argument("--endpoint", default=OWN_MEMBER, help="the URL of this host's member (%(default)s)")
     flags = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(message)s")
-    own_url = f"https://127.0.0.1:{settings.ETCD_CLIENT_PORT}"
     gateway = Gateway(Path(settings.ETCD_PKI_DIR))
-    guard = Guard(Host(), gateway, flags.name, flags.peer_url, own_url, flags.wait_for_all_members)
+    guard = Guard(Host(), gateway, flags.name, flags.peer_url, flags.endpoint, flags.wait_for_all_members)
     installed, last_error = _installed(), ""
     guard.check_peers()
     notify_ready()

@@ -49,6 +49,9 @@ async def find_updates(run: Run, *, dry: bool = False) -> Mapping[str, OsState]:
     }
 
     async def inspect(host: HostSpec) -> OsState:
+        if host.shares_machine:
+            run.progress.line("is skipped: `provision os-update` of its cluster updates the machine", host.name)
+            return OsState()
         transport = run.transport(host)
         manager = await package_manager_of(transport)
         return OsState(

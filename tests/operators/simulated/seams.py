@@ -79,6 +79,8 @@ class _Loop(VirtualTimeLoop):
 class _Connection:
     """Takes the place of SshTransport. Only one run exists at a time, so locks are always free."""
 
+    etcd_port = 2379
+
     def __init__(self, world: World, host: Host, name: str) -> None:
         self._world, self._host, self.host = world, host, name
 

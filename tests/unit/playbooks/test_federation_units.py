@@ -1,5 +1,6 @@
 """DNS provider settings and zone keys in a federation's units."""
 
+import dataclasses
 import ipaddress
 import pathlib
 import shlex
@@ -27,11 +28,13 @@ def command(unit: str, served: ZoneSettings, api_name: str = "", **keys: str) ->
     spec = local_federation(
         "prod", 3, "10.89.4.0/24", "/key", FederationSettings(zone="fed.example.com", served=served)
     )
+    spec = dataclasses.replace(spec, control_plane=dataclasses.replace(spec.control_plane, load_balancer=api_name))
+    host = {"name": spec.hosts[0].name, "address": spec.hosts[0].address, "ports": spec.hosts[0].ports}
     environment = jinja2.Environment(loader=jinja2.FileSystemLoader(TEMPLATES), trim_blocks=True)
     environment.filters["hash"] = get_hash
     text = environment.get_template(f"{unit}.service.j2").render(
-        hanse_cluster=cluster_variables(spec) | {"api_name": api_name},
-        hanse_host={"name": spec.hosts[0].name, "address": spec.hosts[0].address, "etcd_guard": True},
+        hanse_cluster=cluster_variables(spec),
+        hanse_host=host | {"etcd_guard": True},
         hanse_pki=keys,
         hanse_settings={"flags": {"apiserver": [], "controller_manager": ["--emulated-version=1.37"]}},
         lookup=lambda _, path: pathlib.Path(path).read_text(),

@@ -1,5 +1,6 @@
 """Changes of a federation's hosts, and the take-over after most members are lost, on simulated hosts."""
 
+import dataclasses
 import json
 import random
 
@@ -10,6 +11,10 @@ from federation.cli import federate
 from federation.host import hosts
 from federation.host.home import Home
 from federation.host.host_problems import state_of_hosts
+from provisioner.actions.describe import ClusterOptions, describe_options
+from provisioner.actions.inventory_file import read_inventory
+from provisioner.errors import InventoryError
+from provisioner.state import FEDERATION, ClusterHome
 from tests.operators.commands import create
 from tests.operators.history import Fault, Step, run_history
 from tests.operators.properties import follow_advice
@@ -81,6 +86,54 @@ def test_problems_of_the_hosts_name_the_take_over_first(team):
     ]
     take_over = "provision federation etcd restore sim --from-data-dir host-3 --without host-1 --without host-2"
     assert problems[0].command == take_over
+
+
+def test_a_host_gets_the_advice_that_is_about_it(team):
+    team.site.power_off("host-2")
+    status = team.run(["status", "sim"]).events[-1]
+    assert status["advice"][0]["hosts"] == ["host-2"]
+    status["advice"].insert(0, {"command": "other", "reason": "Unlike host-2.", "manual_step": "", "hosts": ["host-1"]})
+    assert state_of_hosts(status).problems[0].command == "provision federation status sim"
+
+
+@pytest.mark.parametrize(
+    ("third", "etcd", "waits"),
+    [("10.0.0.3", {}, False), ("10.0.7.3", {}, True), ("10.0.7.3", {"wait_for_all_members": False}, False)],
+)
+def test_a_new_federation_in_several_networks_waits_for_all_members(tmp_path, third, etcd, waits):
+    hosts = [
+        {"name": f"h{number}", "address": address} for number, address in enumerate(("10.0.0.1", "10.0.0.2", third))
+    ]
+    home, described = describe(tmp_path, hosts=hosts, etcd=etcd)
+    assert described.spec.etcd.wait_for_all_members is waits
+
+    home.make()
+    home.write_record(dataclasses.replace(described.record, edits={}))
+    assert not describe(tmp_path, hosts=hosts, etcd=etcd)[1].spec.etcd.wait_for_all_members, "it exists"
+
+
+def test_the_api_name_leaves_out_hosts_on_whose_port_a_cluster_may_listen(tmp_path):
+    hosts = [
+        {"name": f"h{number}", "address": f"10.0.0.{number}", "shares_machine": number > 1} for number in (1, 2, 3)
+    ]
+    home, (spec, record) = describe(tmp_path, hosts=hosts, control_plane={"load_balancer": "api.fed.example.com"})
+    assert (spec.api_endpoint, spec.api_name_addresses) == (
+        "https://api.fed.example.com:7443",
+        ("10.0.0.2", "10.0.0.3"),
+    )
+    assert [host.etcd_peer_url for host in spec.hosts[:2]] == ["https://10.0.0.1:2380", "https://10.0.0.2:7380"]
+
+    home.make()
+    home.write_record(record)
+    with pytest.raises(InventoryError, match="cannot change shares_machine of h1"):
+        describe(tmp_path, hosts=[host | {"shares_machine": True} for host in hosts])
+
+
+def describe(folder, **inventory):
+    (folder / "hosts.yaml").write_text(json.dumps(inventory))
+    home = ClusterHome(folder, "prod", kind=FEDERATION)
+    options = ClusterOptions(inventory=read_inventory(folder / "hosts.yaml"), dns_zone="fed.example.com")
+    return home, describe_options(home, options)
 
 
 def test_federate_takes_the_dns_settings_from_a_state_that_it_did_not_create(team, tmp_path, monkeypatch):
