@@ -1,4 +1,4 @@
-"""An HTTP server on loopback that records notifications. It runs in a thread, or in the test's event loop."""
+"""An HTTP server that records notifications. It runs in a thread, or in the test's event loop."""
 
 import asyncio
 import contextlib
@@ -31,23 +31,23 @@ class Listener:
 
 
 @contextlib.asynccontextmanager
-async def serving():
+async def serving(address="127.0.0.1"):
     listener, app = Listener(), web.Application()
     app.router.add_route("*", "/{path:.*}", listener.handle)
     runner = web.AppRunner(app, access_log=None)
     await runner.setup()
     try:
-        await web.TCPSite(runner, "127.0.0.1", 0).start()
-        listener.url = f"http://127.0.0.1:{runner.addresses[0][1]}"
+        await web.TCPSite(runner, address, 0).start()
+        listener.url = f"http://{address}:{runner.addresses[0][1]}"
         yield listener
     finally:
         await runner.cleanup()
 
 
 @contextlib.contextmanager
-def listening():
+def listening(address="127.0.0.1"):
     loop, exits = asyncio.new_event_loop(), contextlib.AsyncExitStack()
-    listener = loop.run_until_complete(exits.enter_async_context(serving()))
+    listener = loop.run_until_complete(exits.enter_async_context(serving(address)))
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
     try:

@@ -22,6 +22,7 @@ from cluster import settings
 from inventory.sources.nspawn import local_cluster
 from provisioner.bundle.architectures import local_architecture
 from provisioner.bundle.build import ensure_bundle
+from provisioner.machines.base_image import DEFAULT_IMAGE, BaseImage
 from provisioner.machines.local_network import LocalNetwork, remove_link
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.subnets import choose_subnet
@@ -33,6 +34,7 @@ from tests.waiting import eventually
 
 ROUND_TRIP_MS = 40
 FIRST_FORWARDED_SSH_PORT = 2200
+WITH_NSPAWN = BaseImage(packages=tuple(sorted((*DEFAULT_IMAGE.packages, "systemd-container"))))
 _CLUSTER_NETWORKS = ("10.96.0.0/16", "10.244.0.0/16")
 _ROUTER_RULES = """
 table ip router {
@@ -63,8 +65,8 @@ class _Switch(LocalNetwork):
 
 
 class _SiteMachines(NspawnMachines):
-    def __init__(self, home: ClusterHome, subnet: str) -> None:
-        super().__init__(home, subnet, share_releases=False)
+    def __init__(self, home: ClusterHome, subnet: str, image: BaseImage) -> None:
+        super().__init__(home, subnet, share_releases=False, image=image)
         self.bridge = self._network.bridge
         self._network = _Switch(self.bridge, f"unused_{self.bridge}", subnet)
 
@@ -130,7 +132,13 @@ class WideArea:
 
 @contextlib.contextmanager
 def wide_area(
-    operator: Operator, name: str, *, behind_nat: Collection[str] = (), with_release: bool = False, **sizes: int
+    operator: Operator,
+    name: str,
+    *,
+    behind_nat: Collection[str] = (),
+    with_release: bool = False,
+    image: BaseImage = DEFAULT_IMAGE,
+    **sizes: int,
 ) -> Iterator[WideArea]:
     """
     Make sites with these numbers of machines. `name` has at most 8 characters.
@@ -143,7 +151,7 @@ def wide_area(
     for number, (site_name, size) in enumerate(sizes.items()):
         home, subnet = ClusterHome(operator.home, f"{name}-{site_name}-site"), choose_subnet(_CLUSTER_NETWORKS)
         spec = local_cluster(f"{name}-{site_name}", size, subnet, str(home.ssh_key))
-        machines = _SiteMachines(home, subnet)
+        machines = _SiteMachines(home, subnet, image)
         router = (f"{name}-{site_name}", str(public[11 + number]), site_name in behind_nat)
         sites[site_name] = RemoteSite(spec, machines, home, site_name, subnet, *router)
 

@@ -14,5 +14,5 @@ pytestmark = pytest.mark.timeout(2400)
 def test_client_is_served_with_its_data_and_the_site_returns_without_a_command(
     operator: Operator, tmp_path: pathlib.Path
 ) -> None:
-    with three_sites(operator, "link", tmp_path) as sites:
+    with three_sites(operator, "link", tmp_path, machines=2) as sites:
         sites.lose_each_site(RemoteSite.cut_link, RemoteSite.restore_link)

@@ -21,15 +21,18 @@ import yaml
 
 from cluster.clock import utc_now
 from cluster.machinery.timestamps import format_time
+from inventory.model import CONTAINER_DIR, SHARED_MACHINE_PORTS, PublicPorts
+from tests.fakes.notification_receiver import Listener, listening
 from tests.machines.conftest import BIN, WEB, Done, Kubectl, Operator, run
 from tests.machines.resolving_client import requesting
-from tests.machines.wide_area import RemoteSite, WideArea, wide_area
+from tests.machines.wide_area import WITH_NSPAWN, RemoteSite, WideArea, wide_area
 from tests.tutorial_services import Services, tutorial_services
 from tests.waiting import eventually
 
 ZONE, HOST, IN_NAMESPACE = "fed.example.com", "notes.fed.example.com", "--namespace=notes"
-CLUSTER_MACHINE, FEDERATION_MACHINE = 0, 1
-FEDERATION_API_PORT = 7443
+CLUSTER_MACHINE, FEDERATION_MACHINE = 0, -1
+"""A site has one machine for both, or one for each."""
+FEDERATION_API_PORT, API_NAME = 7443, f"api.{ZONE}"
 APPLICATION = f"""
 apiVersion: apps/v1
 kind: StatefulSet
@@ -100,19 +103,36 @@ class ThreeSites:
     operator: Operator
     area: WideArea
     folder: pathlib.Path
+    webhook: Listener
     reader: Reader = dataclasses.field(init=False)
     notes: list[str] = dataclasses.field(default_factory=list)
     """What has been written and backed up."""
 
     @property
     def federation(self) -> Kubectl:
-        return Kubectl(self.operator.home / "federations" / self.name / "kubeconfig")
+        kubectl = Kubectl(self.operator.home / "federations" / self.name / "kubeconfig")
+        kubectl.kubectl_binary = str(self.folder / "kubectl")
+        return kubectl
+
+    def resolv_conf(self, own: RemoteSite | None = None) -> str:
+        """The zone is not delegated, so its name servers stand in for a resolver."""
+        sites = self.area.sites.values()
+        servers = ((site.address if site is own else site.public_address)(FEDERATION_MACHINE) for site in sites)
+        return "".join([*(f"nameserver {server}\n" for server in servers), "options timeout:1\n"])
+
+    def write_programs(self) -> None:
+        """Write a kubectl and a federate that resolve names in the zone."""
+        (resolvers := self.folder / "resolv.conf").write_text(self.resolv_conf())
+        for program in ("kubectl", "federate"):
+            script = f'mount --bind {resolvers} /etc/resolv.conf && exec {BIN / program} "$@"'
+            (self.folder / program).write_text(f"#!/bin/sh\nexec unshare --mount sh -c '{script}' sh \"$@\"\n")
+            (self.folder / program).chmod(0o755)
 
     def cluster(self, site: str) -> Kubectl:
         return Kubectl(self.operator.home / "clusters" / f"{self.name}-{site}" / "kubeconfig")
 
     def try_federate(self, *arguments: str) -> Done:
-        return run([str(BIN / "federate"), *arguments], env=self.operator.env, timeout=900)
+        return run([str(self.folder / "federate"), *arguments], env=self.operator.env, timeout=900)
 
     def federate(self, *arguments: str) -> str:
         done = self.try_federate(*arguments)
@@ -125,25 +145,22 @@ class ThreeSites:
     def wait_until(self, condition: Callable[[], object], what: str, pause: float = 1.0) -> float:
         """Return how many seconds it took."""
         started = time.monotonic()
-        try:
-            eventually(lambda: condition() or time.sleep(pause), what, timeout=240)
-        except AssertionError:
-            self.describe()
-            raise
+        eventually(lambda: condition() or time.sleep(pause), what, timeout=240)
         print(f"{time.strftime('%X')} after {(seconds := time.monotonic() - started):.0f} s, {what}", flush=True)
         return seconds
 
-    def describe(self) -> None:
+    def describe_failure(self, failure: type[BaseException] | None, *_: object) -> None:
+        if failure is None:
+            return
         status = self.try_federate("status", self.name)
         print(status.out, status.err, f"The machines' logs are in {self.folder}.", flush=True)
         for site in self.area.sites.values():
             for number, host in enumerate(site.spec.hosts):
                 root = site.root(number)
-                journal = run(
-                    ["journalctl", f"--directory={root}/var/log/journal", "--no-pager", "-oshort-precise"]
-                ).out
+                folders = (f"{root}{inside}/var/log/journal" for inside in ("", f"{CONTAINER_DIR}/root"))
+                journals = (run(["journalctl", f"--directory={folder}", "-oshort-precise"]).out for folder in folders)
                 pods = (log.read_text() for log in root.glob("var/log/pods/federation-system*/*/*.log"))
-                (self.folder / f"{host.name}.log").write_text("".join([journal, *pods]))
+                (self.folder / f"{host.name}.log").write_text("".join([*journals, *pods]))
 
     def prefer(self, *sites: str) -> None:
         """Set the order of the standbys. That moves nothing."""
@@ -192,23 +209,40 @@ class ThreeSites:
         for lost, standby, third in (("east", "home", "west"), ("home", "west", "east"), ("west", "east", "home")):
             self.prefer(lost, standby, third)
             self.write_note(lost, f"written-in-{lost}")
+            print(f"{time.strftime('%X')} {lost} is lost; the leader is {self.leader()}", flush=True)
             lose(self.area.sites[lost])
             seconds = self.wait_until_served_by(standby)
             print(f"Time to recovery from the loss of {lost}: {seconds:.0f} s, at a load of {os.getloadavg()[0]:.0f}")
+            print(f"{time.strftime('%X')} kubectl reaches {API_NAME}; the leader is {self.leader()}", flush=True)
+            self.wait_until_told("firing", "MemberLost", lost)
             restore(self.area.sites[lost])
             self.wait_until_healthy()
             assert self.reader.last_address == self.area.sites[standby].public_address(CLUSTER_MACHINE)
+        for site in self.area.sites:
+            self.wait_until_told("resolved", "MemberLost", site)
+        assert f"//{API_NAME}:" in self.federation.kubeconfig.read_text()
+        assert self.webhook.told().count(("firing", "Failover", "notes/notes")) == len(self.area.sites)
 
-    def _inventory(self, name: str, hosts: list[dict[str, object]]) -> str:
-        (path := self.folder / f"{name}.yaml").write_text(yaml.safe_dump({"hosts": hosts}))
+    def leader(self) -> str:
+        leases = self.federation.get("leases", "--all-namespaces")["items"]
+        [lease] = (lease for lease in leases if lease["metadata"]["name"] == "federation-controller-manager")
+        return str(lease["spec"]["holderIdentity"])
+
+    def wait_until_told(self, *message: str) -> None:
+        self.wait_until(lambda: message in self.webhook.told(), f"the webhook gets {' '.join(message)}")
+
+    def _inventory(self, name: str, hosts: list[dict[str, object]], **settings: object) -> str:
+        (path := self.folder / f"{name}.yaml").write_text(yaml.safe_dump({"hosts": hosts, **settings}))
         return f"--inventory={path}"
 
     def _host(self, site: RemoteSite, number: int) -> dict[str, object]:
+        number %= len(site.spec.hosts)
         return {"name": site.spec.hosts[number].name, "address": site.address(number), "ssh": site.ssh_settings(number)}
 
     def create_cluster(self, site: RemoteSite) -> None:
         for port in (6443, 80, 443) if site.is_behind_nat else ():
             site.forward(port, CLUSTER_MACHINE)
+        site.sh(CLUSTER_MACHINE, f"printf '{self.resolv_conf(site)}' > /etc/resolv.conf")
         name = f"{self.name}-{site.name}"
         inventory = self._inventory(name, [self._host(site, CLUSTER_MACHINE)])
         done = self.operator.provision("cluster", name, inventory, "--ingress", "--accept-new-host-keys", "--no-merge")
@@ -218,12 +252,14 @@ class ThreeSites:
         hosts = []
         for site in self.area.sites.values():
             hosts.append(host := self._host(site, FEDERATION_MACHINE))
+            host["shares_machine"] = shares_machine = len(site.spec.hosts) == 1
             if site.is_behind_nat:
+                own = SHARED_MACHINE_PORTS if shares_machine else PublicPorts()
                 host |= {"public_address": site.router_address, "public_ports": {"api": FEDERATION_API_PORT}}
-                site.forward(FEDERATION_API_PORT, FEDERATION_MACHINE, to=6443)
-                for port in (53, 2379, 2380):
+                site.forward(FEDERATION_API_PORT, FEDERATION_MACHINE, to=own.api)
+                for port in (53, own.etcd_client, own.etcd_peer):
                     site.forward(port, FEDERATION_MACHINE)
-        inventory = self._inventory(self.name, hosts)
+        inventory = self._inventory(self.name, hosts, control_plane={"load_balancer": API_NAME})
         self.federate("init", self.name, f"--dns-zone={ZONE}", inventory, "--accept-new-host-keys")
 
     def join(self, site: RemoteSite) -> None:
@@ -235,12 +271,14 @@ class ThreeSites:
 
     def deploy(self, services: Services) -> None:
         kubectl = self.federation.kubectl
-        kubectl("wait", "clusters", "--all", "--for=condition=Ready", "--timeout=110s")
         kubectl("apply", "-f", str(self.folder / "issuer.yaml"))
+        secret = ("secret", "generic", "hanse-notifications", f"--from-literal=webhook={self.webhook.url}/hook")
+        kubectl("create", *secret, "--namespace=federation-system")
         kubectl("create", "namespace", "notes")
         kubectl(
             "create", "secret", "generic", "repository", IN_NAMESPACE, f"--from-env-file={self.folder}/repository.env"
         )
+        kubectl("wait", "clusters", "--all", "--for=condition=Ready", "--timeout=110s")
         self.prefer(*self.area.sites)
         spec = {"schedule": "@every 20s", "repository": {"url": services.repository, "secretName": "repository"}}
         head = {"apiVersion": "backup.hanse.io/v1alpha1", "kind": "BackupSchedule"}
@@ -248,8 +286,8 @@ class ThreeSites:
 
 
 @contextlib.contextmanager
-def three_sites(operator: Operator, name: str, folder: pathlib.Path) -> Iterator[ThreeSites]:
-    """The application runs in east, and a client reads it five times a second."""
+def three_sites(operator: Operator, name: str, folder: pathlib.Path, machines: int) -> Iterator[ThreeSites]:
+    """The application runs in east, and a client reads it five times a second. Each site has 1 or 2 `machines`."""
 
     def forget() -> None:
         """The machines are deleted, so only the operator's state remains."""
@@ -261,18 +299,23 @@ def three_sites(operator: Operator, name: str, folder: pathlib.Path) -> Iterator
     forget()
     with contextlib.ExitStack() as stack:
         stack.callback(forget)
+        sizes = dict.fromkeys(("east", "west", "home"), machines)
         area = stack.enter_context(
-            wide_area(operator, name, east=2, west=2, home=2, behind_nat=["home"], with_release=True)
+            wide_area(operator, name, behind_nat=["home"], with_release=True, image=WITH_NSPAWN, **sizes)
         )
-        bed, sites = ThreeSites(name, operator, area, folder), list(area.sites.values())
+        webhook = stack.enter_context(listening(area.outside))
+        bed, sites = ThreeSites(name, operator, area, folder, webhook), list(area.sites.values())
+        bed.write_programs()
+        stack.push(bed.describe_failure)
         name_servers = [(site.public_address(FEDERATION_MACHINE), 53) for site in sites]
         services = stack.enter_context(tutorial_services(folder, f"{name_servers[0][0]}:53", area.outside))
         with concurrent.futures.ThreadPoolExecutor() as pool:
             for created in [pool.submit(bed.create_federation), *(pool.submit(bed.create_cluster, s) for s in sites)]:
                 created.result()
         print(f"{time.strftime('%X')} the clusters and the federation exist", flush=True)
-        for site in sites:
-            bed.join(site)
+        print(bed.federation.kubectl("config", "view", "-ojsonpath={.clusters[0].cluster.server}"), flush=True)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            list(pool.map(bed.join, sites))
         bed.deploy(services)
         bed.reader = Reader(services.authority.root)
         bed.wait_until(lambda: bed.reader.fetch(sites[0].address(CLUSTER_MACHINE)), "east serves HTTPS")
