@@ -22,11 +22,12 @@ from inventory.model import HostSpec, Role
 from provisioner.actions.describe import DescribedCluster, describe_record
 from provisioner.actions.etcd.federation_store import back_up_store, download_store
 from provisioner.actions.etcd.restore import BUMP, highest_revision_file
+from provisioner.actions.nodes import fill_etcd
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, plan_change
 from provisioner.errors import HostUnfitError, InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference
 from provisioner.facts.host_facts import FEDERATION_UNITS
-from provisioner.operations import etcd, fill_etcd
+from provisioner.operations import etcd
 from provisioner.operations.membership import Member, plan_membership
 from provisioner.operations.units import stop_units
 from provisioner.phases.configure_hosts import configure_hosts

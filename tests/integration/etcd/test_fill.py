@@ -10,8 +10,8 @@ import sys
 from cluster.snapshots.store_file import current_keys, seal_copy
 from cluster.store.generated import etcd_pb2 as pb
 from cluster.store.opening import open_backend
+from provisioner.actions.nodes import fill_etcd
 from provisioner.actions.nodes.first_member import requests_for
-from provisioner.operations import fill_etcd
 from tests.integration.conftest import etcd_program
 from tests.integration.etcd.test_versions import Members
 from tests.waiting import eventually

@@ -13,6 +13,8 @@ from tests.unit.provisioner.counted_work import run_of
 
 
 class HealthyMember:
+    etcd_port = 2379
+
     async def run(self, *_: Any, **__: Any) -> CommandResult:
         return CommandResult(0, "", "")
 
