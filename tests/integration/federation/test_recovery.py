@@ -188,7 +188,8 @@ def test_empty_store_starts_from_what_runs(prod, east, west, choice):
 @long_run
 def test_second_federation_needs_take_over_and_a_backup_moves_to_another_host(prod, east, tmp_path):
     prod.join("east", east)
-    prod.api.create(config_map("settings"))
+    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "planted"}}
+    prod.api.create(role, config_map("settings"))
     eventually(lambda: east.get(CONFIG_MAPS, "settings"), "the object arrives")
     file = prod.json("backup")["backup"]
     prod.run("stop", "prod")
@@ -205,7 +206,8 @@ def test_second_federation_needs_take_over_and_a_backup_moves_to_another_host(pr
             assert "loses access" in stage.join("east", east, "--take-over")
             wait_held(stage.api, "east")
             elsewhere.run("leave", "east", "--force")
-            assert stage.json("recover", "--adopt")["resumed"] == ["east"]
+            assert "ClusterRole planted" in stage.run("recover", "--adopt", "--yes", code=1)
+            assert stage.json("recover", "--adopt", "--privileged")["resumed"] == ["east"]
     finally:
         elsewhere.run("stop", "prod")
 
