@@ -206,7 +206,7 @@ def test_second_federation_needs_take_over_and_a_backup_moves_to_another_host(pr
             assert "loses access" in stage.join("east", east, "--take-over")
             wait_held(stage.api, "east")
             elsewhere.run("leave", "east", "--force")
-            assert "ClusterRole planted" in stage.run("recover", "--adopt", "--yes", code=1)
+            assert "planted. Apply your own" in stage.run("recover", "--adopt", "--yes", code=1)
             assert stage.json("recover", "--adopt", "--privileged")["resumed"] == ["east"]
     finally:
         elsewhere.run("stop", "prod")
