@@ -17,7 +17,7 @@ from cluster.snapshots.s3 import new_client
 from tests.machines.conftest import BIN, Done, Kubectl, Operator, operator as operator, run, run_runbook
 from tests.released_restic import released_restic
 from tests.s3_server import ACCESS, BUCKET, SECOND_KEYS
-from tests.soak.guestbook import IN_NAMESPACE, PAGE, WITHOUT_POOL, Guestbook, described_on_failure, tutorial
+from tests.soak.guestbook import FROM_BACKUPS, IN_NAMESPACE, PAGE, Guestbook, described_on_failure, tutorial
 
 pytestmark = pytest.mark.timeout(2400)
 
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.timeout(2400)
 @pytest.fixture
 def guestbook(operator: Operator, tmp_path: pathlib.Path, request: pytest.FixtureRequest) -> Iterator[Guestbook]:
     with (
-        tutorial(operator, tmp_path, "stolen", WITHOUT_POOL) as guestbook,
+        tutorial(operator, tmp_path, "stolen", FROM_BACKUPS) as guestbook,
         described_on_failure(guestbook, request.session),
     ):
         yield guestbook
