@@ -240,5 +240,5 @@ def _expel(home: homes.Home, cluster: str, *, dry_run: bool, as_json: bool) -> N
     if as_json:
         print_json({"cluster": cluster, "left": not dry_run, "secrets": [secret._asdict() for secret in secrets]})
     elif not dry_run:
-        click.echo(f"Cluster {cluster} has left. The certificates are being renewed.")
-        click.echo("Replace the other Secrets: see `provision runbook show federation_member_stolen`.")
+        click.echo(f"Cluster {cluster} has left. The certificates are being renewed.", err=True)
+        click.echo("Replace the other Secrets: see `provision runbook show federation_member_stolen`.", err=True)
