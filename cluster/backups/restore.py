@@ -114,7 +114,7 @@ async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
                 record = await read_volume_record(restic, records[chosen], request.secrets, request.kinds)
             else:
                 record = await read_record(restic, records[chosen])
-            # Whoever can write to the bucket can exchange two repositories that have the same password.
+            # A writer of the bucket can exchange two repositories that have the same password.
             if (written_for := name_of(record.namespace)) != request.source_namespace:
                 raise BackupError(f"backup {chosen.name} is of namespace {written_for}", "Move it back to that name.")
         except BackupError as error:
