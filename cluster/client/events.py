@@ -22,6 +22,8 @@ from cluster.machinery.memo import KIB, MIB, Memo, size_of
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time
+from cluster.shares.limits import QUEUED_EVENTS
+from cluster.shares.turns import FairQueue
 
 log = logging.getLogger(__name__)
 
@@ -32,7 +34,7 @@ BURST = 25
 """Number of Events of one type that a source may send about one object in a burst."""
 REFILL = 1 / 300
 """Refill rate of the burst allowance, in Events per second."""
-QUEUE_LENGTH = 1000
+QUEUE_LENGTH = 4000
 EVENT_TTL = 3600.0
 """Seconds after which the API server deletes an Event by default, so that its count starts again."""
 MAX_MESSAGE_LENGTH = 16 * KIB
@@ -133,7 +135,7 @@ class EventRecorder:
     def __init__(self, client: ApiClient, component: str, *, host: str = "") -> None:
         self._client = client
         self._component, self._host = component, host
-        self._queue: asyncio.Queue[Object] = asyncio.Queue(QUEUE_LENGTH)
+        self._queue = FairQueue[Object](lambda event: event["metadata"]["namespace"], QUEUED_EVENTS, QUEUE_LENGTH)
         self._correlator = Correlator()
         self._last_suffix = 0
 

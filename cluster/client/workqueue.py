@@ -7,7 +7,7 @@ Source of the contract: client-go, util/workqueue.
 
 import asyncio
 from collections import deque
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import Generic, TypeVar
 
 from cluster.clock import monotonic
@@ -29,7 +29,14 @@ def namespace_of(key: object) -> str:
 
 
 class WorkQueue(Generic[K]):
-    def __init__(self, *, base_backoff: float = BASE_BACKOFF, max_backoff: float = MAX_BACKOFF) -> None:
+    def __init__(
+        self,
+        *,
+        base_backoff: float = BASE_BACKOFF,
+        max_backoff: float = MAX_BACKOFF,
+        namespace: Callable[[K], str] = namespace_of,
+    ) -> None:
+        self._namespace_of = namespace
         self._base_backoff, self._max_backoff = base_backoff, max_backoff
         self._waiting: Turns[K] = Turns()
         self._dirty: set[K] = set()
@@ -134,7 +141,7 @@ class WorkQueue(Generic[K]):
         self.add(key)
 
     def _enqueue(self, key: K) -> None:
-        self._waiting.add(namespace_of(key), key)
+        self._waiting.add(self._namespace_of(key), key)
         self._since[key] = monotonic()
         self._wake()
 

@@ -9,6 +9,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.names import dns_label, dns_subdomain
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, Forbidden, NotFound
+from cluster.shares.turns import FairQueue
 
 log = logging.getLogger(__name__)
 
@@ -40,7 +41,7 @@ class ReferencedSecrets:
         """The value is None if the Secret does not exist."""
         self._unread: dict[Key, int] = {}
         """Secrets not read yet -> number of forbidden attempts."""
-        self._due: asyncio.Queue[Key] = asyncio.Queue()
+        self._due = FairQueue[Key](lambda key: key.namespace)
         self._followed: dict[Key, asyncio.Task[None]] = {}
         self._initial_deadline: float | None = None
         self._timer: asyncio.TimerHandle | None = None

@@ -1,12 +1,15 @@
 """Decides when a problem becomes an incident, when that ends, and which receiver must be notified. Pure."""
 
 import hashlib
+import re
 from collections.abc import Collection, Iterator, Sequence
 
 import msgspec
 from msgspec.structs import replace
 
 from cluster.notifications.problems import Findings, Problem, Severity, most_urgent_first
+from cluster.shares.limits import INCIDENTS
+from cluster.shares.tables import Budgets
 
 QUIET_SECONDS = 30.0
 """An incident ends when its problem has been absent for this long, so that a flapping problem is one incident."""
@@ -15,6 +18,8 @@ RETRY_SECONDS = 24 * 3600.0
 MAX_INCIDENTS = 100
 MAX_TEXT = 1000
 """With MAX_INCIDENTS, this keeps the record below the size limit of a ConfigMap."""
+_NAMESPACE = re.compile(r"(?:^|,)namespace=([\w-]+)|(?:^| )([\w-]+)/")
+"""Finds it in the subject of a problem: the labels of an alert, or the key of an object."""
 
 
 class Incident(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
@@ -72,9 +77,18 @@ def _limited(
     """Known problems keep their places, or their end would be announced. Critical ones have spare places."""
     present: dict[tuple[str, str, str], Problem] = {}
     room, left_out = MAX_INCIDENTS - len(known), 0
+    budgets = {is_critical: Budgets() for is_critical in (False, True)}
+
+    def exceeds_share(problem: Problem) -> bool:
+        found = _NAMESPACE.search(problem.subject)
+        own = budgets[problem.severity is Severity.CRITICAL]
+        return bool(found and own.charge(found[1] or found[2], {INCIDENTS: 1}))
+
+    for problem in {problem.key: problem for problem in problems if problem.key in known}.values():
+        exceeds_share(problem)
     for problem in most_urgent_first(problems):
         if problem.key not in known and problem.key not in present:
-            if room <= (0 if problem.severity is Severity.CRITICAL else MAX_INCIDENTS // 4):
+            if room <= (0 if problem.severity is Severity.CRITICAL else MAX_INCIDENTS // 4) or exceeds_share(problem):
                 left_out += 1
                 continue
             room -= 1

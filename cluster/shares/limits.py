@@ -20,6 +20,7 @@ REASON = "LimitExceeded"
 """The reason of a condition or an Event that reports a refusal."""
 
 QUEUED_EVENTS = Limit(1000, "unsent Events of one component")
+INCIDENTS = Limit(25, "incidents in notifications")
 
 BACKUP_SCHEDULES = Limit(100, "BackupSchedules that are not suspended")
 VOLUME_RESTORES = Limit(100, "incomplete VolumeRestores")

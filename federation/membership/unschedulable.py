@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
+from cluster.shares.tables import fair_part
 from federation.api.node_fit import NodeGroup, constraints_of, why_no_node_fits
 from federation.api.node_groups import amounts_of
 from federation.api.node_pools import JOIN_SECONDS
@@ -67,7 +68,7 @@ class Shortages:
                 "name": owner.name,
                 "replicas": scheduled,
             }
-            for owner, scheduled in short[:MAX_ENTRIES]
+            for owner, scheduled in sorted(fair_part(((entry[0].namespace, entry) for entry in short), MAX_ENTRIES))
         ]
 
 

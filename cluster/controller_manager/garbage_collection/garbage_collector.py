@@ -72,7 +72,9 @@ class GarbageCollector:
     def __init__(self, context: Context) -> None:
         self._client: ApiClient = context.client
         self._graph = OwnerGraph()
-        self._queue: WorkQueue[str] = WorkQueue()
+        self._queue: WorkQueue[str] = WorkQueue(
+            namespace=lambda uid: node.key.namespace if (node := self._graph.get(uid)) else ""
+        )
         self._shared = context.informers
         self._watched: dict[tuple[str, str, str], tuple[Informer, asyncio.Task[None] | None]] = {}
         self._kinds: dict[tuple[str, str], Resource] = {}

@@ -55,7 +55,7 @@ from federation.apiserver.views.member_request import (
     response_timeout,
 )
 from federation.apiserver.views.pod_writes import PodWrites, is_pod_write
-from federation.apiserver.views.streams import forward_stream
+from federation.apiserver.views.streams import TunnelShares, forward_stream
 from federation.apiserver.views.view_request import CLUSTER_LABEL, CLUSTER_PARAMETER, ViewRequest, parse_view_request
 from federation.apiserver.views.watches import MergedWatch
 from federation.membership.agents import is_pull
@@ -89,6 +89,7 @@ class MemberViews:
         """`kubelets` is unused, because a federation has none. `ready_timeout` limits the wait for a Ready member."""
         self._ready_timeout = ready_timeout
         self._budgets = WatchBudgets()
+        self._shares = TunnelShares()
         self._registry = registry
         self._authorizer = authorizer
         self._clients = MemberClients("federation-apiserver")
@@ -104,7 +105,8 @@ class MemberViews:
         if route.subresource in _STREAMS and route.name:
             request = await self._view_request(call)
             member, _ = await self._find(call, request)
-            return await forward_stream(call, member, request.name)
+            async with self._shares.used(route.namespace, [member]):
+                return await forward_stream(call, member, request.name)
         if is_pod_write(call):
             request = await self._view_request(call)
             reachable = tuple(name for name in request.clusters if not self._is_lost(name))
@@ -116,8 +118,9 @@ class MemberViews:
             return await self._get(call, request)
         if route.verb == "list":
             return await self._list(call, request)
-        with self._budgets.watching(call.user):
-            return await self._watch(call, request)
+        async with contextlib.AsyncExitStack() as held:
+            held.enter_context(self._budgets.watching(call.user))
+            return await self._watch(call, request, held)
 
     async def _view_request(self, call: Call) -> ViewRequest:
         """
@@ -336,7 +339,7 @@ class MemberViews:
         candidates = [self._registry.get(placements.resource, key.namespace, name) for name in names]
         return [placement for placement in candidates if placement is not None]
 
-    async def _watch(self, call: Call, request: ViewRequest) -> web.StreamResponse:
+    async def _watch(self, call: Call, request: ViewRequest, held: contextlib.AsyncExitStack) -> web.StreamResponse:
         wanted, query = self._list_request(call, request), call.route.query
         if wanted.view.yaml:
             raise not_acceptable(WATCHED)
@@ -346,6 +349,7 @@ class MemberViews:
         initial = mark_initial_end or resource_version in ("", "0")
         seen = {} if initial else versions.unpack(resource_version)
         members = await self._members(request.clusters, call.warnings)
+        await held.enter_async_context(self._shares.used(call.route.namespace, members))
         response = web.StreamResponse(
             headers={"Content-Type": "application/json", "Cache-Control": "no-cache, private"}
         )

@@ -1,14 +1,43 @@
 """Forwards logs, exec, attach, port-forward and proxy requests for a Pod or Node to the member that has it."""
 
+import contextlib
+from collections.abc import AsyncIterator, Iterable
+
 from aiohttp import web
 from yarl import URL
 
 from cluster.apiserver.call import Call
 from cluster.apiserver.proxy import headers as proxied
 from cluster.apiserver.proxy.forwarding import Failure, ProxyOptions, Target, forward
-from cluster.machinery.status_errors import ApiError, ServiceUnavailable
+from cluster.machinery.status_errors import ApiError, ServiceUnavailable, TooManyRequests
+from cluster.shares.limits import TUNNEL_STREAMS
+from cluster.shares.turns import Slots
 from federation.apiserver.views.view_request import CLUSTER_PARAMETER
 from federation.membership.member_clients import Member
+from federation.tunnel.frames import STREAMS
+
+
+class TunnelShares:
+    """Keeps long requests for views from filling a member's tunnel, half of which is for the controllers."""
+
+    def __init__(self) -> None:
+        self._slots: dict[str, Slots] = {}
+
+    @contextlib.asynccontextmanager
+    async def used(self, namespace: str, members: Iterable[Member]) -> AsyncIterator[None]:
+        """Count a request during the block. Raises TooManyRequests."""
+        async with contextlib.AsyncExitStack() as held:
+            for name in (member.name for member in members if member.dial is not None):
+                slots = self._slots.setdefault(name, Slots(TUNNEL_STREAMS, STREAMS // 2))
+                if refusal := slots.refusal(namespace):
+                    raise TooManyRequests(f"cluster {name} is in pull mode, and {refusal}", retry_after=10)
+                held.callback(self._forget_if_idle, name)
+                await held.enter_async_context(slots.slot(namespace))
+            yield
+
+    def _forget_if_idle(self, name: str) -> None:
+        if self._slots[name].is_idle:
+            del self._slots[name]
 
 
 async def forward_stream(call: Call, member: Member, name: str) -> web.StreamResponse:

@@ -8,20 +8,25 @@ Missing containers, labels and values are not errors, because one rule applies t
 apply is an error, and the object must then not be written.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from cluster.machinery.objects import Object, copy_object
+import orjson
+
+from cluster.machinery.objects import Object, copy_object, key_of
 from cluster.machinery.patches import json_patch
 from cluster.machinery.status_errors import ApiError
 from federation.placement.members import Member
-from federation.placement.policies import OverridePolicy, OverrideRule
+from federation.placement.policies import OverridePolicy, OverrideRule, overrides_for
 from federation.placement.rendering import embedded, images, variables
 from federation.placement.rendering.node_ports import drop_unused
 from federation.placement.workloads import pod_template
 
 OWN_PREFIX = "federation.hanse.io/"
+MAX_WORK = 500_000
+"""The most values that the overrides of one object may process for one cluster. They run on the leader's loop."""
+_TOO_MUCH = f"the overrides of the object process more than {MAX_WORK} values, which is the limit"
 _NODE_FIELDS = frozenset(["nodeSelector", "affinity", "tolerations", "resources"])
 
 
@@ -36,13 +41,40 @@ class Overridden:
     """The rule that failed and why. If set, `obj` must not be written."""
 
 
+class _Work:
+    def __init__(self) -> None:
+        self._spent = 0
+
+    def spend(self, values: int) -> None:
+        self._spent += values
+        if self._spent > MAX_WORK:
+            raise ValueError(_TOO_MUCH)
+
+    def visit(self, value: object, times: int = 1) -> None:
+        if times:
+            self.spend(times * embedded.values_in(orjson.dumps(value)))
+
+
+def overrides_over_limits(
+    templates: Iterable[Object], members: Collection[Member], policies: Collection[OverridePolicy]
+) -> list[str]:
+    """Name the existing templates whose overrides a federation with this limit does not apply."""
+    return [
+        f"{template['kind']} {key_of(template)} will not be updated in cluster {member.name}: {fault}"
+        for template in templates
+        if (own := overrides_for(template, policies))
+        for member in members
+        if (fault := override(template, member, own).fault).endswith(_TOO_MUCH)
+    ]
+
+
 def override(obj: Object, member: Member, policies: Iterable[OverridePolicy], data_cluster: str = "") -> Overridden:
     """
     Return the object with this cluster's overrides.
 
     `policies` must be in `policies.overrides_for` order. `data_cluster` has the data that the object follows.
     """
-    result = copy_object(obj)
+    result, work = copy_object(obj), _Work()
     applied: list[str] = []
     for policy in policies:
         title = f"{policy.kind} {policy.namespace + '/' if policy.namespace else ''}{policy.name}"
@@ -52,9 +84,10 @@ def override(obj: Object, member: Member, policies: Iterable[OverridePolicy], da
             if not rule.clusters.matches(member):
                 continue
             try:
+                work.visit(rule.overriders)
                 if (overriders := overriders_of(rule, member, data_cluster)) is None:
                     continue
-                result = _apply_overriders(result, overriders)
+                result = _apply_overriders(result, overriders, work)
             except (ValueError, KeyError, TypeError, AttributeError) as error:
                 return Overridden(obj, tuple(applied), f"{title}, rule {number}: {error}")
             if title not in applied:
@@ -74,7 +107,8 @@ def overriders_of(rule: OverrideRule, member: Member, data_cluster: str) -> Obje
     return overriders
 
 
-def _apply_overriders(obj: Object, overriders: Object) -> Object:
+def _apply_overriders(obj: Object, overriders: Object, work: _Work) -> Object:
+    work.visit(obj, sum(len(overriders.get(field) or ()) for field in ("image", "command", "args", "env")))
     for overrider in overriders.get("image") or ():
         _change_images(obj, overrider)
     for field in ("command", "args"):
@@ -88,8 +122,8 @@ def _apply_overriders(obj: Object, overriders: Object) -> Object:
     for overrider in overriders.get("field") or ():
         for form in ("json", "yaml"):
             if overrider.get(form):
-                obj = embedded.change(obj, overrider["path"], form, overrider[form])
-    return _apply_patch(obj, overriders.get("plaintext") or [])
+                obj = embedded.change(obj, overrider["path"], form, overrider[form], work.spend)
+    return _apply_patch(obj, overriders.get("plaintext") or [], work)
 
 
 def _containers(obj: Object, name: str) -> Iterable[Object]:
@@ -118,7 +152,8 @@ def _change_arguments(obj: Object, field: str, overrider: Object) -> None:
         if overrider["operator"] == "add":
             arguments = [*arguments, *overrider["value"]]
         else:
-            arguments = [word for word in arguments if word not in overrider["value"]]
+            removed = set(overrider["value"])
+            arguments = [word for word in arguments if word not in removed]
         if arguments:
             container[field] = arguments
         else:
@@ -160,12 +195,13 @@ def _change_map(obj: Object, field: str, overrider: Object) -> None:
         obj["metadata"].pop(field, None)
 
 
-def _apply_patch(obj: Object, operations: list[Any]) -> Object:
+def _apply_patch(obj: Object, operations: list[Any], work: _Work) -> Object:
     """Apply the operations one at a time, so that an error can name the one that failed."""
     for number, operation in enumerate(operations, 1):
         description = f"plaintext operation {number} ({operation.get('op')} {operation.get('path')})"
         if not operation.get("path"):
             raise ValueError(f"{description} would replace the entire object")
+        work.visit(obj)
         try:
             obj = json_patch.apply(obj, [operation], strict=True)
         except ApiError:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from cluster.acme import metrics
+from cluster.acme.requests import certificates_over_limits
 from cluster.acme.sources import INGRESSES
 from cluster.acme.tls_secrets import encoded
 from cluster.api import resources
@@ -24,8 +25,10 @@ from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.service import IngressService, IngressSettings
 from cluster.machinery.manifests import read_manifests
 from cluster.machinery.objects import Key
+from cluster.shares.limits import CERTIFICATE_HOSTS, OPEN_ORDERS, ORDERS_PER_HOUR
 from cluster.testing import control_plane
 from tests.fakes.certificate_objects import secure_gateway, secure_ingress
+from tests.fakes.leadership import leading
 from tests.gateway_api import FILE
 from tests.integration.acme.user import User
 from tests.integration.control_plane_processes import process
@@ -127,6 +130,49 @@ async def test_ingress_gets_and_renews_a_certificate(site: Site) -> None:
             await user.client.delete(INGRESSES, "web", namespace="shop")
             await until_equal(lambda: _certificates(user), [])
             assert (await user.chain("shop/web"), ca.orders()) == (ca.ca_bundle, 3), "a renewal takes two orders"
+
+
+@long_run
+async def test_a_namespace_with_ten_times_each_limit_delays_no_other(site: Site, monkeypatch) -> None:
+    user, stuck = site.user, "stuck.test"
+    waiting_for = http_solver.HttpSolver.waiting_for
+
+    async def never_served(solver, request, *rest):
+        return "not served" if request.hosts[0].endswith(stuck) else await waiting_for(solver, request, *rest)
+
+    def greedy(name: str, secrets: int, hosts: int) -> dict:
+        tls = [
+            {"secretName": f"{name}-{entry}", "hosts": [f"{name}-{entry}-{host}.{stuck}" for host in range(hosts)]}
+            for entry in range(secrets)
+        ]
+        return secure_ingress(f"team/{name}", f"{name}.{stuck}", tls=tls)
+
+    monkeypatch.setattr(http_solver.HttpSolver, "waiting_for", never_served)
+    many, huge = (
+        greedy("a", 10 * OPEN_ORDERS.amount, 1),
+        [greedy(name, CERTIFICATE_HOSTS.amount // 20, 100) for name in "bc"],
+    )
+    assert len(certificates_over_limits([many, *huge])) == 2
+    with site.pebble() as ca:
+        async with leading(user.client), site.controller(), site.ingress():
+            await user.apply(ca.issuer("pebble", CLUSTER_GROUP), many, *huge)
+            await user.sees("team/b.ingress", "InvalidRequest", "hosts in requested certificates; the limit is 5000")
+            await until(lambda: ca.orders() == OPEN_ORDERS.amount)
+            await user.apply(secure_ingress("shop/web", "shop.test"))
+            await user.sees("shop/web", "Issued")
+            assert "open orders of certificates; the limit is 10" in str(
+                await user.client.list(certificates_in(CLUSTER_GROUP), namespace="team")
+            )
+            assert ca.orders() == OPEN_ORDERS.amount + 1
+
+            # New names do not reset the count.
+            for number in range(1, ORDERS_PER_HOUR.amount // OPEN_ORDERS.amount):
+                await user.apply(secure_ingress("team/a", stuck, tls=[]))
+                await until_equal(site.challenges, [])
+                await user.apply({**greedy(f"a{number}", OPEN_ORDERS.amount, 1), "metadata": many["metadata"]})
+                await until(lambda number=number: ca.orders() == (number + 1) * OPEN_ORDERS.amount + 1)
+            await user.apply(secure_ingress("team/a", "team.test"))
+            await user.sees("team/a", "LimitExceeded", "orders of certificates per hour; the limit is 50")
 
 
 @long_run

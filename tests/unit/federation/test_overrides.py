@@ -134,7 +134,7 @@ def test_documents_in_a_config_map_are_patched_structurally() -> None:
     ("form", "text", "fault"),
     [
         ("json", "{", "/data/x is not valid json"),
-        ("yaml", "[" * 60_000, "/data/x is not valid yaml"),
+        ("yaml", "[" * 40_000, "/data/x is not valid yaml"),
         ("yaml", "a: 1\na: 2", "/data/x has duplicate keys"),
         ("json", "{}", "json operation 1 (remove /no) at /data/x does not apply to the document"),
     ],

@@ -4,12 +4,15 @@ import asyncio
 import contextlib
 import json
 import time
+from pathlib import Path
 
 import pytest
 
 from cluster.client.workqueue import WorkQueue
 from cluster.machinery.objects import Key
-from cluster.shares import parsing
+from cluster.notifications.incidents import advance
+from cluster.notifications.problems import Findings, Problem, Severity
+from cluster.shares import limits, parsing
 from cluster.shares.limits import Limit
 from cluster.shares.tables import Budgets, fair_part, refusals
 from cluster.shares.turns import Rate, Slots
@@ -105,3 +108,16 @@ async def test_the_child_has_limited_memory(tmp_path):
     (tmp_path / "input").write_bytes(b" " * (parsing.INLINE_BYTES + 1))
     with (tmp_path / "input").open("rb") as file, pytest.raises(parsing.TooLarge, match="limit of 1024 MiB"):
         await parsing.parsed("a", expand, file, 1)
+
+
+def test_a_namespace_cannot_fill_the_incidents():
+    subjects = [*(f"Deployment a/{number}" for number in range(250)), "namespace=b,pod=c", "east"]
+    findings = Findings([Problem("Failed", subject, Severity.WARNING, "") for subject in subjects])
+    incidents = advance(advance([], findings, (), 0), findings, (), 1)
+    assert [incident.problem.subject for incident in incidents] == [*subjects[:25], *subjects[-2:], ""]
+
+
+def test_the_manual_states_every_limit():
+    page = (Path(__file__).parents[3] / "docs/reference/namespace-limits.md").read_text().lower()
+    rows = [f"| {limit.unit} | {limit.amount:,} |" for limit in vars(limits).values() if isinstance(limit, Limit)]
+    assert [row for row in rows if row.lower() not in page] == []
