@@ -10,7 +10,7 @@ import contextlib
 import io
 import re
 import tempfile
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from typing import IO, TypeVar
 
@@ -173,13 +173,14 @@ class Restic:
                     if failure := printed.add(content):
                         raise self._unusable(failure)
                 elif server is not None:
-                    await command.write(self._serve(server, content))
+                    for response in self._serve(server, content):
+                        await command.write(response)
                 await asyncio.sleep(0)  # a busy stream must not delay the renewal of the Lease
         return Result(exit_code_of(command.status), output.getvalue(), printed.messages())
 
-    def _serve(self, server: DirectoryServer, requests: bytes) -> bytes:
+    def _serve(self, server: DirectoryServer, requests: bytes) -> Iterator[bytes]:
         try:
-            return server.respond(requests)
+            yield from server.respond(requests)
         except OSError as error:
             raise self._unusable(error.strerror or str(error)) from error
 

@@ -20,6 +20,7 @@ _OK, _EOF, _NO_SUCH_FILE, _FAILURE, _UNSUPPORTED = 0, 1, 2, 4, 8
 _FOR_WRITING = 2
 _SIZE_MODE_AND_TIMES = 0b1101
 _MAX_PACKET = 256 * 1024
+_MAX_HANDLES = 256
 _NAMES_PER_PACKET = 200
 
 _Response = tuple[int, bytes]
@@ -67,19 +68,18 @@ class DirectoryServer:
             _RENAME: self._rename,
         }
 
-    def respond(self, data: bytes) -> bytes:
-        """Return the responses to the requests that `data` completes. Raises OSError, for example on a full disk."""
+    def respond(self, data: bytes) -> Iterator[bytes]:
+        """Yield the responses to the requests that `data` completes. Raises OSError, for example on a full disk."""
         self._input += data
-        responses = []
         while len(self._input) >= 4:
             end = 4 + int.from_bytes(self._input[:4])
             if end > _MAX_PACKET:
                 raise OSError(errno.EPROTO, "oversized SFTP request")
             if end > len(self._input):
                 break
-            responses.append(_string(self._handle(_Request(bytes(self._input[4:end])))))
+            request = _Request(bytes(self._input[4:end]))
             del self._input[:end]
-        return b"".join(responses)
+            yield _string(self._handle(request))
 
     def close(self) -> None:
         """Close all files, and delete those that were not written to the end."""
@@ -110,8 +110,13 @@ class DirectoryServer:
             raise PermissionError(errno.EACCES, "the repository is open only for reading")
         return path
 
+    def _new_handle(self) -> bytes:
+        if len(self._files) + len(self._listings) >= _MAX_HANDLES:
+            raise OSError(errno.EMFILE, f"the client has {_MAX_HANDLES} open files")
+        return next(self._handles)
+
     def _open(self, request: _Request) -> _Response:
-        path, handle = self._path(request), next(self._handles)
+        path, handle = self._path(request), self._new_handle()
         if request.number() & _FOR_WRITING:
             self._files[handle] = os.open(self._changed(path), os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
             self._incomplete[handle] = path
@@ -139,7 +144,7 @@ class DirectoryServer:
             offset, data = offset + written, data[written:]
 
     def _open_directory(self, request: _Request) -> _Response:
-        handle = next(self._handles)
+        handle = self._new_handle()
         self._listings[handle] = iter(sorted(self._path(request).iterdir()))
         return _HANDLE, _string(handle)
 

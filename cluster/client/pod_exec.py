@@ -40,7 +40,7 @@ class PodCommand:
                 if message.data[0] in (STDOUT, STDERR):
                     return message.data[0], message.data[1:]
                 if message.data[0] == _STATUS:
-                    self.status += message.data[1:]
+                    self.status = (self.status + message.data[1:])[:_FRAME_BYTES]
         return None
 
 

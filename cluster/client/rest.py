@@ -19,6 +19,8 @@ from cluster.client.caching.trimming import check_whole
 from cluster.client.server_pool import DISCONNECTED, ServerPool
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import ServiceUnavailable, from_status
+from cluster.net.connection_errors import ResponseTooLarge
+from cluster.net.streams import read_body
 
 PatchType = Literal["merge", "strategic", "json", "apply"]
 PATCH_MEDIA_TYPES: Mapping[PatchType, str] = {
@@ -27,6 +29,7 @@ PATCH_MEDIA_TYPES: Mapping[PatchType, str] = {
     "json": "application/json-patch+json",
     "apply": "application/apply-patch+yaml",
 }
+MAX_EVENT = 32 << 20  # bytes of one watch event
 _END_OF_WATCH_SECONDS = 1.0
 _METADATA_ONLY = "application/json;as=PartialObjectMetadata{};g=meta.k8s.io;v=v1,application/json"
 
@@ -173,7 +176,7 @@ class ApiClient(ServerPool):
                     opening = self._open("GET", path, params, None, headers, streaming=True)
                     response = await stack.enter_async_context(opening)
                 if response.status >= 400:
-                    raise self._error_of(response, await response.read())
+                    raise self._error_of(response, await read_body(response, MAX_EVENT))
                 self._mark_reachable()
                 if on_open is not None:
                     on_open()
@@ -230,11 +233,13 @@ def _selection(label_selector: str, field_selector: str, resource_version: str) 
 
 
 async def _lines(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
-    """Yield lines of any length. StreamReader.readline rejects long lines, and an object can be megabytes."""
+    """Yield lines. StreamReader.readline rejects long lines, and an object can be megabytes."""
     rest = bytearray()
     async for chunk in content.iter_any():
         if b"\n" not in chunk:
             rest += chunk
+            if len(rest) > MAX_EVENT:
+                raise ResponseTooLarge(f"an event exceeds the limit of {MAX_EVENT >> 20} MiB")
             continue
         rest += chunk
         *complete, last = bytes(rest).split(b"\n")

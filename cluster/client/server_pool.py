@@ -34,6 +34,7 @@ from cluster.machinery.status_errors import ApiError, ServiceUnavailable, from_s
 from cluster.net.connection_errors import why
 from cluster.net.dialled import Dial, DialledConnector
 from cluster.net.proxy_connections import connector_through, http_proxy, shown
+from cluster.net.streams import read_body
 
 log = logging.getLogger(__name__)
 
@@ -41,6 +42,7 @@ REQUEST_TIMEOUT = 60.0  # seconds; the API server's own request timeout
 CONNECT_TIMEOUT = 5.0  # seconds until the next server is tried
 MAX_CONNECT_TIMEOUT = 20.0  # seconds; the timeout doubles while it expires, so that an overloaded server can catch up
 KEEPALIVE = 50.0  # idle timeout in seconds; below the server's, so that no write hits a closed connection
+MAX_RESPONSE = 1 << 30  # bytes; a federation reads from members that it does not trust
 MAX_RETRIES = 10
 """Maximum number of retries after responses with Retry-After. Source: client-go, rest/with_retry.go."""
 QUEUED_WARNING = 10.0  # seconds after which a request that had to wait for a connection is logged
@@ -173,7 +175,7 @@ class ServerPool:
             try:
                 async with self._open(method, path, params, body, headers) as response:
                     status = response.status
-                    content: bytes = await response.read()
+                    content = await read_body(response, MAX_RESPONSE)
                     self._mark_reachable()
                     if response.status < 400:
                         return content

@@ -17,6 +17,10 @@ _EXPIRED = frozenset({9, 10})
 _OTHER_NAME = frozenset({62, 63, 64})
 
 
+class ResponseTooLarge(aiohttp.ClientPayloadError):
+    """The message names the limit."""
+
+
 def why(fault: BaseException, authority: str = "") -> str:
     """Describe an aiohttp client error. `authority` is the host and port, for errors that do not include them."""
     if isinstance(fault, aiohttp.ConnectionTimeoutError):
@@ -35,6 +39,8 @@ def why(fault: BaseException, authority: str = "") -> str:
         return "EOF"
     if isinstance(fault, aiohttp.ClientHttpProxyError):
         return responses.get(fault.status, f"HTTP {fault.status}")
+    if isinstance(fault, ResponseTooLarge):
+        return str(fault)
     if isinstance(fault, aiohttp.ClientResponseError | aiohttp.ClientPayloadError):
         return "net/http: HTTP/1.x transport connection broken: malformed HTTP response"
     if isinstance(fault, ssl.SSLError):

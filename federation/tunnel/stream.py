@@ -1,10 +1,12 @@
 """One stream of a tunnel: relays bytes between a local socket and the stream's frames."""
 
 import asyncio
+import contextlib
 import socket
 from collections import deque
 from collections.abc import Awaitable, Callable
 
+from cluster.net.streams import ending_with
 from federation.tunnel.frames import CHUNK, CREDIT, DATA, END, WINDOW, Frame, FrameError
 
 Send = Callable[[Frame], Awaitable[None]]
@@ -44,13 +46,18 @@ class Stream:
             self._inbox.append(frame.data)
         self._readable.set()
 
-    async def run(self, local: socket.socket) -> None:
-        """Relay until both directions are closed. Raises OSError, and closes `local`, if the local side fails."""
+    async def run(self, local: socket.socket, *, is_client: bool) -> None:
+        """
+        Relay until both directions are closed. Raises OSError, and closes `local`, if the local side fails.
+
+        With `is_client`, the stream ends soon after `local` is closed, even if the other end reads nothing.
+        """
         reader, writer = await asyncio.open_connection(sock=local, limit=CHUNK)
         inward = asyncio.create_task(self._copy_from_tunnel(writer), name=f"tunnel stream {self._number} inward")
         outward = asyncio.create_task(self._copy_to_tunnel(reader), name=f"tunnel stream {self._number} outward")
         try:
-            await asyncio.gather(inward, outward)
+            async with ending_with(writer.transport, grace=True) if is_client else contextlib.nullcontext():
+                await asyncio.gather(inward, outward)
             writer.close()
             await writer.wait_closed()  # flush buffered data
         finally:

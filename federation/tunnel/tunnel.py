@@ -130,7 +130,7 @@ class Tunnel:
             with contextlib.suppress(OSError):  # the local peer disconnected; RESET notifies the other end
                 if open_first:
                     await self._send(Frame(OPEN, number))
-                await stream.run(local)
+                await stream.run(local, is_client=open_first)
                 completed = True
         finally:
             if not completed and not self._closed:

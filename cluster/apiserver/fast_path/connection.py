@@ -30,6 +30,7 @@ from cluster.apiserver.limits import library_caches
 from cluster.apiserver.limits.share import WHOLE, Share
 from cluster.apiserver.limits.unauthenticated import UnauthenticatedConnections
 from cluster.apiserver.requests import ANONYMOUS, UserInfo
+from cluster.net.streams import reset_when_gone
 
 log = logging.getLogger(__name__)
 
@@ -149,6 +150,11 @@ class Connection(RequestHandler):
                     self._receive_body(write, data)
                     return
         self._feed_parser(data)
+
+    def _pause_reading_for_buffer(self) -> None:
+        """The client has sent too much behind a request that may be a watch."""
+        super()._pause_reading_for_buffer()
+        reset_when_gone(self.transport, lambda: self._buffer_paused)
 
     def resume_writing(self) -> None:
         super().resume_writing()

@@ -15,6 +15,7 @@ from typing import Protocol
 
 import aiohttp
 from aiohttp import web
+from aiohttp.abc import AbstractStreamWriter
 from multidict import CIMultiDict
 from yarl import URL
 
@@ -25,6 +26,7 @@ from cluster.machinery.status_errors import ApiError
 from cluster.net.connection_errors import why
 from cluster.net.dialled import Dial, DialledConnector
 from cluster.net.proxy_connections import connector_through, http_proxy
+from cluster.net.streams import ClientGone, ending_with, reset_if_stuck
 
 log = logging.getLogger(__name__)
 
@@ -104,6 +106,16 @@ async def forward(
         headers: The request headers to send, from `headers.onward`.
     """
     headers["Host"] = target.host_header or target.authority
+    try:
+        async with ending_with(request.transport, grace=True):
+            return await _forward(request, target, headers, options)
+    except ClientGone:
+        raise asyncio.CancelledError from None  # as aiohttp does when it notices the disconnect itself
+
+
+async def _forward(
+    request: web.BaseRequest, target: Target, headers: CIMultiDict[str], options: ProxyOptions
+) -> web.StreamResponse:
     if proxied.is_upgrade(request.headers):
         try:
             return await tunnel(
@@ -128,6 +140,18 @@ def new_session(dial: Dial | None = None, proxy: str = "") -> aiohttp.ClientSess
     )
 
 
+class _Body(aiohttp.payload.StreamReaderPayload):
+    """A request's body. If it is abandoned, the connection does not wait for a backend that reads nothing."""
+
+    async def write_with_length(self, writer: AbstractStreamWriter, content_length: int | None) -> None:
+        transport = getattr(writer, "transport", None)
+        try:
+            await super().write_with_length(writer, content_length)
+        except BaseException:
+            reset_if_stuck(transport)
+            raise
+
+
 async def _exchange(
     session: aiohttp.ClientSession,
     request: web.BaseRequest,
@@ -140,7 +164,7 @@ async def _exchange(
         async with session.request(
             request.method,
             URL(f"{target.scheme}://{target.authority}{target.path}", encoded=True),
-            data=request.content if request.can_read_body else None,
+            data=_Body(request.content) if request.can_read_body else None,
             headers=headers,
             ssl=target.tls or True,
             server_hostname=(target.server_name or None) if target.scheme == "https" else None,

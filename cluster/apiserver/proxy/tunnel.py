@@ -10,11 +10,13 @@ import ssl
 from typing import Protocol
 
 from aiohttp import web
+from aiohttp.abc import AbstractStreamWriter
 from multidict import CIMultiDict
 
 from cluster.apiserver import responses
 from cluster.net.dialled import Dial
 from cluster.net.proxy_connections import connect_through
+from cluster.net.streams import close_soon
 
 _CHUNK = 64 << 10
 _HEAD_LIMIT = 64 << 10
@@ -78,11 +80,11 @@ async def tunnel(
         if (trail := trail_of(request)) is not None:
             await trail.response_started(code)
         if code != 101:
-            await _relay_rejection(transport, reader, head)
+            await _relay_rejection(transport, request.writer, reader, head)
         else:
             await _copy_streams(transport, reader, writer, head)
     finally:
-        writer.close()
+        close_soon(writer)
     raise asyncio.CancelledError
 
 
@@ -141,7 +143,9 @@ async def _copy_streams(
         transport.close()
 
 
-async def _relay_rejection(transport: asyncio.Transport, reader: asyncio.StreamReader, head: bytes) -> None:
+async def _relay_rejection(
+    transport: asyncio.Transport, client: AbstractStreamWriter, reader: asyncio.StreamReader, head: bytes
+) -> None:
     """Relay a rejected upgrade with its body, then close the connection, because its framing is unknown."""
     length = _LENGTH.search(head)
     plain = _CONNECTION.sub(b"", head)
@@ -153,6 +157,7 @@ async def _relay_rejection(transport: asyncio.Transport, reader: asyncio.StreamR
         if not chunk or transport.is_closing():
             break
         transport.write(chunk)
+        await client.drain()
         if left is not None:
             left -= len(chunk)
         elif (tail := (tail + chunk)[-7:]).endswith(b"\r\n0\r\n\r\n") or tail == b"0\r\n\r\n":
@@ -179,7 +184,7 @@ class _ClientSide(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._may_write.set()
-        self._writer.close()
+        close_soon(self._writer)
         # Notify aiohttp, which tracks its connections and would otherwise wait for this one forever.
         self._before.connection_lost(exc)
 

@@ -15,7 +15,14 @@ from aiohttp import web
 from multidict import CIMultiDict
 from yarl import URL
 
-from cluster.apiserver.proxy.forwarding import CONNECT_SECONDS, ProxyOptions, Target, forward, new_session
+from cluster.apiserver.proxy.forwarding import (
+    CONNECT_SECONDS,
+    MAX_ERROR_BODY_BYTES,
+    ProxyOptions,
+    Target,
+    forward,
+    new_session,
+)
 from cluster.apiserver.reads import watch_websocket
 from cluster.machinery.status_errors import ApiError, BadRequest, Forbidden, InternalError, NotFound
 from cluster.net.connection_errors import why
@@ -57,7 +64,8 @@ async def _serve_websocket(
     headers["Host"] = target.authority
     async with new_session() as session, _request_log(session, target, headers) as response:
         if not 200 <= response.status <= 206:
-            raise kubelet_error(response.status, await response.text(errors="replace"), pod)
+            text = await response.content.read(MAX_ERROR_BODY_BYTES)
+            raise kubelet_error(response.status, text.decode(errors="replace"), pod)
         socket = await watch_websocket.accept(request)
         gone = asyncio.Event()
         jobs = [

@@ -39,6 +39,7 @@ from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Object
 from cluster.net.bounded_site import BoundedSite, exempt
 from cluster.net.connection_budget import ConnectionBudget
+from cluster.net.streams import ClientGone, ending_with
 from cluster.process.serving_tls import RenewedContext
 
 log = logging.getLogger(__name__)
@@ -47,6 +48,8 @@ SHUTDOWN_SECONDS = 0.2
 """Timeout per shutdown step. Log streams and terminals end with the kubelet; containers keep running."""
 
 _ONLY_METHODS = {"pods": "GET", "runningpods": "GET", "stats": "GET", "run": "POST"}
+_STREAMS = {"logs": False, "containerLogs": False, "exec": True, "attach": True, "portForward": True}
+"""The routes that end with their client, and whether a Pod may first read the rest of its input."""
 
 PendingResponse = Awaitable[web.StreamResponse]
 
@@ -85,7 +88,13 @@ class KubeletServer:
                 raise web.HTTPNotFound(text="404 page not found\n")
             if request.method != (allowed := _ONLY_METHODS.get(first, request.method)):
                 raise web.HTTPMethodNotAllowed(request.method, [allowed])
-            return await route(request, rest)
+            if first not in _STREAMS:
+                return await route(request, rest)
+            async with ending_with(request.transport, grace=_STREAMS[first]):
+                return await route(request, rest)
+        except ClientGone:
+            log.debug("the client of %s disconnected", request.path)
+            return web.Response(status=499)
         except web.HTTPException as rejection:
             return web.Response(status=rejection.status, text=rejection.text)
         except (ContainerRuntimeError, StreamingError, VolumeError, OSError) as error:
@@ -140,8 +149,9 @@ class KubeletServer:
             return any(r.id == run.id and r.state is ContainerState.RUNNING for r in runs) and not worker.done
 
         try:
-            async for block in read_log(Path(run.log_path), options, is_running):
-                await response.write(block)
+            async with contextlib.aclosing(read_log(Path(run.log_path), options, is_running)) as blocks:
+                async for block in blocks:
+                    await response.write(block)
             await response.write_eof()
         except ConnectionError:
             log.debug("the reader of %s disconnected", run.log_path)

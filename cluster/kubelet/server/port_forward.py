@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import aiohttp
 from aiohttp import web
 
-from cluster.kubelet.server.remote_command import PORT_FORWARD, received, send_on
+from cluster.kubelet.server.remote_command import MAX_MESSAGE, PORT_FORWARD, received, send_on
 from cluster.kubelet.server.spdy import SpdyClient
 
 PROTOCOLS = ("v4.channel.k8s.io", "v4.base64.channel.k8s.io")
@@ -28,7 +28,7 @@ async def bridge_ports(request: web.BaseRequest, url: str, ports: Sequence[int])
             streams[2 * index + 1] = await runtime.open({"streamtype": "error", **headers})
             await runtime.send(streams[2 * index + 1], b"", last=True)
             streams[2 * index] = await runtime.open({"streamtype": "data", **headers})
-        socket = web.WebSocketResponse(protocols=PROTOCOLS, max_msg_size=0, compress=False)
+        socket = web.WebSocketResponse(protocols=PROTOCOLS, max_msg_size=MAX_MESSAGE, compress=False)
         await socket.prepare(request)
         for channel in sorted(streams):
             await send_on(socket, channel, struct.pack("<H", ports[channel // 2]))

@@ -19,7 +19,9 @@ import aiohttp
 import orjson
 from aiohttp import web
 
-from cluster.kubelet.server.spdy import SpdyClient, upgrade
+from cluster.kubelet.server.spdy import SpdyClient, read_frame, upgrade
+from cluster.kubelet.server.spdy_status import CUT_OFF, StatusGuard
+from cluster.net.streams import GRACE_SECONDS, ClientGone, close_soon
 
 log = logging.getLogger(__name__)
 
@@ -34,8 +36,10 @@ PORT_FORWARD_TUNNEL = "SPDY/3.1+portforward.k8s.io"
 PORT_FORWARD = "portforward.k8s.io"
 STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 HALF_CLOSE_PROTOCOL = "v5.channel.k8s.io"
-INPUT_SECONDS = 30.0
-"""How long a command may take to read the input of a client that has disconnected."""
+MAX_MESSAGE = 32 << 20
+"""The largest WebSocket message in bytes, as upstream."""
+_UNSENT_LIMIT = 256 << 10
+"""Above this many bytes that the runtime has not taken, reading from a SPDY client is paused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +65,7 @@ async def bridge_websocket(request: web.BaseRequest, url: str, options: StreamOp
             channel: await runtime.open({"streamtype": kind}) for channel, kind, is_wanted in wanted if is_wanted
         }
         # The client's close frame gets its reply only once the command has its input.
-        socket = web.WebSocketResponse(protocols=PROTOCOLS, max_msg_size=0, compress=False, autoclose=False)
+        socket = web.WebSocketResponse(protocols=PROTOCOLS, max_msg_size=MAX_MESSAGE, compress=False, autoclose=False)
         await socket.prepare(request)
         # An empty message on the first writable channel tells the client that it is connected.
         await send_on(socket, STDOUT if options.stdout else STDERR if STDERR in streams else ERROR, b"")
@@ -71,7 +75,7 @@ async def bridge_websocket(request: web.BaseRequest, url: str, options: StreamOp
             await asyncio.wait({sending, receiving}, return_when=asyncio.FIRST_COMPLETED)
             if not (receiving.done() or options.tty or sending.exception()) and sending.result():
                 # Before v5, a client can end its input only by disconnecting. The runtime would drop what is unread.
-                await asyncio.wait({receiving}, timeout=INPUT_SECONDS)
+                await asyncio.wait({receiving}, timeout=GRACE_SECONDS)
         finally:
             for task in (sending, receiving):
                 task.cancel()
@@ -114,7 +118,7 @@ async def _to_client(socket: web.WebSocketResponse, runtime: SpdyClient, streams
         elif channel in (STDOUT, STDERR) and frame.payload:
             with contextlib.suppress(ConnectionError):  # the command may still be reading the client's input
                 await send_on(socket, channel, frame.payload)
-    verdict = verdict or b'{"metadata":{},"status":"Success"}'
+    verdict = verdict or CUT_OFF
     if not (socket.ws_protocol or "").startswith("v"):
         verdict = failure_text(verdict)
         if not verdict:
@@ -152,7 +156,7 @@ async def tunnel_websocket(request: web.BaseRequest, url: str) -> web.StreamResp
     """port-forward in a websocket: SPDY bytes inside binary messages, for the runtime's SPDY server."""
     reader, writer, _ = await upgrade(url, PORT_FORWARD)
     try:
-        socket = web.WebSocketResponse(protocols=(PORT_FORWARD_TUNNEL,), max_msg_size=0, compress=False)
+        socket = web.WebSocketResponse(protocols=(PORT_FORWARD_TUNNEL,), max_msg_size=MAX_MESSAGE, compress=False)
         await socket.prepare(request)
 
         async def inward() -> None:
@@ -170,21 +174,40 @@ async def tunnel_websocket(request: web.BaseRequest, url: str) -> web.StreamResp
             await socket.close()
         return socket
     finally:
-        writer.close()
+        close_soon(writer)
 
 
 class _RawParser:
-    """Replaces aiohttp's HTTP parser after the upgrade and passes raw bytes to a queue."""
+    """Replaces aiohttp's HTTP parser after the upgrade, and passes raw bytes to the runtime."""
 
-    def __init__(self, queue: asyncio.Queue[bytes]) -> None:
-        self._queue = queue
+    def __init__(self, client: asyncio.Transport, runtime: asyncio.StreamWriter, guard: StatusGuard | None) -> None:
+        self._client, self._runtime, self._guard = client, runtime, guard
+        self._changed = asyncio.Event()
+        self._has_ended = False
 
     def feed_data(self, data: bytes) -> tuple[bool, bytes]:
-        self._queue.put_nowait(bytes(data))
+        if self._guard is not None:
+            self._guard.from_client(data)
+        if not self._runtime.is_closing():
+            self._runtime.write(data)
+            if self._runtime.transport.get_write_buffer_size() > _UNSENT_LIMIT:
+                self._client.pause_reading()
+                self._changed.set()
         return False, b""
 
     def feed_eof(self) -> None:
-        self._queue.put_nowait(b"")
+        self._has_ended = True
+        self._changed.set()
+
+    async def run(self) -> None:
+        """Resume reading whenever the runtime has caught up, until the client disconnects."""
+        while not self._has_ended:
+            await self._changed.wait()
+            self._changed.clear()
+            with contextlib.suppress(ConnectionError):  # the runtime's last frames must still reach the client
+                await self._runtime.drain()
+            if not self._client.is_closing():
+                self._client.resume_reading()
 
 
 async def pass_through_spdy(request: web.BaseRequest, url: str) -> web.StreamResponse:
@@ -192,31 +215,38 @@ async def pass_through_spdy(request: web.BaseRequest, url: str) -> web.StreamRes
     offered = ",".join(p.strip() for p in request.headers.getall("X-Stream-Protocol-Version", [])).replace(" ", "")
     # containerd supports up to v4. A client that offers newer versions accepts the one chosen.
     reader, writer, chosen = await upgrade(url, offered)
-    transport: Any = request.transport
-    arrived: asyncio.Queue[bytes] = asyncio.Queue()
+    transport = request.transport
+    if transport is None:
+        writer.close()
+        raise ClientGone("the client disconnected before the upgrade")
+    guard = StatusGuard(chosen) if chosen != PORT_FORWARD else None
+    parser = _RawParser(transport, writer, guard)
     protocol: Any = request.protocol
-    protocol.set_parser(_RawParser(arrived))
+    protocol.set_parser(parser)
     response = ["HTTP/1.1 101 Switching Protocols", "Connection: Upgrade", "Upgrade: SPDY/3.1"]
     if chosen:
         response.append(f"X-Stream-Protocol-Version: {chosen}")
     transport.write("\r\n".join([*response, "", ""]).encode())
 
-    async def inward() -> None:
-        while data := await arrived.get():
-            writer.write(data)
-            await writer.drain()
+    async def send(data: bytes) -> None:
+        if transport.is_closing():
+            raise ClientGone("the client disconnected")
+        transport.write(data)
+        await protocol._drain_helper()
 
     async def outward() -> None:
-        while data := await reader.read(64 * 1024):
-            if transport.is_closing():
-                return
-            transport.write(data)
-            await protocol._drain_helper()
+        if guard is None:
+            while data := await reader.read(64 * 1024):
+                await send(data)
+            return
+        while frame := await read_frame(reader):
+            await send(guard.before(frame) + frame)
+        await send(guard.at_end())
 
     try:
-        await _until_first(inward(), outward())
+        await _until_first(parser.run(), outward())
     finally:
-        writer.close()
+        close_soon(writer)
         protocol.force_close()
         transport.close()
     return web.Response(status=101)

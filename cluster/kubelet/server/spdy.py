@@ -14,6 +14,8 @@ from collections.abc import AsyncIterator, Mapping
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from cluster.net.streams import close_soon
+
 SYN_STREAM, SYN_REPLY, RST_STREAM, PING, GOAWAY = 1, 2, 3, 6, 7
 FLAG_FIN = 1
 MAX_FRAME = 1 << 24
@@ -55,7 +57,7 @@ class Data(NamedTuple):
 async def upgrade(url: str, protocol: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, str]:
     """POST with Upgrade: SPDY/3.1. Returns the connection and the protocol that the server chose."""
     parts = urlsplit(url)
-    reader, writer = await asyncio.open_connection(parts.hostname, parts.port or 80, limit=1 << 20)
+    reader, writer = await asyncio.open_connection(parts.hostname, parts.port or 80, limit=1 << 18)
     target = f"{parts.path}?{parts.query}" if parts.query else parts.path
     lines = [
         f"POST {target} HTTP/1.1",
@@ -73,11 +75,20 @@ async def upgrade(url: str, protocol: str) -> tuple[asyncio.StreamReader, asynci
     except (OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError) as error:
         writer.close()
         raise StreamingError(f"the runtime's streaming server at {parts.netloc} disconnected: {error}") from error
-    except StreamingError:
+    except (StreamingError, asyncio.CancelledError):
         writer.close()
         raise
     headers = dict(line.lower().split(": ", 1) for line in head[1:] if ": " in line)
     return reader, writer, headers.get("x-stream-protocol-version", "")
+
+
+async def read_frame(reader: asyncio.StreamReader) -> bytes:
+    """Return the next frame with its head, or nothing once the connection has ended."""
+    try:
+        head = await reader.readexactly(8)
+        return head + await reader.readexactly(int.from_bytes(head[5:]))
+    except (asyncio.IncompleteReadError, ConnectionError):
+        return b""
 
 
 class SpdyClient:
@@ -119,12 +130,8 @@ class SpdyClient:
 
     async def receive(self) -> AsyncIterator[Data]:
         """Yield data frames until the peer closes the connection. A stream reset counts as its last frame."""
-        while True:
-            try:
-                first, second = struct.unpack(">II", await self._reader.readexactly(8))
-                body = await self._reader.readexactly(second & 0xFFFFFF)
-            except (asyncio.IncompleteReadError, ConnectionError):
-                return
+        while frame := await read_frame(self._reader):
+            (first, second), body = struct.unpack_from(">II", frame), frame[8:]
             flags = second >> 24
             if not first & 0x80000000:
                 yield Data(first, body, bool(flags & FLAG_FIN))
@@ -138,4 +145,4 @@ class SpdyClient:
                 return
 
     async def close(self) -> None:
-        self._writer.close()
+        close_soon(self._writer)

@@ -16,7 +16,7 @@ from urllib.parse import quote
 from cluster.net.grpc import frames
 from cluster.net.grpc.calls import MessageReader, framed
 from cluster.net.grpc.errors import CODES, GrpcError, ProtocolError
-from cluster.net.grpc.headers import decode, response_block
+from cluster.net.grpc.headers import MAX_BLOCK, decode, response_block
 
 log = logging.getLogger(__name__)
 
@@ -25,6 +25,9 @@ Handler = Callable[[bytes], Awaitable[bytes]]
 
 MAX_MESSAGE = 32_768
 """Smaller than the initial stream window, so that no stream needs a window update."""
+
+MAX_CALLS = 1000
+"""The most open calls of one connection."""
 
 _SETTLE_SECONDS = 0.01
 """Seconds to let the event loop finish pending callbacks."""
@@ -77,11 +80,21 @@ class ServerConnection(asyncio.Protocol):
                 raise ProtocolError(frames.PROTOCOL_ERROR, "this is not HTTP/2")
             for kind, flags, stream, payload in self._reader.feed(data):
                 self._on_frame(kind, flags, stream, payload)
+                if max(len(self._streams), len(self._responding)) > MAX_CALLS:
+                    raise ProtocolError(frames.ENHANCE_YOUR_CALM, f"it has more than {MAX_CALLS} open calls")
         except ProtocolError as error:
             log.warning("a client violated the protocol: %s", error)
             self._write(frames.go_away(error.error_code, str(error)))
-            if self._transport is not None:
-                self._transport.close()
+            self.abort()
+
+    def pause_writing(self) -> None:
+        """A client that does not read its responses can send no more requests."""
+        if self._transport is not None:
+            self._transport.pause_reading()
+
+    def resume_writing(self) -> None:
+        if self._transport is not None:
+            self._transport.resume_reading()
 
     def abort(self) -> None:
         if self._transport is not None:
@@ -123,6 +136,8 @@ class ServerConnection(asyncio.Protocol):
                 pass  # priorities and unknown frame types
 
     def _on_headers(self, flags: int, stream: int) -> None:
+        if len(self._streams[stream].block) > MAX_BLOCK:
+            raise ProtocolError(frames.ENHANCE_YOUR_CALM, f"its headers exceed {MAX_BLOCK} bytes")
         if flags & frames.END_HEADERS:
             self._streams[stream].path = decode(self._streams[stream].block).get(":path", "")
 

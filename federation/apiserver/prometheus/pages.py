@@ -19,8 +19,9 @@ from cluster.apiserver.monitoring.connection import PREFIX
 from cluster.apiserver.router import Route
 from cluster.machinery.status_errors import ApiError, method_not_allowed
 from cluster.net.connection_errors import why
+from cluster.net.streams import read_body
 from federation.apiserver.prometheus import queries
-from federation.apiserver.views.member_request import BROKEN, NOT_READY_TIMEOUT, UnansweredError
+from federation.apiserver.views.member_request import BROKEN, MAX_BODY, NOT_READY_TIMEOUT, UnansweredError
 from federation.membership.member_clients import Member
 
 _API = f"{PREFIX}/api/v1/"
@@ -86,7 +87,7 @@ class MemberPrometheus:
                 asyncio.timeout(NOT_READY_TIMEOUT if self._lost(member.name) else READY_SECONDS),
                 member.client.stream("GET", f"{_API}{foreign}?{urlencode(requested)}") as response,
             ):
-                status, body = response.status, await response.read()
+                status, body = response.status, await read_body(response, MAX_BODY)
         except BROKEN as error:
             return UnansweredError(member.name, why(error))
         except ApiError as error:

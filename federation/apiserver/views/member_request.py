@@ -12,6 +12,7 @@ from cluster.apiserver.negotiation import OBJECT, TABLE, View
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, from_status
 from cluster.net.connection_errors import why
+from cluster.net.streams import read_body
 from federation.membership.member_clients import Member
 
 RESPONSE_TIMEOUT = 10
@@ -20,6 +21,7 @@ NOT_READY_TIMEOUT = 0.9
 """The timeout for a member that is not Ready, so that a dead member delays a client by less than a second."""
 TIMEOUT_ANNOTATION = "federation.hanse.io/response-timeout"
 """Annotation on a Cluster: a duration that extends the timeout for this member while it is Ready."""
+MAX_BODY = 256 << 20  # bytes
 BODY_SECONDS = 30.0
 BROKEN = (aiohttp.ClientError, OSError, TimeoutError)
 
@@ -71,7 +73,7 @@ async def get_from_member(member: Member, path: str, params: Mapping[str, str], 
         async with asyncio.timeout(seconds) as limit:
             async with member.client.stream("GET", path, params=params, headers={"Accept": form}) as response:
                 limit.reschedule(asyncio.get_running_loop().time() + BODY_SECONDS)
-                body = await response.read()
+                body = await read_body(response, MAX_BODY)
                 status = response.status
     except TimeoutError as error:
         raise UnansweredError(member.name, "it did not respond in time") from error

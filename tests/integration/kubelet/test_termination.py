@@ -11,7 +11,9 @@ import yaml
 from cluster.api import resources
 from cluster.kubelet import kubelet as kubelet_module
 from cluster.kubelet.pods import replacements
+from cluster.kubelet.server.spdy_status import CUT_OFF_MESSAGE
 from cluster.machinery.status_errors import NotFound
+from tests.integration.conftest import TOKEN
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE, ContainerdHost
 from tests.integration.kubelet.node import (
     ENDLESS_GRACE,
@@ -24,6 +26,7 @@ from tests.integration.kubelet.node import (
     statuses,
     waits_for,
 )
+from tests.kubectl import KUBECTL
 from tests.waiting import TIMEOUT, until
 
 if TYPE_CHECKING:
@@ -220,3 +223,37 @@ async def test_pod_stays_ready_during_image_change(node: NodeUnderTest, monkeypa
                 assert main["ready"], main
                 if main["restartCount"]:
                     break
+
+
+async def test_exec_that_is_cut_off_by_a_restart_of_containerd_fails(
+    api: "Api", host: ContainerdHost, tmp_path
+) -> None:
+    await api.namespace("cut-off")
+    async with running_node(api, host, "cut-off") as node:
+        await node.create("box", "containers: [{name: main, command: [sleep, '1000']}]")
+        await node.until("box", is_running)
+
+        async def start(script: str, websockets: str) -> asyncio.subprocess.Process:
+            login = f"--server={node.client.server}", f"--token={TOKEN}", "--insecure-skip-tls-verify"
+            return await asyncio.create_subprocess_exec(
+                *(KUBECTL, *login, "-n", node.namespace, "exec", "-i", "box", "--", "sh", "-c", script),
+                env={"HOME": str(tmp_path), "KUBECTL_REMOTE_COMMAND_WEBSOCKETS": websockets},
+                **dict.fromkeys(("stdin", "stdout", "stderr"), asyncio.subprocess.PIPE),
+            )
+
+        running = []
+        for websockets in ("true", "false"):
+            for code in (0, 9):
+                counting = await start(f"sleep 1; wc -c; exit {code}", websockets)
+                output, errors = await counting.communicate(bytes(20_000_000))
+                assert (output, counting.returncode) == (b"20000000\n", code), errors
+            running.append(await start("echo started; sleep 1000", websockets))
+            assert await running[-1].stdout.readline() == b"started\n"
+        host.kill()
+        try:
+            results = [((await kubectl.communicate())[1].decode(), kubectl.returncode) for kubectl in running]
+        finally:
+            host.start()
+        assert [(CUT_OFF_MESSAGE in errors, code) for errors, code in results] == [(True, 1)] * 2, results
+        await node.delete("box", gracePeriodSeconds=1)
+        await node.until_gone("box")

@@ -15,7 +15,7 @@ class Stream:
         self.server, self.responses = server, b""
 
     def send(self, data):
-        self.responses += self.server.respond(data[:7])
+        self.responses += b"".join(self.server.respond(data[:7]))
         return len(data[:7])
 
     def recv(self, size):
