@@ -154,7 +154,7 @@ def _catalog_in(output: bytes) -> Catalog:
     catalog = Catalog(decoded(output, list[Snapshot]))
     if sum(len(snapshot.tags) for snapshot in catalog.snapshots) > _MAX_TAGS:
         raise BackupError(f"the snapshots have more than {_MAX_TAGS} tags", reason=Reason.LIMIT_EXCEEDED)
-    with contextlib.suppress(BackupError):  # whoever needs the backups gets the error; deleting one does not
+    with contextlib.suppress(BackupError):  # raised again on use, because deleting a backup must still work
         _ = catalog.backups
     return catalog
 

@@ -106,6 +106,7 @@ _SIMULATED_DATA = {
     "simulated-data": _named("unit/federation/simulated/", "released_moves fencing warm_standby"),
 }
 """Unit tests with many long variants."""
+_SHARES, _STREAMS = _named("unit/federation/simulated/", "fair_shares streams")
 
 FIXED = {
     "unit": Group(("unit", "docs"), options=("--timeout=60", "-n2", *_BY_FILE), excluded=_SIMULATIONS),
@@ -131,9 +132,22 @@ POOL = {
         (*_API, *_CONTROLLERS, *_PLACEMENT),
         ("-n2", *_BY_FILE),
         {**LONG, "HANSE_HYPOTHESIS": "searching"},
-        excluded=tuple(file for files in _SIMULATED_DATA.values() for file in files),
+        excluded=(*(file for files in _SIMULATED_DATA.values() for file in files), _SHARES, _STREAMS),
     ),
     **{name: Group(files, _DATA, ("--timeout=600", "-n2"), LONG) for name, files in _SIMULATED_DATA.items()},
+    "fair-shares": Group((_SHARES,), ("cluster/shares/", "federation/multicluster/", *_BACKUPS, *_DNS), (), LONG),
+    "streams": Group(
+        (_STREAMS, "soak/test_streams.py"),
+        (
+            "cluster/net/",
+            "cluster/kubelet/server/",
+            "cluster/apiserver/",
+            "federation/tunnel/",
+            "federation/apiserver/",
+        ),
+        ("-n2", *_BY_FILE),
+        LONG,
+    ),
     "fuzzing": _soak("fuzzing", covers=_API),
     "long-lists": _soak("long_lists", covers=_API),
     "invalid-manifests": Group(

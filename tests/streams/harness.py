@@ -79,7 +79,7 @@ class Peer(asyncio.Protocol):
 
 
 class FarEnd:
-    """A server that answers each request with `greeting`, and then does nothing until it is told to."""
+    """A server that answers each request with `greeting`, and then only sends `flood`."""
 
     def __init__(self, greeting, flood=b""):
         self._greeting, self._flood, self.peers = greeting, flood, []
