@@ -106,7 +106,7 @@ def running_sites() -> Iterator[Sites]:
         for name, layer, file in ((IMAGE, LAYER, "postgresql.tar"), (RSYNC_IMAGE, _RSYNC, "rsync.tar")):
             content = layer_file(home / "cache", layer).read_bytes()
             (folder / file).write_bytes(layer_archive(name, content, path=f"{PROGRAMS}:/usr/bin:/bin"))
-        (folder / "inventory.yaml").write_text("image_archives: [postgresql.tar, rsync.tar]\n")
+        (folder / "inventory.yaml").write_text(f"image_archives: [{folder}/postgresql.tar, {folder}/rsync.tar]\n")
 
         def create(name: str) -> Site:
             done = operator.provision("cluster", name, "--nodes=1", f"--inventory={folder / 'inventory.yaml'}")
@@ -125,7 +125,9 @@ def running_sites() -> Iterator[Sites]:
             endpoint = stack.enter_context(seaweedfs(folder / "bucket", address))
             sites = Sites(operator, *clusters, f"s3:{endpoint}/{BUCKET}")
         api_port, dns_port = free_ports(2)
-        sites.federate("init", NAME, f"--secure-port={api_port}", f"--dns-port={dns_port}")
+        sites.federate(
+            "init", NAME, "--dns-zone=fed.example.com", f"--secure-port={api_port}", f"--dns-port={dns_port}"
+        )
         for site in (sites.east, sites.west):
             sites.federate("join", site.name, f"--kubeconfig={site.kubeconfig}", f"--federation={NAME}")
         note("the sites are ready")

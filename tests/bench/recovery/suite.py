@@ -34,12 +34,12 @@ spec:
     clusterAffinities:
     - {affinityName: primary, clusterNames: [%(east)s]}
     - {affinityName: standby, clusterNames: [%(west)s]}
-  failover: {tolerationSeconds: 3, data: {backupSchedule: db}}
+  failover: {tolerationSeconds: 12, data: {backupSchedule: db}}
 ---
 apiVersion: backup.hanse.io/v1alpha1
 kind: BackupSchedule
 metadata: {name: db}
-spec: {schedule: "@every 24h", repository: {url: "%(repository)s", secretName: repository}}
+spec: {schedule: "@every 10s", repository: {url: "%(repository)s", secretName: repository}}
 ---
 apiVersion: v1
 kind: Secret
@@ -117,8 +117,8 @@ class _Case:
     def _at(self, site: Site) -> tuple[str, int]:
         return site.address, self._port
 
-    def _set_standby(self, settings: object) -> None:
-        patch = json.dumps({"spec": {"failover": {"data": {"warmStandby": settings}}}})
+    def _set_standby(self, settings: object, **failover: object) -> None:
+        patch = json.dumps({"spec": {"failover": {"data": {"warmStandby": settings}, **failover}}})
         self._kubectl("patch", "propagationpolicy/db", "--type=merge", f"--patch={patch}")
 
     @contextlib.contextmanager
@@ -129,12 +129,12 @@ class _Case:
             yield commits
 
     def _deploy(self, states: list[tuple[float, dict]]) -> None:
-        """The only backup is that of the empty application, so restic does not compete with what is measured."""
+        """Only the empty database is backed up, so that restic does not compete with what is measured."""
         credentials = json.dumps({**ENVIRONMENT, "RESTIC_PASSWORD": "not-a-secret"})
         values = {"east": EAST, "west": WEST, "repository": self._sites.repository, "credentials": credentials}
         self._kubectl("apply", "-f", "-", stdin=_APPLICATION % values + database.manifests("instant", self._gigabytes))
         self._port = int(self._kubectl("get", "service/db", "-ojsonpath={..nodePort}"))
-        _wait(lambda: "backup" in states[-1][1], "there is a backup")
+        _wait(lambda: states[-1][1].get("backup", {}).get("claims"), "there is a backup")
         self._kubectl("patch", "backupschedule/db", "--type=merge", '--patch={"spec":{"suspend":true}}')
         self._kubectl("rollout", "status", "statefulset/db", "--timeout=180s")
         time.sleep(2)  # until kube-proxy has the endpoint
@@ -171,8 +171,9 @@ class _Case:
                 before = _received_bytes(east)
                 wait_until_warm(east, began)
                 self._add("way back, received by the returned site", (_received_bytes(east) - before) / 1e6, "MB")
+                _wait(lambda: "until" in states[-1][1]["unmerged"][0], "the old Pod is gone")
                 self._add("move with instant copies, downtime", self._move(commits, west, east), "s")
-            self._set_standby(None)
+            self._set_standby(None, tolerationSeconds=3600)  # the next case cuts the power again
             _wait(lambda: "standby" not in states[-1][1], "the standby is removed")
         west.kubectl("delete", "persistentvolumeclaims", "--all", f"--namespace={self._namespace}")
 
