@@ -2,8 +2,9 @@
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -30,7 +31,8 @@ from federation.standby.updates import FAILURES, WarmStandbys
 
 log = logging.getLogger(__name__)
 
-READ_SECONDS, PROMOTION_SECONDS = 30.0, 180.0
+T = TypeVar("T")
+GLANCE_SECONDS, READ_SECONDS, PROMOTION_SECONDS = 5.0, 30.0, 180.0
 INSPECTION_SECONDS = (15.0, 90.0)
 """The least and the most that a failover waits for the repository. It waits longer for an older copy."""
 
@@ -54,18 +56,22 @@ class FromStandby:
         if is_in_place and not operation.spec.target:
             return None
 
+        async def look(cluster: str) -> Offer | None:
+            storage = self._standbys.storage(situation.key, cluster)
+            if (copy := await storage.read()) is None or (state.cluster and copy.origin != state.origin):
+                return None
+            if why := await storage.why_unusable(copy):
+                log.warning("%s cannot use the standby's copy in %s: %s", operation.title, cluster, why)
+            return None if why else Offer(cluster, copy)
+
         async def read(cluster: str) -> Offer | None:
+            is_expected = state.standby is not None and state.standby.cluster == cluster
             try:
-                async with asyncio.timeout(READ_SECONDS):
-                    storage = self._standbys.storage(situation.key, cluster)
-                    if (copy := await storage.read()) is None or (state.cluster and copy.origin != state.origin):
-                        return None
-                    if not (why := await storage.why_unusable(copy)):
-                        return Offer(cluster, copy)
+                async with asyncio.timeout(READ_SECONDS if is_expected else GLANCE_SECONDS):
+                    return await _persistently(lambda: look(cluster), READ_SECONDS / 2 if is_expected else 0)
             except FAILURES as error:
-                why = str(error) or "a request timed out"
-            log.warning("%s cannot use a standby's copy in %s: %s", operation.title, cluster, why)
-            return None
+                log.warning("%s cannot look for a copy in %s: %s", operation.title, cluster, str(error) or "timeout")
+                return None
 
         others = [name for name in decider.targets() if name != state.cluster and name in situation.with_nodes]
         offers = filter(None, await for_each(others, read))
@@ -89,9 +95,13 @@ class FromStandby:
 
     async def promote(self, decider: Decider, offer: Offer, backup: ReportedBackup) -> None:
         """Raises one of FAILURES. The claims of a failed attempt are set aside by the restore that follows."""
+        async with asyncio.timeout(PROMOTION_SECONDS):
+            await _persistently(lambda: self._promote(decider, offer, backup), READ_SECONDS)
+
+    async def _promote(self, decider: Decider, offer: Offer, backup: ReportedBackup) -> None:
         key, copy, state = decider.situation.key, offer.copy, decider.state
         member, storage = self._context.member(offer.cluster), self._standbys.storage(key, offer.cluster)
-        async with asyncio.timeout(PROMOTION_SECONDS), self._standbys.lock(key, offer.cluster):
+        async with self._standbys.lock(key, offer.cluster):
             await wait_until(lambda: _why_restoring(member, *key), READ_SECONDS)
             old = [
                 claim
@@ -132,6 +142,21 @@ def restored_from(decider: Decider, copy: StandbyCopy, backup: ReportedBackup, f
         return restored
     age = max(0, int((parse_time(restored.last_contact or restored.time) - copy.time).total_seconds()))
     return replace(restored, backup_time=backup.time, copy_time=time, lost_since=time, age_seconds=age)
+
+
+async def _persistently(action: Callable[[], Awaitable[T]], seconds: float) -> T:
+    """A request that fails once is no reason to restore an older backup. Raises BackupError after `seconds`."""
+    results: list[T] = []
+
+    async def obstacle() -> str:
+        try:
+            results.append(await action())
+        except FAILURES as error:
+            return str(error) or "a request timed out"
+        return ""
+
+    await wait_until(obstacle, seconds)
+    return results[0]
 
 
 async def _why_restoring(member: ApiClient, namespace: str, schedule: str) -> str:

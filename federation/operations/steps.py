@@ -176,7 +176,7 @@ class _Steps:
             await self._show(None, f"{cluster} is taking a last backup")
         raise AssertionError
 
-    async def _use_standby(self, skip: tuple[str, ...] = ()) -> Outcome | None:
+    async def _use_standby(self, skip: tuple[str, ...]) -> Outcome | None:
         """Return None if a backup has to be restored. `skip` are the damaged ones."""
         context = self._context
         if (offer := await self._standby.offer(self._decider())) is None:
@@ -215,8 +215,6 @@ class _Steps:
         return DONE
 
     async def restore(self) -> Outcome:
-        if self._context.operation.status.order.restore is None and (outcome := await self._use_standby()):
-            return outcome
         context, working = self._context, monotonic()
         async for decider in self._decisions():
             status, state, situation = context.operation.status, decider.state, decider.situation
@@ -257,7 +255,8 @@ class _Steps:
             if isinstance(verdict, Outcome):
                 return verdict
             if isinstance(verdict, Restore):
-                if restore and verdict.skip != restore.skip and (outcome := await self._use_standby(verdict.skip)):
+                is_new = restore is None or (verdict.cluster, verdict.skip) != (restore.cluster, restore.skip)
+                if is_new and (outcome := await self._use_standby(verdict.skip)):
                     return outcome
                 working = monotonic()
                 await context.order(restore=verdict)

@@ -14,11 +14,12 @@ from pathlib import Path
 import msgspec
 
 from cluster.api.resources import SECRETS
+from cluster.api.storage.claims import is_bound_to
 from cluster.backups.backup import Report
 from cluster.backups.claim_groups import ClaimGroup
-from cluster.backups.claims import former_name, set_aside, set_contents
+from cluster.backups.claims import former_name, set_aside, set_contents, volume_of
 from cluster.backups.errors import BackupError
-from cluster.backups.history.contents import copy_of, is_lost
+from cluster.backups.history.contents import contents_of, copy_of, is_lost
 from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.kinds import CLAIMS, RETAINED, RETAINED_REASON, RETAINED_SINCE
 from cluster.backups.objects import cleaned
@@ -78,11 +79,13 @@ class StandbyStorage:
 
     async def holders(self, copy: StandbyCopy) -> dict[str, Object]:
         """Return the claim that has the copy of each of the application's claims, or nothing if one is missing."""
-        by_volume = {
-            claim["spec"].get("volumeName"): claim
-            for claim in sorted(await list_all(self._client, CLAIMS, self._namespace), key=self._is_own)
-            if not (is_lost(claim) or claim["metadata"].get("deletionTimestamp"))
-        }
+        by_volume = {}
+        for claim in await list_all(self._client, CLAIMS, self._namespace):
+            name = claim["spec"].get("volumeName")
+            if name in copy.volumes.values() and not (is_lost(claim) or claim["metadata"].get("deletionTimestamp")):
+                volume = await volume_of(self._client, claim)
+                if volume is not None and is_bound_to(volume, claim):  # two claims name it while it is renamed
+                    by_volume[name] = claim
         holders = {name: by_volume[volume] for name, volume in copy.volumes.items() if volume in by_volume}
         if len(holders) < len(copy.volumes):
             return {}
@@ -177,6 +180,8 @@ class StandbyStorage:
                 await self._rename(copy, name, claim, sequence, "a failover has not finished", name)
             elif name_of(claim) != name:
                 raise BackupError(f"the copy of claim {name} was set aside as {name_of(claim)}")
+            elif not contents_of(claim).ancestors:  # the renaming was interrupted
+                await set_contents(client, claim, copy_of(copy.contents[name], sequence))
             metadata = copy.claims[name]["metadata"]
             labels = {**metadata.get("labels", {}), RETAINED: None}
             annotations = {**metadata.get("annotations", {}), RETAINED_REASON: None, RETAINED_SINCE: None}

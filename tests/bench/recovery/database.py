@@ -23,7 +23,7 @@ _ROWS = "$pool = join q(), map { sprintf q(%08x), rand 2**32 } 1..2e6; " + (
 
 def manifests(storage_class: str, gigabytes: float) -> str:
     """The settings only spare the load its log, and the client its password."""
-    claim = f"storageClassName: {storage_class}, resources: {{requests: {{storage: {int(gigabytes) + 2}Gi}}}}"
+    claim = f"storageClassName: {storage_class}, resources: {{requests: {{storage: {int(gigabytes) + 1}Gi}}}}"
     return (
         SINGLE_SERVER.replace("all all all scram-sha-256", "all all all trust")
         .replace("-c jit=off", "-c jit=off -c wal_level=minimal -c max_wal_senders=0")

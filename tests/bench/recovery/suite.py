@@ -1,7 +1,7 @@
 """
 Benchmark a warm standby, a failover and a move of PostgreSQL, and the same move with restic and with rsync.
 
-HANSE_RECOVERY_GB has the sizes, by default "0.5 5". It needs about six times their sum on the disk.
+HANSE_RECOVERY_GB has the sizes, by default "0.5 5". It needs about eight times their sum on the disk.
 """
 
 import contextlib
@@ -269,7 +269,7 @@ class _Case:
         stopped = database.manifests("local", self._gigabytes).replace("replicas: 1", "replicas: 0")
         stopped = stopped.replace("port: 5432}", f"port: 5432, nodePort: {_RSYNC_NODE_PORT}}}")
         _wait(lambda: west.try_kubectl("get", "serviceaccount/default", there).code == 0, "the namespace is ready")
-        west.kubectl("apply", there, "-f", "-", stdin=f"{_RSYNC_CLAIM % (self._gigabytes + 2)}{pod}---\n{stopped}")
+        west.kubectl("apply", there, "-f", "-", stdin=f"{_RSYNC_CLAIM % (self._gigabytes + 1)}{pod}---\n{stopped}")
         east.kubectl("apply", here, "-f", "-", stdin=pod)
         for site, namespace in ((east, here), (west, there)):
             site.kubectl("wait", "--for=condition=Ready", "pod/rsync", namespace, "--timeout=120s")

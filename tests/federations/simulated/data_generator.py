@@ -19,15 +19,17 @@ from types import SimpleNamespace
 
 from cluster.api.resources import SECRETS
 from cluster.backups.backup import BackupRequest, back_up
+from cluster.backups.drills.isolation import namespace_name
 from cluster.backups.errors import BackupError
 from cluster.backups.history.lines import Consistency
-from cluster.backups.kinds import RESTORES, SCHEDULES
+from cluster.backups.kinds import CLAIMS, DRILLS, RESTORES, SCHEDULES
 from cluster.backups.repository import declared_repository
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.fencing import maintenance
 from cluster.machinery.objects import Key, name_of
 from cluster.machinery.status_errors import ApiError
+from cluster.machinery.timestamps import format_time
 from cluster.process.environment import collect_garbage_rarely
 from federation.api.resources import CLUSTERS
 from federation.errors import FederateError
@@ -63,11 +65,11 @@ from tests.federations.simulated.stack import background
 
 EVENTS = {
     "partition": 5, "api_outage": 3, "power_loss": 5, "reboot": 1, "lose_volume": 3, "wrong_clock": 3, "crash": 2,
-    "bucket_fault": 3, "federation_outage": 1, "apply_again": 3, "leave": 2, "delete_retained": 3, "drill": 3,
+    "bucket_fault": 3, "federation_outage": 1, "apply_again": 3, "leave": 2, "delete_retained": 3, "restore": 3,
     "move": 5, "roll_back": 1, "manual_backup": 2, "restore_store": 1, "lose_federation": 2,
 }  # fmt: skip
 """The methods of Generator, with their weights."""
-WARM_EVENTS = EVENTS | {"full_disk": 3, "standby_outage": 4}
+WARM_EVENTS = EVENTS | {"full_disk": 3, "standby_outage": 4, "drill": 7}
 EVENTS_PER_HISTORY = 6
 END_SECONDS, OPERATOR_SECONDS, ELECTION_SECONDS = 240, 20, 20
 REFUSALS = (ApiError, BackupError, FederateError, JoinError, LeaveError, MemberError, Refused, Killed)
@@ -89,7 +91,7 @@ class Generator:
         self._members, self._has_federation, self._has_damage = set(NAMES), True, False
         self._unrecovered: set[str] = set()
         """A new federation holds its writes to these sites until `federate recover`, so an old copy keeps running."""
-        self._has_snapshot = False
+        self._has_snapshot = self._has_drills = False
 
     async def observe(self) -> None:
         await asyncio.sleep(0.5)
@@ -256,7 +258,7 @@ class Generator:
             self._tell("* a snapshot of the federation's store")
             await self._stack.back_up()
             self._has_snapshot = True
-            await getattr(self, self._chance.choice(("move", "drill", "power_loss")))()
+            await getattr(self, self._chance.choice(("move", "restore", "power_loss")))()
             await asyncio.sleep(self._chance.uniform(5, 50))
         if self._has_federation:
             self._tell("* the federation's store is restored")
@@ -327,7 +329,15 @@ class Generator:
         for name in sorted(self._members.intersection(self._reachable())):
             await self._run(f"federate retained delete --all --cluster {name}", command(name))
 
-    async def drill(self, name: str = "") -> None:
+    async def drill(self) -> None:
+        self._has_drills = True
+        await self._set_drill({"schedule": "@every 1m", "request": str(len(self._properties.story))})
+
+    async def _set_drill(self, drill: dict[str, str] | None) -> None:
+        patch = self._stack.tenant.patch(SCHEDULES, NAME, {"spec": {"drill": drill}}, namespace=NAMESPACE)
+        await self._run(f"kubectl patch backupschedule, drill: {drill}", patch)
+
+    async def restore(self, name: str = "") -> None:
         value = f"{name or self._chance.choice(NAMES)}/{len(self._properties.story)}"
         patch = {"metadata": {"annotations": {RESTORE_IN: value}}}
         self._run(f"kubectl annotate {value}", self._stack.tenant.patch(SCHEDULES, NAME, patch, namespace=NAMESPACE))
@@ -409,9 +419,33 @@ class Generator:
                 await self._follow_advice()
         self._properties.expect(not unfinished, f"in the end, {unfinished}")
         self._properties.check()
+        if self._has_drills:
+            await self._end_drills()
         await self.delete_retained()
         await asyncio.sleep(6)
         self._properties.check_end()
+
+    async def _end_drills(self) -> None:
+        """Whatever has happened to earlier drills, the next one passes, and none leaves anything behind."""
+        properties, began, namespace = self._properties, format_time(utc_now()), namespace_name(NAMESPACE)
+
+        def has_passed() -> bool:
+            own = (drill for drill in properties.status["drills"] if drill["cluster"] == self._standby())
+            return any((drill["lastTime"] or "") > began and not drill["error"] for drill in own)
+
+        def is_clean() -> bool:
+            members = [site.member for site in self._sites.values()]
+            return not any(member.objects(DRILLS) or member.objects(CLAIMS, namespace) for member in members)
+
+        for change, condition in ((self.drill, has_passed), (lambda: self._set_drill(None), is_clean)):
+            await change()
+            for _ in range(END_SECONDS):
+                if condition():
+                    break
+                await asyncio.sleep(1)
+            properties.expect(
+                condition(), f"in the end, {condition.__name__} is false of {properties.status['drills']}"
+            )
 
     def _unfinished(self) -> str:
         status, owner = self._properties.status, self._properties.owner
@@ -434,6 +468,7 @@ class Generator:
             "RepositoryDamaged",
             "StandbyCannotRestore",
             "Maintenance",
+            "DrillFailed",
         }
         return status["message"] if holds or status["operation"] else ""
 

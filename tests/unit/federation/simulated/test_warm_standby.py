@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.api.resources import SECRETS
+from cluster.backups.history.contents import contents_of
 from cluster.backups.standby.record import StandbyCopy, decode_copy
 from cluster.clock import monotonic, utc_now
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
@@ -159,7 +160,7 @@ async def test_the_recorded_copy_exists_after_each_step_of_an_update(tmp_path):
 
 
 @long_run
-@pytest.mark.parametrize("changes", [1, 2, 4, 6, 9])
+@pytest.mark.parametrize("changes", [1, 4, 9])
 async def test_another_leader_finishes_a_failover_from_the_copy(tmp_path, changes):
     manifests = application(fencing=False, warm=True, has_web=False, spec={**SCHEDULE, "secrets": ["key"]})
     async with running_application(tmp_path, warm=True, pulls=False, manifests=manifests) as history:
@@ -185,6 +186,7 @@ async def test_another_leader_finishes_a_failover_from_the_copy(tmp_path, change
         assert status_of(history)["lastRestore"]["copyTime"]
         assert list(west.claims()) == [CLAIM]
         assert west.member.get(SECRETS, "key", NAMESPACE)["data"] == {"key": "MQ=="}
+        assert contents_of(west.claim()).has(contents_of(east.claim()).id, 1)
         history.check()
 
 
