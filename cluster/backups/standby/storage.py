@@ -23,7 +23,6 @@ from cluster.backups.history.contents import contents_of, copy_of, is_lost
 from cluster.backups.instant.copies import InstantCopies
 from cluster.backups.kinds import CLAIMS, RETAINED, RETAINED_REASON, RETAINED_SINCE
 from cluster.backups.objects import cleaned
-from cluster.backups.pod_start import start_pods
 from cluster.backups.repository import Directory, Repository
 from cluster.backups.saved_secrets import restore_secret
 from cluster.backups.selection import list_all
@@ -31,6 +30,7 @@ from cluster.backups.session import open_session
 from cluster.backups.standby.record import STANDBY, StandbyCopy, decode_copy, standby_metadata, standby_name
 from cluster.backups.standby.seeds import SELECTED_NODE, find_seeds, select_node, takes_pods
 from cluster.backups.stopping import wait_until_unused
+from cluster.backups.volumes import Volumes
 from cluster.backups.waiting import for_each, wait_until
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
@@ -137,7 +137,7 @@ class StandbyStorage:
             await select_node(client, namespace, map(standby_name, copies), next(iter(seeds.values())).node)
         renamed = msgspec.structs.replace(group, claims=tuple(map(standby_name, group.claims)))
         async with open_session(client, namespace, _SESSION) as session:
-            await start_pods(session, [renamed], _NO_REPOSITORY, image, writable=True)
+            await Volumes.mount(session, [renamed], _NO_REPOSITORY, image, writable=True)
             await session.delete_pods(wait=True)
         for name, seed in seeds.items():
             with contextlib.suppress(BackupError):  # the volume is on another disk, so all files are sent
