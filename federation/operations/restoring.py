@@ -114,19 +114,16 @@ class Decider:
         if replica is None or cluster not in situation.healthy:
             return Hold("ReplicaNotReady", f"the replica in {cluster} cannot be promoted now")
         contact = operation.status.last_contact or operation.status.start_time
-        age = (
-            0
-            if replica.is_fresh
-            else max(0, int((parse_time(contact) - parse_time(replica.fresh_time)).total_seconds()))
-        )
+        fresh = contact if replica.is_fresh else min(contact, replica.fresh_time)  # its probe notices the loss late
+        age = int((parse_time(contact) - parse_time(fresh)).total_seconds())
         if (limit := situation.max_age_seconds) is not None and age > limit and not operation.spec.force:
             why = f"the replica in {cluster} was last fresh {age} seconds before the last contact"
             return Hold("ReplicaTooOld", f"{why}, which exceeds maxAgeSeconds", self._force)
         if others is not None:
-            return replace(others, replica_time=replica.fresh_time)
-        backup, time = state.backup.name if state.backup else "", state.backup_time or replica.fresh_time
+            return replace(others, replica_time=fresh)
+        backup, time = state.backup.name if state.backup else "", state.backup_time or fresh
         now = format_time(situation.now)
-        return Restored(backup, time, age, state.cluster, now, last_contact=contact, replica_time=replica.fresh_time)
+        return Restored(backup, time, age, state.cluster, now, last_contact=contact, replica_time=fresh)
 
     def before_restoring(self) -> Outcome | Hold:
         """Decide whether the source is stopped first, or its last writes are given up."""

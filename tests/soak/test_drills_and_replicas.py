@@ -252,6 +252,7 @@ def test_a_single_cluster_drills_its_backup_apart_from_production(sites: Sites) 
         for host in notes notes.local.svc.cluster.local; do
           test "$(curl -sS -m 10 http://$host/data/note)" = saved
         done
+        grep '^127.0.0.1.*notes.example.com' /etc/hosts
         for url in http://{production["status"]["podIP"]} http://{east.address}:30180 {sites.bucket}; do
           if curl -sS -m 5 $url; then echo $url is reachable; exit 1; fi
         done

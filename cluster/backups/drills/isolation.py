@@ -139,6 +139,15 @@ def host_aliases(services: Iterable[Object], source: str) -> list[Object]:
     ]
 
 
+def public_name_aliases(routes: Iterable[Object]) -> list[Object]:
+    """A NetworkPolicy cannot keep a Pod from the Ingress on its own node, so the application's hosts lead nowhere."""
+    specs = [route.get("spec") or {} for route in routes]
+    hosts = {host for spec in specs for host in spec.get("hostnames") or ()}
+    hosts |= {rule["host"] for spec in specs for rule in spec.get("rules") or () if rule.get("host")}
+    names = sorted(host for host in hosts if not host.startswith("*"))
+    return [{"ip": "127.0.0.1", "hostnames": names}] if names else []
+
+
 def check_pod(check: Object, namespace: str, aliases: Sequence[Object]) -> Object:
     """The name of each volume mount is that of a claim."""
     mounts = check.get("volumeMounts") or ()

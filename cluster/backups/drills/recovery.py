@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
+from cluster.api.gateway_api.kinds import GRPC_ROUTES, HTTP_ROUTES, TLS_ROUTES
 from cluster.api.resources import SECRETS, Resource, by_kind, named
 from cluster.backups.backup import Report
 from cluster.backups.drills import isolation
@@ -27,12 +28,12 @@ from cluster.client.impersonation import Author
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object, key_of, name_of
-from cluster.machinery.status_errors import AlreadyExists, ApiError
+from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time
 
 CHECK_ATTEMPTS, CHECK_PAUSE = 3, 5.0
 """A Service leads to a Pod only shortly after that has become ready."""
-_CLASSES = named("storageclasses.storage.k8s.io")
+_CLASSES, _INGRESSES = named("storageclasses.storage.k8s.io"), named("ingresses.networking.k8s.io")
 _LOCAL_KINDS = tuple(
     map(named, ("secrets", "configmaps", "serviceaccounts", "services", f"roles.{RBAC}", f"rolebindings.{RBAC}"))
 )
@@ -124,6 +125,9 @@ class Recovery:
         for obj in (account, *(obj for obj in ordered if not runs_pods(obj))):
             await _create(author, isolation.isolated(obj, namespace))
         aliases = isolation.host_aliases(await list_all(self._client, SERVICES, namespace), self._source)
+        for kind in (_INGRESSES, HTTP_ROUTES, GRPC_ROUTES, TLS_ROUTES):
+            with contextlib.suppress(NotFound):  # the cluster does not serve the Gateway API
+                aliases += isolation.public_name_aliases(await list_all(self._client, kind, self._source))
         workloads = [
             (await _create(author, isolation.isolated(obj, namespace, aliases)), name_of(obj))
             for obj in filter(runs_pods, ordered)
