@@ -14,7 +14,7 @@ from cluster.backups.catalog import (
     forget,
     new_name,
     read_catalog,
-    read_record,
+    read_volume_record,
     with_contents,
     write_record,
 )
@@ -246,7 +246,7 @@ class _Copy:
             return None
         if parent.sequence or not parent.claims:
             return parent
-        return with_contents(parent, await read_record(self.volumes.restic, self.catalog.backups[parent]))
+        return with_contents(parent, await read_volume_record(self.volumes.restic, self.catalog.backups[parent]))
 
     async def _record_if_emptied(self, contents: Contents) -> None:
         claim = self._claims[contents.claim]

@@ -81,7 +81,6 @@ def common_base(source: Sequence[str], target: Collection[str]) -> str:
 class InstantCopies:
     def __init__(self, client: ApiClient, namespace: str) -> None:
         self._client, self._namespace = client, namespace
-        self._nodes: dict[str, str] = {}
 
     async def why_unavailable(self, claims: Iterable[str]) -> str:
         """Return why one of the claims cannot have instant copies, or "". A node that is down is an error."""
@@ -198,12 +197,10 @@ class InstantCopies:
             raise Unavailable(f"claim {name} has no volume")
         if not is_local(volume) or backing_at(volume["spec"]["local"]["path"]) is not Backing.BTRFS:
             raise Unavailable(f"claim {name} has no instant copies, which need {USE_BTRFS}")
-        if (host := host_of_volume(volume)) not in self._nodes:
-            nodes = (await self._client.list(NODES, label_selector=f"{HOSTNAME}={host}"))["items"]
-            if not nodes:
-                raise BackupError(f"claim {name} is on node {host}, which is no longer in the cluster")
-            self._nodes[host] = name_of(nodes[0])
-        return _Volume(self._nodes[host], name_of(volume))
+        host = host_of_volume(volume)
+        if not (nodes := (await self._client.list(NODES, label_selector=f"{HOSTNAME}={host}"))["items"]):
+            raise BackupError(f"claim {name} is on node {host}, which is no longer in the cluster")
+        return _Volume(name_of(nodes[0]), name_of(volume))
 
     async def _has_only_btrfs(self) -> bool:
         """Return whether the nodes that answer, and that take any Pod, keep their volumes on a Btrfs disk."""
