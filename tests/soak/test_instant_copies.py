@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-import multiprocessing
+import multiprocessing.forkserver
 import os
 import random
 import signal
@@ -287,7 +287,7 @@ async def test_streams_are_limited_by_the_size_of_the_claim(east, west):
         await receive("f", base)
 
 
-async def test_kill_at_each_step_leaves_a_complete_copy(east, west, tmp_path):
+async def test_kill_at_each_step_leaves_a_complete_copy(east, west, tmp_path, request):
     claims = ["log", "data"]
     await with_standby(east, west, claims)
     for claim in claims:
@@ -300,6 +300,7 @@ async def test_kill_at_each_step_leaves_a_complete_copy(east, west, tmp_path):
     expected, seen = {(claim, name): described(east, name, claim) for claim in claims for name in "ab"}, set()
     processes = multiprocessing.get_context("forkserver")
     processes.set_forkserver_preload(["tests.copies.kills"])
+    request.addfinalizer(multiprocessing.forkserver._forkserver._stop)
     for step in range(1, 200):
         for claim in claims:
             await west.share(f"seed-{claim}", "a", claim)
