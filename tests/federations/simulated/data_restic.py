@@ -109,8 +109,12 @@ class Storage:
         claims, _, copy = annotations_of(pod).get(MOUNT_COPY, "").partition("/")
         if name_of(claim) not in claims.split(","):
             return self.volume(claim["spec"]["volumeName"])
-        (folder := self.folder / "pods" / pod["metadata"]["uid"] / "copies" / name_of(claim)).mkdir(parents=True)
-        for name, data in self.instant_copies[claim["spec"]["volumeName"]][copy][1].items():
+        # All copies of a volume have the same inodes, as Btrfs snapshots do.
+        (folder := self.folder / "copies" / claim["spec"]["volumeName"]).mkdir(parents=True, exist_ok=True)
+        files = self.instant_copies[claim["spec"]["volumeName"]][copy][1]
+        for name in read_files(folder).keys() - files.keys():
+            (folder / name).unlink()
+        for name, data in files.items():
             (folder / name).write_bytes(data)
         return folder
 
