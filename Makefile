@@ -16,7 +16,7 @@ APT_PACKAGES := python3-venv iproute2 nftables libnftables1 openssh-client opens
 TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static catatonit bind9 knot chromium tshark \
 	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients qemu-system-x86 qemu-utils dnsmasq-base iptables pebble restic \
 	tinyproxy-bin
-# What the long tests need to boot a virtual machine, to delay traffic between sites and to copy databases.
+# What the long tests need to boot a virtual machine, to delay and encrypt traffic between sites and to copy databases.
 SOAK_PACKAGES := qemu-user vde-switch vde-wirefilter wireguard-go wireguard-tools btrfs-progs mariadb-server postgresql sqlite3
 # pytest, with cleanup of leftover processes.
 RUN_TESTS := $(BIN)/python -m tests.run

@@ -66,7 +66,7 @@ _SLOW_INTEGRATION = {
         *_named("", "aws_commands clouds hetzner libvirt killed_commands packages shared_state"), covers=_PROVISIONER
     ),
     "node": _integration(
-        *_named("compare/", "containers node storage"),
+        *_named("compare/", "containers dns node services storage"),
         *_named("kubelet/", "environment refusals termination"),
         *_named("network/", "pods services virtual_address"),
         "conformance/test_projections.py",
@@ -170,6 +170,7 @@ POOL = {
     **_divided("clouds", _CLOUDS, "documented", "lifecycle", "outage"),
     "host-faults": _machines("6_killed_storage", "6_*_faults", "6_out_of_service", covers=(*_NODE, *_CONTROLLERS)),
     "offsite": _machines("8_offsite", covers=_ETCD),
+    "wireguard": _machines("8_wireguard", covers=(*_NETWORK, "playbooks/roles/node/")),
     "single-master": _machines("7_single_master", covers=_PROVISIONER),
     "masters": _machines("6_masters", "6_zones", "8_etcd_versions", covers=("provisioner/actions/nodes/", *_ETCD)),
     "rollouts": _machines("8_rollout", "8_tokens", "8_other_cni", covers=("inventory/", "provisioner/phases/")),

@@ -1,7 +1,7 @@
 """
 The rules that accept VXLAN packets only from other nodes. No I/O.
 
-VXLAN has no authentication, so whoever reaches its port could send packets with any Pod's address. The rules are part
+VXLAN has no authentication, so any host that reaches its port could use any Pod's address. The rules are part
 of the Service table: a release without them replaces that table, and so leaves no outdated list of nodes behind.
 """
 
