@@ -5,6 +5,7 @@ import uuid
 import pytest
 
 from cluster.api import resources
+from cluster.backups.kinds import SESSION
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
 from cluster.testing import control_plane
@@ -48,6 +49,11 @@ async def test_a_pod_that_is_not_admitted_is_no_failure_of_the_node(client, kind
         await client.delete(resource, "restriction", namespace=obj["metadata"].get("namespace", ""))
 
 
+def controller_of(pod):
+    template = {"metadata": {"labels": {"app": "other"}}, "spec": {"containers": pod["spec"]["containers"]}}
+    return {"metadata": {"name": "own", "namespace": smoke.NAMESPACE}, "spec": {"replicas": 0, "template": template}}
+
+
 async def test_objects_that_the_new_release_treats_differently_are_named(client):
     spec = {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/data"}}
     volume = {"metadata": {"name": "old"}, "spec": spec | {"persistentVolumeReclaimPolicy": "Recycle"}}
@@ -56,3 +62,11 @@ async def test_objects_that_the_new_release_treats_differently_are_named(client)
     assert await object_warnings(client, ignores_recycling=False) == []
     [warning] = await object_warnings(client, ignores_recycling=True)
     assert "PersistentVolume old will be deleted" in warning
+
+    pod = smoke.web_pod("labelled", "node", {SESSION: "x"})
+    owner = await client.create(resources.named("replicationcontrollers"), controller_of(pod))
+    reference = {"apiVersion": "v1", "kind": "ReplicationController", "name": "own", "uid": owner["metadata"]["uid"]}
+    pod["metadata"]["ownerReferences"] = [reference]
+    await until(lambda: client.create(resources.PODS, pod), "no restriction is left", ignore=ApiError)
+    [warning] = await object_warnings(client, ignores_recycling=False)
+    assert "Pod kube-system/labelled cannot be replaced" in warning

@@ -6,11 +6,11 @@ from cluster.acme.requests import certificates_over_limits
 from cluster.api import resources
 from cluster.api.gateway_api.kinds import GATEWAYS
 from cluster.api.resources import Resource
-from cluster.backups.kinds import RESTORES, SCHEDULES
+from cluster.backups.kinds import RESTORES, SCHEDULES, SESSION
 from cluster.backups.schedules import backups_over_limits
 from cluster.backups.selection import list_all
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.wording import printable
 from provisioner.actions.action_log import admin_client
@@ -23,6 +23,7 @@ from provisioner.run import Run
 from provisioner.state import CLUSTER
 
 TIMEOUT = 30.0  # seconds
+_WORKLOADS = ("DaemonSet", "Job", "ReplicaSet", "ReplicationController", "StatefulSet")
 
 
 async def upgrade_warnings(run: Run, bundle: Bundle) -> list[str]:
@@ -54,7 +55,13 @@ async def object_warnings(client: ApiClient, *, ignores_recycling: bool) -> list
     """Name the objects that the new release treats differently. Raises ApiError."""
     ingresses = await _list(client, resources.named("ingresses.networking.k8s.io"))
     volumes = await _list(client, resources.named("persistentvolumes")) if ignores_recycling else []
+    labelled = await list_all(client, resources.PODS, selector=SESSION)
     warnings = [
+        *(
+            f"Pod {key_of(pod)} cannot be replaced by its controller, because the label {SESSION} is now reserved"
+            for pod in labelled
+            if any(owner["kind"] in _WORKLOADS for owner in pod["metadata"].get("ownerReferences") or ())
+        ),
         *backups_over_limits(await _list(client, SCHEDULES), await _list(client, RESTORES)),
         *certificates_over_limits([*ingresses, *await _list(client, GATEWAYS)]),
         *(
