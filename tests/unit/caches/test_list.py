@@ -12,7 +12,7 @@ from tests.unit.caches.workloads import SERVER_CACHES, WORKLOADS
 BOUNDED_OTHERWISE = {
     "the keys come from the program, its built-in schemas or its flags": """
         Schemas._built_in Schemas._shapes _encoders named fields_of _fields_by_number _simple_fields built_in_documents
-        _schemas_of _tree _digest_of_definitions Projector._projected
+        _schemas_of _tree _digest_of_definitions Projector._projected ServiceProxy._node_rules
         Remote._tls Health._results _Series.totals WebhookClient._sessions MetricsSum._families Informer._indexes _seen
         ServerPool._sessions _open Context._recorders ControllerCredentials._clients ControllerCredentials._tokens
         CertificateManager._warned_at QosCgroups._applied NodeApi._next_report _LOGINS Channel._blocks
