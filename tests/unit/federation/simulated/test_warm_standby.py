@@ -105,10 +105,12 @@ async def test_a_failover_takes_the_newest_of_copy_and_backup(tmp_path, bucket):
 async def test_the_standby_keeps_its_copy_of_an_emptied_volume(tmp_path):
     async with running_application(tmp_path, warm=True, pulls=False) as history:
         east = history.sites["east"]
-        await asyncio.sleep(20)
+        (east.folder(east.claim()) / "large").write_bytes(bytes(5000))
+        await asyncio.sleep(40)
         await warm_in(history, "west")
         before = east.volume
-        (east.folder(east.claim()) / FILE).unlink()
+        for name in ("large", FILE):
+            (east.folder(east.claim()) / name).unlink()
         await asyncio.sleep(40)
         assert "StandbyBehind" in [warning["reason"] for warning in status_of(history)["warnings"]]
         assert [volume[: len(before) - 4] for volume in history.sites["west"].copies()] == [before[:-4]]
