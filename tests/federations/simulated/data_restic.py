@@ -109,7 +109,6 @@ class Storage:
         claims, _, copy = annotations_of(pod).get(MOUNT_COPY, "").partition("/")
         if name_of(claim) not in claims.split(","):
             return self.volume(claim["spec"]["volumeName"])
-        # All copies of a volume have the same inodes, as Btrfs snapshots do.
         (folder := self.folder / "copies" / claim["spec"]["volumeName"]).mkdir(parents=True, exist_ok=True)
         files = self.instant_copies[claim["spec"]["volumeName"]][copy][1]
         for name in read_files(folder).keys() - files.keys():
@@ -265,7 +264,10 @@ class Process:
         return text
 
     def _system(self, argv: Sequence[str], data: bytes) -> bytes:
-        result = subprocess.run(list(map(self._translated, argv)), input=data, capture_output=True, check=False)
+        # An instant copy has the inodes of its volume, so scripts that survey one get the volume.
+        copies, volumes = (str(self._storage.folder / name) for name in ("copies", "volumes"))
+        argv = [self._translated(word).replace(copies, volumes) for word in argv]
+        result = subprocess.run(argv, input=data, capture_output=True, check=False)
         if result.returncode:
             raise Exit(result.returncode, result.stderr.decode())
         output = result.stdout
