@@ -79,7 +79,7 @@ async def read_application(
     Read the objects that the selector matches, and those for which `also` is true.
 
     Kinds that the client may not list are named in the warnings. Claims and Pods must be readable. Without
-    `cluster_scoped`, as for a schedule, the size of the objects is limited.
+    `cluster_scoped` and `with_excluded`, as for a schedule, the size of the objects is limited.
     """
     wanted = Selector.parse(selector) if isinstance(selector, str) else selector
     namespace_object = await client.get(NAMESPACES, namespace)
@@ -90,7 +90,7 @@ async def read_application(
     denied: list[str] = []
     namespaced = [resource for resource in stored if resource.namespaced]
     listed = await _list_permitted(
-        client, namespaced, namespace, denied, limit=None if cluster_scoped else BACKUP_OBJECT_MIB
+        client, namespaced, namespace, denied, limit=None if cluster_scoped or with_excluded else BACKUP_OBJECT_MIB
     )
     objects = [
         obj for obj in await selected(listed, wanted, also) if with_excluded or labels_of(obj).get(EXCLUDE) != "true"

@@ -11,6 +11,7 @@ from cluster.api.gateway_api.kinds import GATEWAYS
 from cluster.api.resources import Resource
 from cluster.backups.kinds import SCHEDULES, SESSION, WORKLOADS
 from cluster.backups.selection import list_all
+from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
@@ -27,8 +28,9 @@ from federation.multicluster.gateway.topology import CLIENT_NAMESPACES, why_clie
 from federation.multicluster.kinds import CLUSTER_LABEL, EXPORTS, IMPORTED, NETWORK, THROUGH_GATEWAY
 from federation.multicluster.port_limits import exports_over_limits
 from federation.placement.members import member_of
-from federation.placement.policies import policy_for, propagation_policy_of
+from federation.placement.policies import override_policy_of, policy_for, propagation_policy_of
 from federation.placement.record import record_of
+from federation.placement.rendering.overrides import overrides_over_limits
 from federation.placement.tenancy.allowed_clusters import may_use
 from federation.placement.workloads import group_kind, pod_template
 
@@ -73,6 +75,7 @@ async def guard_warnings(fleet: Fleet, zone: str) -> list[str]:
         *warnings,
         *probes_over_limits(record_sets),
         *certificates_over_limits(servers),
+        *await _of_overrides(fleet),
         *_of_wildcards(servers, await _list(federation, issuers_in(GROUP)), zone),
         *await _of_secrets(fleet, [*servers, *await _list(federation, SCHEDULES)]),
         *(
@@ -135,6 +138,20 @@ def _of_wildcards(servers: Sequence[Object], issuers: Iterable[Object], zone: st
                 f"certificate {key} for *.{zone} will not be renewed: add its namespace to "
                 f"spec.dns.trustedNamespaces of CertificateIssuer {request.issuer}"
             )
+
+
+async def _of_overrides(fleet: Fleet) -> list[str]:
+    federation = fleet.federation
+    policies = list(
+        map(override_policy_of, await _list(federation, own.OVERRIDE_POLICIES, own.CLUSTER_OVERRIDE_POLICIES))
+    )
+    if not policies:
+        return []
+    placed = {ref_of_template(obj)[:2] for obj in await _list(federation, own.PLACEMENTS, own.CLUSTER_PLACEMENTS)}
+    kinds = [kind for kind in (await preferred_resources(federation))[0] if (kind.group, kind.kind) in placed]
+    return overrides_over_limits(
+        await _list(federation, *kinds), list(map(member_of, fleet.clusters.values())), policies
+    )
 
 
 async def _of_secrets(fleet: Fleet, candidates: Sequence[Object]) -> list[str]:

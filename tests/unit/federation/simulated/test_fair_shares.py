@@ -24,26 +24,26 @@ from cluster.machinery.objects import Key, key_of
 from cluster.machinery.status_errors import TooManyRequests
 from cluster.shares import limits, parsing
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.api.resources import CLUSTERS, DNS_RECORD_SETS, OVERRIDE_POLICIES
+from federation.api.resources import CLUSTERS, DNS_RECORD_SETS, OVERRIDE_POLICIES, PLACEMENTS
 from federation.apiserver.views.streams import TunnelShares
 from federation.controllers.dns.hostnames import Hostnames
 from federation.controllers.dns.probe_results import ProbeResults
 from federation.controllers.dns.prober import Prober
 from federation.dns.probes.reports import MAX_FAILURES, failures_in, lease_of, probes_over_limits
 from federation.dns.probes.targets import Probe, probes_of
+from federation.host.fleet import Fleet
+from federation.host.lifecycle.guard_checks import guard_warnings
 from federation.multicluster.gateway.settings import KEY, Peer, peers_of
 from federation.multicluster.gateway.topology import links_to
 from federation.multicluster.kinds import EXPORTS
 from federation.multicluster.merge import MAX_EXPORTED_PORTS, Export
 from federation.multicluster.port_limits import MAX_PORTS, exports_over_limits
 from federation.multicluster.proxy.routes import inbound_routes
-from federation.placement.members import member_of
-from federation.placement.policies import override_policy_of
-from federation.placement.rendering.overrides import overrides_over_limits
 from tests.fakes.leadership import leading
+from tests.fakes.member.peculiarities import Peculiarities
 from tests.federations.simulated.backup_sites import DECLARED, KEYS, backup_sites
 from tests.federations.simulated.exports import with_namespace
-from tests.federations.simulated.stack import background
+from tests.federations.simulated.stack import background, running_federation
 from tests.long_runs import LONG, long_run
 from tests.waiting import until, until_equal
 
@@ -252,20 +252,28 @@ async def test_slow_hostnames_delay_no_other_namespace():
 @pytest.mark.parametrize(
     "overriders",
     [
-        {"field": [{"path": "/data/a", "yaml": [{"op": "add", "path": "/0", "value": 1}]}] * 100},
-        {"plaintext": [{"op": "add", "path": "/data/b", "value": "1"}] * 5000},
+        {"field": [{"path": "/data/a", "yaml": [{"op": "add", "path": "/0", "value": 1}]}] * 16},
+        {"plaintext": [{"op": "add", "path": "/data/b", "value": "1"}] * 256},
     ],
     ids=["embedded", "plaintext"],
 )
-def test_overrides_that_would_block_the_loop(overriders):
+async def test_overrides_that_would_block_the_loop(tmp_path, overriders):
     template = named(resources.CONFIG_MAPS, "a", data={"a": json.dumps([0] * 10_000)})
     spec = {
         "resourceSelectors": [{"apiVersion": "v1", "kind": "ConfigMap"}],
         "overrideRules": [{"overriders": overriders}],
     }
-    policy = override_policy_of(named(OVERRIDE_POLICIES, "a", spec=spec))
-    [refusal] = overrides_over_limits([template], [member_of({"metadata": {"name": "east"}, "spec": {}})], [policy])
-    assert refusal.endswith("process more than 500000 values, which is the limit")
+    async with running_federation(tmp_path, {"east": Peculiarities()}) as stack, leading(stack.api, SYSTEM_NAMESPACE):
+        await stack.api.create(resources.NAMESPACES, {"metadata": {"name": GREEDY}})
+        await stack.api.create(OVERRIDE_POLICIES, named(OVERRIDE_POLICIES, "a", spec=spec))
+        await stack.api.create(resources.CONFIG_MAPS, template)
+
+        async def is_refused():
+            return "500000 values, which is the limit" in str(await stack.api.list(PLACEMENTS, namespace=GREEDY))
+
+        await until(is_refused)
+        [warning] = await guard_warnings(Fleet(stack.api, {"east": await stack.api.get(CLUSTERS, "east")}, {}), "")
+        assert warning.startswith("ConfigMap greedy/a will not be updated in cluster east")
 
 
 async def test_a_tunnel_has_room_for_other_namespaces_and_for_the_controllers():
