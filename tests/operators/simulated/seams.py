@@ -176,6 +176,7 @@ class _Response(contextlib.AbstractAsyncContextManager):
     def __init__(self, status: int, content: Any) -> None:
         self.status, self.headers = status, {}
         self._text = content if isinstance(content, str) else json.dumps(content)
+        self.content, self._unread = self, self._text.encode()
 
     async def __aexit__(self, *_: object) -> None: ...
 
@@ -184,6 +185,10 @@ class _Response(contextlib.AbstractAsyncContextManager):
 
     async def read(self) -> bytes:
         return self._text.encode()
+
+    async def readany(self) -> bytes:
+        chunk, self._unread = self._unread, b""
+        return chunk
 
 
 async def _request(world: World, method: str, url: str, *, ssl: ClientTls, **options: Any) -> _Response:

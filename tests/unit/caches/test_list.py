@@ -23,7 +23,8 @@ BOUNDED_OTHERWISE = {
         Search._left Cacher._applied_keys MergedWatch._named Pods.by_node Shortages._counts Shipper._lost
         PolicyRules._new PullRecords._recently_used Generation._written _Page.samples Versions.contents
         ScaleUp._groups ScaleUp._held_back ScaleUp._upcoming Simulation._slices PoolSizes._sizes
-        InstantCopies._nodes PoolSizes._with_new_node TemplatePlanner._kinds TemplatePlanner._placed PolicyCompiler._types
+        InstantCopies._nodes
+        PoolSizes._with_new_node TemplatePlanner._kinds TemplatePlanner._placed PolicyCompiler._types
         Volumes.passes LocalData._reaching _Move._locked _Move._mounted
     """,
     "it describes objects that exist, and is rebuilt with them": """
