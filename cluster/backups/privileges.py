@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 
 from cluster.api.resources import NAMESPACES, named
 from cluster.api.validation.pods.security_standards import violations
+from cluster.backups.creation import Author
 from cluster.backups.errors import BackupError
 from cluster.backups.kinds import DEFINITIONS, SESSION, kind_of
 from cluster.backups.objects import LIMITING_KINDS, RBAC, cleaned
@@ -17,7 +18,6 @@ from cluster.backups.selection import list_all
 from cluster.backups.waiting import wait_until
 from cluster.backups.workloads import pod_of
 from cluster.client.discovery import served_resources
-from cluster.client.impersonation import Author
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object, key_of, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, Forbidden, Invalid, NotFound

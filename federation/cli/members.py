@@ -10,9 +10,9 @@ from federation.cli.frame import FEDERATION, JSON, format_columns, print_json, r
 from federation.errors import WrongInputError
 from federation.host import cordon as sparing, home as homes, members
 from federation.host.members import InviteResult
-from federation.membership.exposure import Exposed
 from federation.membership.member_dns import advice
 from federation.membership.ownership.claim import Claim
+from federation.migration.exposure import Exposed
 
 
 @click.command()

@@ -28,12 +28,12 @@ from federation.membership import invite as inviting, join as joining, leave as 
 from federation.membership.agent_manifest import agent_objects, arguments, manifest
 from federation.membership.bootstrap_tokens import LIFETIME
 from federation.membership.corefile import MemberDnsError, MemberDnsSettings
-from federation.membership.exposure import Exposed, list_exposed, renew_certificates
 from federation.membership.health import READY
 from federation.membership.member_dns import configure
 from federation.membership.ownership.claim import NO_CLAIM, Claim, release
 from federation.membership.ownership.mark import is_behind, read_mark
 from federation.membership.tokens import wait_for_namespace_deletion
+from federation.migration.exposure import Exposed, list_exposed, renew_certificates
 
 GIVE_UP_SECONDS = 5.0
 CHECK_WAIT = 5.0

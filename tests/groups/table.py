@@ -201,7 +201,9 @@ POOL = {
     "tutorial-services": _soak("tutorial_services", covers=("tests/tutorial_services.py",)),
     "fleet-upgrade-histories": _soak("upgrade_histories", covers=("federation/host/lifecycle/",)),
     "site-loss": _soak("site_loss", covers=_DATA, on_hosts=True),
-    "stolen-member": _soak("stolen_member", covers=("federation/membership/", "playbooks/runbooks/"), on_hosts=True),
+    "stolen-member": _soak(
+        "stolen_member", covers=("federation/migration/exposure.py", "playbooks/runbooks/"), on_hosts=True
+    ),
     "site-loss-without-workers": _soak("site_loss_without_workers", covers=_DATA, on_hosts=True),
     "federation-chaos": _soak("federation_chaos", covers=_PLACEMENT),
     "federation-dns": _soak("federation_dns", "federation_dns_attacks", covers=_DNS),

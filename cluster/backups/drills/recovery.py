@@ -9,6 +9,7 @@ from functools import partial
 from cluster.api.gateway_api.kinds import GRPC_ROUTES, HTTP_ROUTES, TLS_ROUTES
 from cluster.api.resources import SECRETS, Resource, by_kind, named
 from cluster.backups.backup import Report
+from cluster.backups.creation import Author
 from cluster.backups.drills import isolation
 from cluster.backups.drills.namespace import SERVICES, create_namespace
 from cluster.backups.drills.readiness import CheckFailed, Readiness
@@ -24,7 +25,6 @@ from cluster.backups.restore import Found, RestoreRequest, find_backup, restore_
 from cluster.backups.selection import list_all
 from cluster.backups.standby.storage import clone_copy, read_copy
 from cluster.backups.waiting import wait_until
-from cluster.client.impersonation import Author
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Object, key_of, name_of

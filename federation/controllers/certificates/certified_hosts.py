@@ -13,20 +13,16 @@ from cluster.acme.order_store import short_hash
 from cluster.acme.tls_secrets import time_text
 from cluster.api.resources import CONFIG_MAPS
 from cluster.client.controller import Controller, Requeue
-from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import unix_time
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
+from federation.controllers.dns.name_owners import certified_hosts
 from federation.dns.host_claims import CERTIFIED, SINCE, record_key
 
 _RECHECK_SECONDS = 3600.0
-
-
-def certified_hosts(client: ApiClient) -> Informer:
-    return Informer(client, CONFIG_MAPS, namespace=SYSTEM_NAMESPACE, label_selector=CERTIFIED)
 
 
 class CertifiedHosts:

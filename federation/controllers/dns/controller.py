@@ -18,10 +18,10 @@ from cluster.client.rest import ApiClient
 from cluster.client.served_kinds import ServedKinds
 from cluster.machinery.status_errors import ApiError
 from federation.api.resources import CLUSTER_DNS_POLICIES, DNS_POLICIES, DNS_RECORD_SETS, PLACEMENTS
-from federation.controllers.certificates.certified_hosts import certified_hosts
 from federation.controllers.dns.hostnames import Hostnames
 from federation.controllers.dns.member_services import MemberServices
 from federation.controllers.dns.member_view import INGRESSES
+from federation.controllers.dns.name_owners import certified_hosts
 from federation.controllers.dns.record_set_publisher import PublishSettings, RecordSetPublisher, Sources
 from federation.controllers.watch_members import ClusterStatusController
 from federation.dns.providers.choose import EMBEDDED, PLAIN_PROVIDERS, SDKS, ProviderOptions, provider_of, split_server

@@ -2,17 +2,23 @@
 
 from collections.abc import Callable, Iterable
 
+from cluster.api.resources import CONFIG_MAPS
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of
+from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.controllers.dns.conditions import set_conditions
-from federation.dns.host_claims import HostClaims, claimant_of
+from federation.dns.host_claims import CERTIFIED, HostClaims, claimant_of
 from federation.dns.policies import DEFAULT, policy_for
 from federation.dns.recordsets import RecordSet
 from federation.dns.routes import route_of
 
 OWNED = "NamesOwned"
 """DNSRecordSet condition, present and False while some requested names belong to others."""
+
+
+def certified_hosts(client: ApiClient) -> Informer:
+    return Informer(client, CONFIG_MAPS, namespace=SYSTEM_NAMESPACE, label_selector=CERTIFIED)
 
 
 class NameOwners:

@@ -8,9 +8,9 @@ import logging
 import pytest
 
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS, LEASES, NAMESPACES, SECRETS
+from cluster.backups.creation import Author
 from cluster.backups.privileges import USER
 from cluster.client.certificate_requests import REQUESTS
-from cluster.client.impersonation import Author
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
 from federation.agent.credentials import load

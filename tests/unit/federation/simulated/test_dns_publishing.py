@@ -21,8 +21,8 @@ from cluster.client.served_kinds import ServedKinds
 from cluster.machinery.objects import Key
 from federation.api.kinds import GROUP
 from federation.api.resources import DNS_RECORD_SETS
-from federation.controllers.certificates.certified_hosts import certified_hosts
 from federation.controllers.dns.member_view import INGRESSES
+from federation.controllers.dns.name_owners import certified_hosts
 from federation.controllers.dns.record_set_publisher import (
     PublishSettings,
     RecordSetPublisher,

@@ -18,8 +18,8 @@ from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.controllers.certificates.certified_hosts import CertifiedHosts
 from federation.host.fleet import Fleet
 from federation.host.lifecycle.guard_checks import guard_warnings
-from federation.membership.exposure import list_exposed, renew_certificates
 from federation.membership.leave import expel
+from federation.migration.exposure import list_exposed, renew_certificates
 from federation.migration.recovery.privileges import privileged_adoptions
 from federation.migration.recovery.survey import survey
 from federation.placement.tenancy.allowed_clusters import NAMES as ALLOWED
