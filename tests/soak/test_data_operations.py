@@ -3,115 +3,34 @@
 import asyncio
 import base64
 import dataclasses
-import functools
-from types import SimpleNamespace
-from unittest import mock
 
 import pytest
 
 from cluster.api.resources import PODS, SECRETS
 from cluster.backups.kinds import CLAIMS, DEFINITIONS, RESTORES, RESTORING, SCHEDULES
-from cluster.clock import utc_now
-from cluster.machinery.objects import Key, copy_object, name_of
+from cluster.machinery.objects import copy_object, name_of
 from cluster.machinery.status_errors import Forbidden
 from cluster.machinery.timestamps import parse_time
-from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PLACEMENTS, PROPAGATION_POLICIES
+from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
 from federation.errors import FederateError, WrongInputError
-from federation.host.data import operate
-from federation.host.fleet import Fleet
-from federation.host.retained import choose, choose_all, delete_retained, list_retained
+from federation.host.retained import choose, choose_all, delete_retained
 from federation.membership.join import join
 from federation.membership.leave import HasDataError, leave
 from federation.membership.ownership.claim import Claim
 from federation.migration.recovery.run import overwrite
 from federation.migration.recovery.survey import survey
 from federation.placement.data.requests import DATA_IN, RESTORE_IN
-from federation.placement.status.data import data_summary
-from tests.fakes import virtual_time
 from tests.fakes.member.controllers import STATEFUL_SETS
-from tests.federations.simulated import stack
-from tests.federations.simulated.data_history import HOME, MOVED, POLICY, running_application
+from tests.federations.simulated.data_history import MOVED, POLICY
 from tests.federations.simulated.data_nodes import POOL
+from tests.federations.simulated.data_scenarios import scenario
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
-from tests.federations.simulated.platform_history import START
 from tests.federations.simulated.properties import BINDINGS
-from tests.federations.simulated.repeatable import repeatable
 from tests.federations.simulated.stack import TENANT
 from tests.federations.simulated.staged_application import put
 from tests.federations.templates import STORAGE
 
 pytestmark = pytest.mark.timeout(300)
-
-
-class Application:
-    def __init__(self, history):
-        self.history, self.api, self.tenant = history, history.stack.api, history.stack.tenant
-        self.east, self.west, self.north = (history.sites[name] for name in ("east", "west", "north"))
-
-    async def status(self):
-        return data_summary(await self.api.get(PLACEMENTS, HOME.name, namespace=NAMESPACE), utc_now())
-
-    async def until(self, condition, seconds=240):
-        for _ in range(seconds):
-            await asyncio.sleep(1)
-            if condition(status := await self.status()):
-                return status
-        raise AssertionError(f"{status}\n{await self.results()}")
-
-    async def runs_in(self, site, after):
-        """Wait until the application runs in the site with another origin than in the status `after`."""
-        status = await self.until(lambda now: now["origin"] != after["origin"] and not now["operation"])
-        assert status["cluster"] == site.name, status
-        return await self.until(
-            lambda _: [s for s in self.history.sites.values() if s.has_database and s.is_connected] == [site]
-        )
-
-    async def held_by(self, reason):
-        status = await self.until(lambda now: any(hold["reason"] == reason for hold in now["holds"] + now["warnings"]))
-        return next(hold for hold in status["holds"] + status["warnings"] if hold["reason"] == reason)
-
-    async def protected(self):
-        return await self.until(lambda status: status["state"] == "Protected")
-
-    async def results(self):
-        listed = (await self.api.list(DATA_OPERATIONS))["items"]
-        listed.sort(key=lambda operation: operation["metadata"]["creationTimestamp"])
-        return [(operation["spec"]["type"], operation.get("status", {}).get("result")) for operation in listed]
-
-    async def operate(self, kind, **spec):
-        async with asyncio.timeout(600):
-            return await operate(self.tenant, Key(NAMESPACE, NAME), {"type": kind, **spec}, lambda _: None)
-
-    async def annotate(self, key, value):
-        await self.tenant.patch(SCHEDULES, NAME, {"metadata": {"annotations": {key: value}}}, namespace=NAMESPACE)
-
-    async def retained(self, site):
-        members = {site.name: SimpleNamespace(client=self.history.commands.members[site.name])}
-        return (await list_retained(Fleet(self.api, {}, members)))[0]
-
-    def has_all_writes(self, site):
-        return site.volume == tuple(range(len(self.history.writes)))
-
-
-def scenario(*, tunnel=True, **options):
-    async def no_tunnel(*_):
-        await asyncio.Event().wait()
-
-    def decorate(live):
-        async def run(home):
-            async with running_application(home, **options) as history:
-                application = Application(history)
-                await live(application, await application.protected())
-
-        def test(tmp_path):
-            with repeatable(0), mock.patch.object(stack, "serve_tunnels", stack.serve_tunnels if tunnel else no_tunnel):
-                virtual_time.run(run(tmp_path), START)
-
-        functools.update_wrapper(test, live)
-        del test.__wrapped__
-        return test
-
-    return decorate
 
 
 def own_object(site, kind, name, **fields):

@@ -12,10 +12,10 @@ from federation.api.resources import OVERRIDE_POLICIES, PLACEMENTS, PROPAGATION_
 from federation.problems.find import Observed, find_problems
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_history import POLICY
+from tests.federations.simulated.data_scenarios import scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
 from tests.federations.simulated.staged_application import put
 from tests.federations.templates import stateful_set
-from tests.soak.test_data_operations import scenario
 
 pytestmark = pytest.mark.timeout(300)
 ROLE = [

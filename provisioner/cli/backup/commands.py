@@ -12,12 +12,12 @@ from cluster.backups.history.choice import Choice
 from cluster.backups.history.lines import Backup, Consistency
 from cluster.backups.history.retention import PERIODS
 from cluster.backups.restore import ExistingData, RestoreRequest, restore_application
-from cluster.backups.schedule_objects import apply_schedule
 from cluster.cli_support import options
 from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import ApiError
 from cluster.wording import pluralize
 from provisioner.cli.backup.lost import restore_lost
+from provisioner.cli.backup.schedule_objects import apply_schedule
 from provisioner.cli.backup.target import TARGET, targeting, valid_name
 from provisioner.cli.frame import YES, confirm
 

@@ -23,8 +23,8 @@ from cluster.backups.history.retention import kept
 from cluster.backups.hooks import claims_without_hooks
 from cluster.backups.kinds import MAY_BE_EMPTIED
 from cluster.backups.repository import Repository, parse_location
-from cluster.backups.schedule_objects import apply_schedule
 from cluster.machinery.patches import merge_patch
+from provisioner.cli.backup.schedule_objects import apply_schedule
 
 CLAIM = {"metadata": {"name": "data", "uid": "1"}, "spec": {"volumeName": "a"}}
 FIRST = Contents("data", "first")
