@@ -65,6 +65,7 @@ class MemberChecks:
         self._inspected: dict[tuple[Key, str], tuple[float, Object, Inspection]] = {}
         """When each standby has to open the repository again, the repository, and the last result."""
         self._unreadable_since: dict[Key, float] = {}
+        self._without_drill: set[tuple[Key, str]] = set()
 
     async def run(self) -> None:
         running: dict[_Job, asyncio.Task[None]] = {}
@@ -74,6 +75,7 @@ class MemberChecks:
                 for job in [job for job in running if job not in wanted]:
                     running.pop(job).cancel()
                     self._inspected.pop(job[:2], None)
+                    self._without_drill.discard(job[:2])
                     self._forget(*job[:3])
                     if job[2] == self._check_drill and job[0] not in self._data.schedules():
                         tasks.create_task(self._delete_drill(*job[:2]))
@@ -234,6 +236,7 @@ class MemberChecks:
             is_unused = not (marked and (await used_claims(member, key.namespace)).keys() & set(marked))
             if self._orders_nothing_in(key, cluster):  # a restored store has forgotten the restores that it ordered
                 await MemberRestores(member).end(Ref(SCHEDULES.group, SCHEDULES.kind, *key), is_abandoned=True)
+            await self._delete_forgotten_drill(key, cluster, state)
         self._data.checks_of(key).kept[cluster] = Kept(
             origin=state.origin, claims=tuple(marked), is_unused=is_unused, is_complete=is_open
         )
@@ -268,6 +271,13 @@ class MemberChecks:
             report = DrillReport(cluster, obstacle=str(error) or "the request timed out")
         self._data.checks_of(key).drills[cluster] = report
         return DRILL_SECONDS
+
+    async def _delete_forgotten_drill(self, key: Key, cluster: str, state: DataState) -> None:
+        """An earlier federation, or this one before its store was restored, may have created it."""
+        is_known = (key, cluster) in self._without_drill or any(entry.cluster == cluster for entry in state.drills)
+        if not is_known and not self._why_read_only(cluster):
+            await delete_drill(self._member(cluster), key)
+            self._without_drill.add((key, cluster))
 
     async def _delete_drill(self, key: Key, cluster: str) -> None:
         try:
