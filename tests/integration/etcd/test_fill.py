@@ -13,7 +13,7 @@ from cluster.store.opening import open_backend
 from provisioner.actions.nodes import fill_etcd
 from provisioner.actions.nodes.first_member import requests_for
 from tests.integration.conftest import etcd_program
-from tests.integration.etcd.test_versions import Members
+from tests.integration.etcd.members import Members
 from tests.waiting import eventually
 
 LARGE = bytes(range(256)) * 4096
