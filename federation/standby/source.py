@@ -31,7 +31,8 @@ async def current_claims(member: ApiClient, state: DataState, situation: Situati
         if matches(name_of(claim), state.claims or state.backup.claims) and not is_excluded(claim)
         if claim["spec"].get("volumeName")
     }
-    if missing := missing_claims({*situation.required, *state.backup.claims}, claims):
+    saved = situation.replicas.intersection(state.backup.claims) if state.claims else state.backup.claims
+    if missing := missing_claims({*situation.required, *saved}, claims):
         raise BackupError(f"{state.cluster} lacks claim {missing[0]}")
     for name, claim in claims.items():
         identity = state.backup.contents.get(name)

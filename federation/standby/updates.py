@@ -206,7 +206,8 @@ class WarmStandbys:
         return CLEAN_SECONDS
 
     async def _remove(self, key: Key, cluster: str, copy: StandbyCopy | None, claims: Mapping[str, Object]) -> None:
-        if copy is None or (claims.keys() & copy.claims.keys() and copy.is_contained_in(claims)):
+        is_intact = copy is not None and key not in self._emptied and claims.keys() & copy.claims.keys()
+        if copy is None or (is_intact and copy.is_contained_in(claims)):
             await self.storage(key, cluster).remove()
         else:
             await self._retire(key, cluster, copy)

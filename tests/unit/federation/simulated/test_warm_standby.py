@@ -9,6 +9,8 @@ import pytest
 
 from cluster.api.resources import SECRETS
 from cluster.backups.history.contents import contents_of
+from cluster.backups.instant.copies import Unavailable
+from cluster.backups.kinds import SCHEDULES
 from cluster.backups.standby.record import StandbyCopy, decode_copy
 from cluster.clock import monotonic, utc_now
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
@@ -114,6 +116,41 @@ async def test_the_standby_keeps_its_copy_of_an_emptied_volume(tmp_path):
         await asyncio.sleep(40)
         assert "StandbyBehind" in [warning["reason"] for warning in status_of(history)["warnings"]]
         assert [volume[: len(before) - 4] for volume in history.sites["west"].copies()] == [before[:-4]]
+
+        await put(history.stack.tenant, PROPAGATION_POLICIES, NAMESPACE, NAME, spec={**POLICY, "failover": {}})
+        await until_true(lambda: any(history.sites["west"].claims().values()), "the copy outlasts the policy")
+
+
+@long_run
+async def test_the_standby_of_a_deleted_schedule_is_removed(tmp_path):
+    async with running_application(tmp_path, warm=True, pulls=False) as history:
+        await warm_in(history, "west")
+        await history.stack.tenant.delete(SCHEDULES, NAME, namespace=NAMESPACE)
+        await until_true(lambda: not history.sites["west"].claims(), "the standby's claim is deleted")
+        assert not history.sites["west"].member.get(SECRETS, f"{NAME}-standby", NAMESPACE)
+
+
+@long_run
+@pytest.mark.parametrize("lacking", ["class", "kubelet"])
+async def test_without_instant_copies_the_status_says_why_and_a_failover_restores_a_backup(tmp_path, lacking):
+    manifests = list(application(fencing=False, warm=lacking == "kubelet", has_web=False))
+    manifests[0][1]["spec"]["failover"]["data"]["warmStandby"] = {}
+    async with running_application(tmp_path, warm=True, pulls=False, manifests=manifests) as history:
+        request, why = history.kubelets.request, "too old" if lacking == "kubelet" else "has no instant copies"
+
+        async def old_in_west(client, method, path, params):
+            if "/west/" in path:
+                raise Unavailable("the kubelet of node west is too old for instant copies")
+            return await request(client, method, path, params)
+
+        history.kubelets.request = old_in_west
+        await asyncio.sleep(20)
+        (cold,) = [warning for warning in status_of(history)["warnings"] if warning["reason"] == "StandbyCold"]
+        assert why in cold["message"]
+        await history.lose_power()
+        await taken_over_by(history, "west")
+        assert not status_of(history)["lastRestore"]["copyTime"]
+        history.check()
 
 
 @long_run
