@@ -15,7 +15,7 @@ from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLI
 from federation.errors import FederateError, WrongInputError
 from federation.host.retained import choose, choose_all, delete_retained
 from federation.membership.join import join
-from federation.membership.leave import HasDataError, leave
+from federation.membership.leave import HasDataError, expel, leave
 from federation.membership.ownership.claim import Claim
 from federation.migration.recovery.run import overwrite
 from federation.migration.recovery.survey import survey
@@ -395,3 +395,10 @@ async def test_standby_with_the_api_of_an_earlier_release_takes_over(app, status
     assert app.west.member.objects(RESTORES, NAMESPACE)[0]["spec"]["existingData"] == "BackUp"
     await app.runs_in(app.west, status)
     assert app.west.volume[0] == 0
+
+
+@scenario(fencing=True)
+async def test_stolen_cluster_that_still_runs_is_fenced_and_fails_over(app, status):
+    await expel(app.api, "east")
+    await app.until(lambda now: now["cluster"] == "west" and app.west.has_database)
+    assert not app.east.has_database
