@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import dataclasses
+from unittest import mock
 
 import pytest
 
@@ -12,6 +13,7 @@ from cluster.machinery.objects import copy_object, name_of
 from cluster.machinery.status_errors import Forbidden
 from cluster.machinery.timestamps import parse_time
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
+from federation.controllers.fencing import answers
 from federation.errors import FederateError, WrongInputError
 from federation.host.retained import choose, choose_all, delete_retained
 from federation.membership.join import join
@@ -397,8 +399,9 @@ async def test_standby_with_the_api_of_an_earlier_release_takes_over(app, status
     assert app.west.volume[0] == 0
 
 
-@scenario(fencing=True)
-async def test_stolen_cluster_that_still_runs_is_fenced_and_fails_over(app, status):
-    await expel(app.api, "east")
-    await app.until(lambda now: now["cluster"] == "west" and app.west.has_database)
+@scenario(fencing=True, has_probes=True)
+async def test_stolen_cluster_that_still_answers_is_fenced_and_fails_over(app, status):
+    with mock.patch.object(answers, "attempt", mock.AsyncMock(return_value="")):
+        await expel(app.api, "east")
+        await app.until(lambda now: now["cluster"] == "west" and app.west.has_database)
     assert not app.east.has_database

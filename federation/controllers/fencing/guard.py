@@ -84,7 +84,8 @@ class ApplicationGuard:
 
     def evidence(self) -> Evidence:
         maintenance = "" if self._has_left else why_data_stays(self._stored, utc_now())
-        evidence = Evidence(answers=self._answers.reason, maintenance=maintenance)
+        # DNS sends no client to a cluster that has left, and a stolen one could answer forever.
+        evidence = Evidence(answers="" if self._has_left else self._answers.reason, maintenance=maintenance)
         if not self._grant.term:
             return evidence
         if self._withdrawal is None:
@@ -113,7 +114,9 @@ class ApplicationGuard:
         next_trial = 0.0
         while True:
             is_doubted = self._phase != READY or self._replacement() is not Replacement.NONE
-            if is_doubted or (self._grant.term and not self._grant.probed and monotonic() >= next_trial):
+            if self._has_left:
+                self._answers.forget()
+            elif is_doubted or (self._grant.term and not self._grant.probed and monotonic() >= next_trial):
                 next_trial = monotonic() + RETRIAL_SECONDS
                 try:
                     if await self._answers.check() and self._grant.term:
