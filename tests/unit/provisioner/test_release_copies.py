@@ -37,6 +37,7 @@ class DirectoryHost:
     """Runs commands on this machine, with a directory in place of the host's releases."""
 
     lost = False
+    etcd_port = 2379
 
     def __init__(self, name, root):
         self.host, self._root = name, root
