@@ -47,6 +47,8 @@ class ReleaseFeature(StrEnum):
     """Hosts that a restore has excluded stop serving and rejoin. The name server accepts `--address-record`."""
     STORED_SOCKETS = "stored-sockets"
     """Cluster DNS takes its sockets back from systemd. An older one could not listen while systemd holds them."""
+    SHARED_MACHINES = "shared-machines"
+    """The services of a federation's host accept the ports that `shares_machine` needs."""
     HOST_TUNING = "host-tuning"
     """
     Hosts get kubeadm's OOM scores, limits and kernel parameters, and upgrades only reload HAProxy.

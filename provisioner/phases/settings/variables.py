@@ -16,6 +16,7 @@ from inventory.model import HostSpec, Role
 from inventory.settings.export import settings_variable
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
+from provisioner.errors import InventoryError
 from provisioner.facts.role_variables import cgroup_driver
 from provisioner.operation_record import VersionChange, read_operation
 from provisioner.run import Run
@@ -42,6 +43,12 @@ def settings_of_hosts(
     """Return `hanse_settings` by host name. `name` maps a stored file to the value that stands for it."""
     folder = run.staged_files or run.home.files
     missing = missing_features(run, release)
+    if ReleaseFeature.SHARED_MACHINES in missing and any(host.shares_machine for host in hosts):
+        raise InventoryError(
+            f"release {release} does not support `shares_machine`",
+            why="its services would use the ports of the cluster on that machine",
+            next_step="Use a newer release, or give the federation its own machines.",
+        )
     policy = policy_of(run.spec, is_old_release=ReleaseFeature.HARDENING in missing)
     spec = hardened_cluster(run.spec, policy)
     # Such a release has nothing to turn off, so the hosts of an older cluster get its defaults only with the upgrade.

@@ -8,6 +8,7 @@ import pytest
 from inventory.defaults import CURRENT, OLDEST, ON_MASTERS
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
+from provisioner.errors import InventoryError
 from provisioner.facts.host_facts import HostFacts
 from provisioner.phases.settings.variables import settings_of_hosts
 from tests.unit.provisioner.counted_work import run_of
@@ -27,3 +28,11 @@ def test_defaults_are_written_unless_cluster_and_release_are_old(tmp_path, defau
     settings = json.dumps(settings_of_hosts(run, run.spec.hosts, "digest", str))
 
     assert tuple(name for name in NAMES if name in settings) == written
+
+
+def test_an_old_release_is_rejected_on_a_shared_machine(tmp_path):
+    run = run_of(tmp_path, 1)
+    run.facts["dev-1"] = HostFacts(releases={"digest": UNKNOWN_VERSIONS}, declared_features={"digest": None})
+
+    with pytest.raises(InventoryError, match="does not support `shares_machine`"):
+        settings_of_hosts(run, [dataclasses.replace(run.spec.hosts[0], shares_machine=True)], "digest", str)
