@@ -96,6 +96,13 @@ def _records_with_edits(content: Content) -> Content:
     return content | {key: _options_as_edits(content[key]) for key in ("before", "after") if key in content}
 
 
+def _with_federation_option(content: Content) -> Content:
+    """A command line is recorded in today's spelling, because only the same one resumes its operation."""
+    commands = {key: entry["command"] for key, entry in content.items() if "command" in entry}
+    spelling = (r"^provision federation (nodes \w+)", r"provision \1 --federation")
+    return content | {key: content[key] | {"command": re.sub(*spelling, command)} for key, command in commands.items()}
+
+
 def _as_operation(key: str) -> Migration:
     """Return the migration from a file with one operation to the record of all operations."""
     return lambda content: {key: content}
@@ -105,7 +112,7 @@ HOME = Format("the layout of $HANSE_HOME")
 CLUSTER = Format("a cluster's inventory", (_fields_added, _options_as_edits, *[_fields_added] * 3))
 OPERATIONS = Format(
     "the operation record",
-    (_fields_added, _records_with_edits, _as_operation("master_change"), *[_fields_added] * 3),
+    (_fields_added, _records_with_edits, _as_operation("master_change"), *[_fields_added] * 2, _with_federation_option),
 )
 OPERATION_FILES = {
     "moving.json": Format("a restore on new hosts", (_fields_added, _records_with_edits, _as_operation("move"))),

@@ -276,7 +276,7 @@ def main(argv: Iterable[str] | None = None) -> int:
             export_command("KUBECONFIG", trial.kubeconfig),
             "",
             f"{trial.service_name} is served by the name server at {address} port {port}.",
-            f"`federate board {trial.name}` prints the dashboard URL and a token.",
+            f"`federate ui {trial.name}` prints the dashboard URL and a token.",
         ):
             print(line)  # noqa: T201
     except TrialError as error:

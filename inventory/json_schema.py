@@ -1,4 +1,4 @@
-"""The JSON Schema of an inventory file, generated from the field table. Printed by `provision schema`."""
+"""The JSON Schema of an inventory file, generated from the field table. Printed by `provision inventory --schema`."""
 
 from collections.abc import Mapping
 from typing import Any

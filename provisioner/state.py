@@ -134,7 +134,7 @@ class ClusterHome:
 
     def command(self, verb: str) -> str:
         """
-        Return a command line for this cluster, e.g. `provision upgrade dev` or `provision federation upgrade prod`.
+        Return a command line for this cluster, e.g. `provision upgrade dev` or `provision upgrade --federation prod`.
         """
         return command_line(self.kind, self.name, verb)
 
@@ -263,17 +263,15 @@ class ClusterHome:
 
 def command_line(kind: str, name: str, verb: str) -> str:
     """Return the command line of a verb for a cluster or a federation."""
-    if kind == FEDERATION:
-        verb = f"federation {'init' if verb == RECONCILE else verb}"
-    return f"provision {verb} {name}"
+    return f"provision {verb} {'--federation ' * (kind == FEDERATION)}{name}"
 
 
 def with_commands_for(kind: str, text: str) -> str:
-    """Return advice that was written for a cluster, with the commands that a federation has in their place."""
+    """Return advice that was written for a cluster, with the option that selects a federation."""
     if kind != FEDERATION:
         return text
-    shared = "certs|cluster|destroy|etcd|inventory|nodes|os-update|state|status|upgrade"
-    return re.sub(rf"(?<=`)provision ({shared})\b", lambda verb: command_line(kind, "", verb[1]).rstrip(), text)
+    bare = r"`provision (?:(?:certs|etcd|nodes|state) [-a-z]+|cluster|destroy|inventory|os-update|status|upgrade)(?=`)"
+    return re.sub(bare, r"\g<0> --federation NAME", text)
 
 
 def current_command() -> str:

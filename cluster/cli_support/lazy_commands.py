@@ -17,7 +17,9 @@ class LazyCommand(NamedTuple):
 
     where: str
     """`package.module:name`."""
-    help: str
+    help: str = ""
+    section: str = ""
+    """The heading under which `--help` lists it. Without one, it is a hidden alias."""
 
 
 class _Commands(MutableMapping[str, click.Command]):
@@ -57,13 +59,9 @@ class LazyGroup(click.Group):
         self.commands = _Commands(lazy, self.commands)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Format the command list as click does, using the summaries in `lazy` so that no command is imported."""
-        rows = []
-        for name in self.list_commands(ctx):
-            if name in self.lazy:
-                rows.append((name, self.lazy[name].help))
-            elif (command := self.get_command(ctx, name)) is not None and not command.hidden:
-                rows.append((name, command.get_short_help_str(limit=formatter.width)))
-        if rows:
-            with formatter.section("Commands"):
+        """List the commands by section, using the summaries in `lazy` so that no command is imported."""
+        width = max(len(name) for name, command in self.lazy.items() if command.section)
+        for section in dict.fromkeys(command.section for command in self.lazy.values() if command.section):
+            rows = [(name.ljust(width), row.help) for name, row in self.lazy.items() if row.section == section]
+            with formatter.section(section):
                 formatter.write_dl(rows)

@@ -21,7 +21,7 @@ def dns() -> None:
     """Inspect the federation's DNS records and delegate its zone."""
 
 
-@dns.command("plan")
+@dns.command("plan", hidden=True)
 @FEDERATION
 @JSON
 def dns_plan(federation: str | None, as_json: bool) -> None:
@@ -42,11 +42,15 @@ def dns_plan(federation: str | None, as_json: bool) -> None:
 
 
 @dns.command("status")
+@click.option("--pending", is_flag=True, help="Show the pending changes to the zone, and the reason for each, instead.")
 @FEDERATION
 @JSON
-def dns_status(federation: str | None, as_json: bool) -> None:
+@click.pass_context
+def dns_status(context: click.Context, pending: bool, federation: str | None, as_json: bool) -> None:
     """List all DNS records with their targets and errors. Changes nothing."""
-
+    if pending:
+        context.invoke(dns_plan, federation=federation, as_json=as_json)
+        return
     with report_errors(as_json):
         records = asyncio.run(control_plane.dns_records(homes.select_home(federation)))
         if as_json:

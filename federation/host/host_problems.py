@@ -62,7 +62,7 @@ def _problems(status: Mapping[str, Any]) -> Iterator[HostProblem]:
             own = (entry for entry in advice if host["name"] in entry["hosts"])
             general = (entry for entry in advice if not entry["hosts"])
             entry: Mapping[str, str] = next(iter([*own, *general]), {})
-            command = entry.get("command") or f"provision federation status {status['name']}"
+            command = entry.get("command") or f"provision status --federation {status['name']}"
             message = f"Host {host['name']}: {'; '.join(faults)}. {entry.get('manual_step', '')}".rstrip()
             used.add(command)
             yield HostProblem(

@@ -359,7 +359,7 @@ def _static_record(home: ClusterHome, known: ClusterRecord | None, options: Clus
         raise InventoryError(
             "no hosts specified",
             why="provider static needs an inventory file",
-            next_step=f"Specify one with --inventory FILE{other}. `provision schema` prints the file format.",
+            next_step=f"Specify one with --inventory FILE{other}. `provision inventory --schema` has the format.",
         )
     return ClusterRecord(
         absent=known.absent if known else (),

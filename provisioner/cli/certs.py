@@ -2,6 +2,7 @@
 
 import dataclasses
 from functools import partial
+from typing import Any
 
 import click
 
@@ -12,7 +13,15 @@ from provisioner.actions.certs.rotate import read_host_certificates, renew_certi
 from provisioner.actions.certs.rotate_ca import rotate_authorities
 from provisioner.actions.certs.schedule import schedule as schedule_renewals, unschedule
 from provisioner.actions.certs.status import SOON_EXIT_CODE, advice, invalid_authorities, lines, read_certificates
-from provisioner.cli.frame import ASK_BECOME_PASS, FEDERATION, JSON, ConnectionOptions, print_json, working_on
+from provisioner.cli.frame import (
+    ASK_BECOME_PASS,
+    FEDERATION,
+    JSON,
+    ConnectionOptions,
+    print_json,
+    without_options,
+    working_on,
+)
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.operation_record import CaRotation, Stage
 from provisioner.phases.ca_generations import read_rotation
@@ -66,15 +75,33 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     is_flag=True,
     help="Renew only certificates that are invalid or in the last third of their lifetime; meant for timers.",
 )
+@click.option(
+    "--timer",
+    type=click.Choice(["install", "remove"]),
+    help="Instead, manage a timer on this machine that runs this command with --due twice a day.",
+)
 @DRY_RUN_PLAN
 @JSON
 @ASK_BECOME_PASS
-def rotate(name: str, due: bool, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
+def rotate(timer: str | None, **options: Any) -> None:
     """
     Renew every certificate with the existing CAs. Services reload them without a restart.
 
     Requires only SSH, so it works even if all certificates have expired and the API is down.
+
+    Only clusters with `certificate_renewal: operator` need the timer. It runs once immediately, without a terminal, so
+    hosts must accept an SSH key that has no passphrase, and allow passwordless sudo.
     """
+    if timer:
+        others = ("due", "dry_run", "digest", "ask_become_pass")
+        _schedule(remove=timer == "remove", **without_options(options, *others, because="--timer"))
+    else:
+        _rotate_certificates(**options)
+
+
+def _rotate_certificates(
+    name: str, due: bool, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool
+) -> None:
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
         should_execute = partial(should_execute_plan, digest=digest, dry_run=dry_run, as_json=as_json)
@@ -87,18 +114,16 @@ def rotate(name: str, due: bool, dry_run: bool, digest: str, as_json: bool, ask_
         )
 
 
-@certs.command()
+@certs.command(hidden=True)
 @NAME
 @click.option("--remove", is_flag=True, help="Remove the timer.")
 @JSON
-def schedule(name: str, remove: bool, as_json: bool) -> None:
-    """
-    Schedule automatic certificate renewal. Runs `certs rotate --due` here twice a day, using systemd or cron.
+def schedule(**options: Any) -> None:
+    """The same as `rotate --timer`."""
+    _schedule(**options)
 
-    Only clusters with `certificate_renewal: operator` need this timer, because the keys of their etcd and front proxy
-    CAs exist only on this machine. The command runs once immediately, without a terminal, as the timer will. Hosts must
-    therefore accept an SSH key that has no passphrase and allow passwordless sudo.
-    """
+
+def _schedule(name: str, remove: bool, as_json: bool) -> None:
     with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
         if remove:
             gone = unschedule(work.home)

@@ -41,6 +41,7 @@ from provisioner.cli.frame import (
     working_on,
 )
 from provisioner.cli.plans import DRY_RUN_PLAN
+from provisioner.cli.schema import schema
 from provisioner.errors import ProvisionError
 from provisioner.preflight.checks import CHECKS, run_offline_checks
 from provisioner.state import ClusterHome
@@ -272,9 +273,23 @@ def preflight(
             raise click.exceptions.Exit(2 if is_invalid else 3)
 
 
+def _print_schema(context: click.Context, _: click.Parameter, is_given: bool) -> None:
+    if is_given:
+        context.invoke(schema)
+        context.exit()
+
+
 @click.command("inventory")
 @NAME
 @click.option("--show-secrets", is_flag=True, help="Also print the content of files, and passwords in URLs.")
+@click.option(
+    "--schema",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_print_schema,
+    help="Print the JSON Schema of an inventory file instead.",
+)
 @JSON
 def print_inventory(name: str, show_secrets: bool, as_json: bool) -> None:
     """

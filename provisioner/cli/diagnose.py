@@ -6,19 +6,31 @@ import click
 
 from provisioner.actions.cluster.diagnose import diagnose as collect
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, ConnectionOptions, working_on
+from provisioner.cli.report import report
 
 
 @click.command()
 @click.argument("name", default="dev")
 @click.option("--output", type=click.Path(path_type=Path), help="Output file (default: ./NAME-diagnosis.tar.gz).")
+@click.option(
+    "--runs",
+    type=click.IntRange(1),
+    help="Instead, write an HTML report of this many recent runs to ./NAME-report.html, and contact no host.",
+)
 @JSON
 @ASK_BECOME_PASS
-def diagnose(name: str, output: Path | None, as_json: bool, ask_become_pass: bool) -> None:
+@click.pass_context
+def diagnose(
+    context: click.Context, name: str, output: Path | None, runs: int | None, as_json: bool, ask_become_pass: bool
+) -> None:
     """
     Collect logs, status and objects into a support bundle, with secrets redacted.
 
     Read-only. Lists anything that could not be collected.
     """
+    if runs:
+        context.invoke(report, name=name, output=output, count=runs, as_json=as_json)
+        return
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass), changes=False) as work:
         target = output or Path(f"{name}-diagnosis.tar.gz")
         run = work.run()

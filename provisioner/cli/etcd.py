@@ -2,6 +2,7 @@
 
 import dataclasses
 from pathlib import Path
+from typing import Any
 
 import click
 
@@ -34,6 +35,7 @@ from provisioner.cli.frame import (
     ConnectionOptions,
     print_json,
     sudo_password,
+    without_options,
     working_on,
 )
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
@@ -86,9 +88,20 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
             raise click.exceptions.Exit(1)
 
 
+_NEW_HOSTS = click.option(
+    "--inventory",
+    type=click.Path(path_type=Path),
+    help="Inventory file that lists the new hosts and the workers to keep.",
+)
+
+
 @etcd.command()
 @NAME
 @click.argument("snapshot", required=False)
+@click.option("--on-new-hosts", is_flag=True, help="Rebuild a cluster that has lost all its masters.")
+@_NEW_HOSTS
+@ACCEPT_NEW_HOST_KEYS
+@SKIP
 @click.option(
     "--from-data-dir",
     "survivor",
@@ -114,7 +127,26 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @YES
 @JSON
 @ASK_BECOME_PASS
-def restore(
+def restore(on_new_hosts: bool, **options: Any) -> None:
+    """
+    Restore the cluster from a snapshot.
+
+    SNAPSHOT is a file, a name listed by `snapshots`, or s3://BUCKET/PREFIX/NAME. The default is the newest snapshot on
+    this machine or on a host. Everything written after the snapshot is lost. Use --from-data-dir to recover a cluster
+    that has lost quorum.
+
+    With --on-new-hosts, the default is the newest snapshot here or in the off-site copy. Surviving workers keep their
+    Pods and volumes. Of the machines that Hanse created, the masters are deleted and re-created, and so are the workers
+    if none is running. Claims whose files are lost are restored from their schedules' backups.
+    """
+    if on_new_hosts:
+        _restore_on_new_hosts(**without_options(options, "survivor", "without", "release", because="--on-new-hosts"))
+    else:
+        others = ("inventory", "accept_new_host_keys", "skipped")
+        _restore_in_place(**without_options(options, *others, because="a restore without --on-new-hosts"))
+
+
+def _restore_in_place(
     name: str,
     snapshot: str | None,
     survivor: str,
@@ -128,13 +160,6 @@ def restore(
     as_json: bool,
     ask_become_pass: bool,
 ) -> None:
-    """
-    Restore the cluster from a snapshot.
-
-    SNAPSHOT is a file, a name listed by `snapshots`, or s3://BUCKET/PREFIX/NAME. The default is the newest snapshot on
-    this machine or on a host. Everything written after the snapshot is lost. Use --from-data-dir to recover a cluster
-    that has lost quorum.
-    """
     if survivor and snapshot:
         raise click.UsageError(
             "--from-data-dir cannot be combined with a snapshot: specify only one source to restore from"
@@ -191,14 +216,10 @@ def _surviving_member(run: Run, survivor: str, without: tuple[str, ...]) -> Host
     return host
 
 
-@etcd.command("restore-on-new-hosts")
+@etcd.command("restore-on-new-hosts", hidden=True)
 @NAME
 @click.argument("snapshot", required=False)
-@click.option(
-    "--inventory",
-    type=click.Path(path_type=Path),
-    help="Inventory file that lists the new hosts and the workers to keep.",
-)
+@_NEW_HOSTS
 @click.option("--image", default="", help="Cloud: the image for the new machines, if the cluster's has vanished.")
 @click.option("--instance-type", default="", help="Cloud: more types to try if the cluster's are unavailable.")
 @S3
@@ -209,7 +230,12 @@ def _surviving_member(run: Run, survivor: str, without: tuple[str, ...]) -> Host
 @ACCEPT_NEW_HOST_KEYS
 @ASK_BECOME_PASS
 @SKIP
-def restore_elsewhere(
+def restore_elsewhere(**options: Any) -> None:
+    """The same as `restore --on-new-hosts`."""
+    _restore_on_new_hosts(**options)
+
+
+def _restore_on_new_hosts(
     name: str,
     snapshot: str | None,
     inventory: Path | None,
@@ -225,13 +251,6 @@ def restore_elsewhere(
     ask_become_pass: bool,
     skipped: tuple[str, ...],
 ) -> None:
-    """
-    Rebuild a cluster that has lost all its masters.
-
-    Uses the cluster state on this machine, and by default the newest snapshot here or in the off-site copy. Surviving
-    workers keep their Pods and volumes. Of the machines that Hanse created, the masters are deleted and re-created, and
-    so are the workers if none is running. Claims whose files are lost are restored from their schedules' backups.
-    """
     connection = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with working_on(name, as_json, connection) as work:
         earlier = read_operation(work.home, Move)
@@ -278,12 +297,16 @@ def restore_elsewhere(
         work.print_result("\n".join([message, *claims.lines()]), snapshot=str(file), **facts)
 
 
-@etcd.command()
+@etcd.command(hidden=True)
 @NAME
 @JSON
 @ASK_BECOME_PASS
-def defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Defragment the members one at a time. Frees disk space and clears NOSPACE alarms."""
+def defragment(**options: Any) -> None:
+    """The same as `repair --defragment`."""
+    _defragment(**options)
+
+
+def _defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
         freed = work.finish(run, defragment_etcd(run))
@@ -292,15 +315,32 @@ def defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
 
 @etcd.command()
 @NAME
+@click.option("--defragment", "only_defragment", is_flag=True, help="Only free disk space, even without an alarm.")
+@click.option(
+    "--replace",
+    "host",
+    metavar="HOST",
+    help="Instead, replace this member, whose data is corrupt or outdated. It copies its data from the others.",
+)
 @DRY_RUN_PLAN
+@YES
 @JSON
 @ASK_BECOME_PASS
-def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
+def repair(only_defragment: bool, host: str | None, sure: bool, **options: Any) -> None:
     """
     Make etcd writable again after a NOSPACE alarm. Compacts, defragments and clears the alarm.
 
     Also lets hosts serve that have restarted and are waiting for a member that is down.
     """
+    if host is not None:
+        _replace(host=host, sure=sure, **without_options(options, "only_defragment", because="--replace"))
+    elif only_defragment:
+        _defragment(**without_options(options, "dry_run", "digest", because="--defragment"))
+    else:
+        _repair(**options)
+
+
+def _repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
 
@@ -315,15 +355,21 @@ def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass
         work.print_result(f"etcd of {work.home.kind} {name} is writable.")
 
 
-@etcd.command()
+@etcd.command(hidden=True)
 @NAME
 @click.argument("host")
 @DRY_RUN_PLAN
 @YES
 @JSON
 @ASK_BECOME_PASS
-def replace(name: str, host: str, dry_run: bool, digest: str, sure: bool, as_json: bool, ask_become_pass: bool) -> None:
-    """Replace a member whose data is corrupt or outdated. The new member copies its data from the others."""
+def replace(**options: Any) -> None:
+    """The same as `repair --replace HOST`."""
+    _replace(**options)
+
+
+def _replace(
+    name: str, host: str, dry_run: bool, digest: str, sure: bool, as_json: bool, ask_become_pass: bool
+) -> None:
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
 

@@ -109,6 +109,15 @@ def confirm(progress: Progress, consequences: str, *, sure: bool, as_json: bool,
         )
 
 
+def without_options(options: Mapping[str, Any], *names: str, because: str) -> dict[str, Any]:
+    """Return the other options. Raises UsageError if the user has passed one of these, which would have no effect."""
+    context = click.get_current_context()
+    for parameter in context.command.params:
+        if parameter.name in names and context.get_parameter_source(parameter.name) is ParameterSource.COMMANDLINE:
+            raise click.UsageError(f"{parameter.opts[0]} cannot be used with {because}")
+    return {name: value for name, value in options.items() if name not in names}
+
+
 def password_in_file() -> str:
     """Return the password in $HANSE_BECOME_PASSWORD_FILE, or "" if that is unset. Raises InventoryError."""
     return secret_in_file(PASSWORD_FILE, "sudo password", "use --ask-become-pass")

@@ -246,7 +246,7 @@ def _losses(home: ClusterHome, spec: ClusterSpec, *, purge: bool) -> str:
     fate = (
         "will also be deleted"
         if purge
-        else "will be kept; newer snapshots on the hosts will be lost unless you run `etcd collect` first"
+        else "will be kept; newer snapshots on the hosts will be lost unless you run `etcd snapshot --collect` first"
     )
     return f"{destroyed}\n{_snapshots_and_keys(home)} in {home.path} {fate}."
 

@@ -131,12 +131,12 @@ def add(name: str, pool: str, dry_run: bool, digest: str, as_json: bool, **optio
     _change(name, wanted, dry_run=dry_run, digest=digest, as_json=as_json)
 
 
-@pools.command()
+@pools.command(hidden=True)
 @CLUSTER_AND_POOL
 @click.option("--nodes", type=int, required=True, help="Number of nodes; may be 0.")
 @CHANGE_OPTIONS
 def scale(name: str, pool: str, nodes: int, **run_options: Any) -> None:
-    """Change the number of nodes. Surplus nodes are drained one at a time."""
+    """The same as `update --nodes`."""
     _change(name, lambda work: _with_options(_existing(work, pool), {"nodes": nodes}), **run_options)
 
 
@@ -148,6 +148,8 @@ def scale(name: str, pool: str, nodes: int, **run_options: Any) -> None:
 def update(name: str, pool: str, no_autoscaling: bool, **options: Any) -> None:
     """
     Change a pool. New machine settings replace its nodes one at a time; labels and taints change in place.
+
+    Surplus nodes are drained one at a time.
 
     Without options, resumes an interrupted change and replaces lost machines. An empty value restores a default.
     """

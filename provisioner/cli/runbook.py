@@ -16,7 +16,7 @@ def runbook() -> None:
     """List, show and run troubleshooting runbooks."""
 
 
-@runbook.command("list")
+@runbook.command("list", hidden=True)
 @JSON
 def list_runbooks(as_json: bool) -> None:
     """List the name and title of every runbook."""
@@ -31,9 +31,16 @@ def list_runbooks(as_json: bool) -> None:
 
 
 @runbook.command()
-@click.argument("name")
-def show(name: str) -> None:
-    """Print a runbook."""
+@click.argument("name", required=False)
+@JSON
+@click.pass_context
+def show(context: click.Context, name: str | None, as_json: bool) -> None:
+    """Print a runbook, or without a name, list them all."""
+    if name is None:
+        context.invoke(list_runbooks, as_json=as_json)
+        return
+    if as_json:
+        raise click.UsageError("--json applies only to the list")
     with reported(False):
         click.echo(library.runbook(name).text, nl=False)
 

@@ -3,6 +3,7 @@
 import dataclasses
 import tempfile
 from pathlib import Path
+from typing import Any
 
 import click
 
@@ -23,6 +24,7 @@ from provisioner.cli.frame import (
     ConnectionOptions,
     current_kind,
     print_json,
+    without_options,
     working_on,
 )
 from provisioner.errors import InventoryError
@@ -61,10 +63,27 @@ KEEP = click.option(
 @KEEP
 @S3
 @S3_ENDPOINT
+@click.option("--offsite", is_flag=True, help="Let an etcd host upload it with the state to `etcd.offsite` instead.")
+@click.option(
+    "--collect",
+    "is_collecting",
+    is_flag=True,
+    help="Download and verify the hosts' automatic snapshots instead, which are otherwise lost with the hosts.",
+)
 @JSON
 @ASK_BECOME_PASS
-def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
+def snapshot(offsite: bool, is_collecting: bool, **options: Any) -> None:
     """Back up etcd to a verified, encrypted snapshot. It is stored on this machine, and in S3 if a bucket is given."""
+    if offsite:
+        without_options({}, "is_collecting", because="--offsite")
+        _upload(**without_options(options, "keep", "s3_url", "s3_endpoint", because="--offsite"))
+    elif is_collecting:
+        _collect(**options)
+    else:
+        _snapshot(**options)
+
+
+def _snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
@@ -113,20 +132,19 @@ def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: b
             raise click.exceptions.Exit(1)
 
 
-@click.command()
+@click.command(hidden=True)
 @NAME
 @KEEP
 @S3
 @S3_ENDPOINT
 @JSON
 @ASK_BECOME_PASS
-def collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
-    """
-    Download the hosts' automatic snapshots. They are stored on this machine, and in S3 if a bucket is given.
+def collect(**options: Any) -> None:
+    """The same as `snapshot --collect`."""
+    _collect(**options)
 
-    Snapshots that are not collected are lost with the hosts. Each is decrypted to verify it. Meant to be run from a
-    timer.
-    """
+
+def _collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
@@ -140,12 +158,16 @@ def collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, 
             raise click.exceptions.Exit(1)
 
 
-@click.command()
+@click.command(hidden=True)
 @NAME
 @JSON
 @ASK_BECOME_PASS
-def upload(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Update the off-site copy now. An etcd host uploads a new snapshot and the state to `etcd.offsite`."""
+def upload(**options: Any) -> None:
+    """The same as `snapshot --offsite`."""
+    _upload(**options)
+
+
+def _upload(name: str, as_json: bool, ask_become_pass: bool) -> None:
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
         if run.spec.etcd.offsite is None:

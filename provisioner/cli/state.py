@@ -130,7 +130,7 @@ def recover(
         home = home_of(name)
         key = read_recovery_key(key_file)
         file = recover_state(home, url, endpoint, key, snapshot, progress.line, trusts_release=trust_release)
-        restore = f"{home.command('etcd restore-on-new-hosts')} {file.name}"
+        restore = f"{home.command('etcd restore')} --on-new-hosts {file.name}"
         text = f"Recovered the state of {home.kind} {name}. If its masters are lost, run `{restore}`."
         _print_result(home, progress, as_json, text, snapshot=str(file))
 

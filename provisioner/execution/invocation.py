@@ -30,7 +30,11 @@ def typed_command() -> str:
         if isinstance(parameter, click.Option)
         for word in _format_option(parameter, value)
     ]
-    return " ".join([context.command_path, *map(shlex.quote, [*arguments, *options])])
+    program, is_federation, verb = context.command_path.partition(" federation ")
+    path = f"{program} {'cluster' if verb == 'init' else verb} --federation" if is_federation else program
+    if is_federation and not arguments:
+        arguments = [context.params["name"]]
+    return " ".join([path, *map(shlex.quote, [*arguments, *options])])
 
 
 def is_command(command: str, verb: str) -> bool:

@@ -188,7 +188,7 @@ def _report_missing_renewal(run: Run, release: str, hosts: Sequence[HostSpec]) -
     if is_wanted and ReleaseFeature.CERTIFICATE_RENEWAL in missing_features(run, release):
         run.progress.line(
             f"warning: release {release} cannot renew etcd's certificates on the hosts; upgrade, or run "
-            f"`{run.home.command('certs schedule')}`"
+            f"`{run.home.command('certs rotate')} --timer install`"
         )
 
 

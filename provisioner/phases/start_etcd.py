@@ -82,7 +82,7 @@ async def _wait_for_excluded(run: Run, members: Sequence[HostSpec]) -> None:
         raise ProvisionError(
             f"a restore has excluded {names} from etcd",
             why="a host must rejoin without its earlier data",
-            next_step=f"Run `{run.home.command('etcd replace')} HOST` for each of them.",
+            next_step=f"Run `{run.home.command('etcd repair')} --replace HOST` for each of them.",
         )
     await gather_facts(run, members)
 
@@ -94,7 +94,7 @@ def _without_data(run: Run, empty: Sequence[HostSpec]) -> ProvisionError:
     names, spec = [host.name for host in empty], run.spec
     members = len(spec.with_role(Role.ETCD))
     if members - len(names) > members // 2:
-        commands = ", ".join(f"`{run.home.command('etcd replace')} {name}`" for name in names)
+        commands = ", ".join(f"`{run.home.command('etcd repair')} --replace {name}`" for name in names)
         advice = f"Resync it from the other members: {commands}."
     else:
         advice = f"Restore the {spec.kind} from a snapshot: `{run.home.command('etcd restore')}`."

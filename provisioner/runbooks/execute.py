@@ -114,7 +114,7 @@ async def _probe(runbook: Runbook, block: Block, environment: Mapping[str, str])
         raise InventoryError(
             f"runbook {runbook.name} does not apply",
             why=_last_line(result) or f"a probe exited with {result.exit_code}",
-            next_step="Nothing was done. `provision runbook list` shows the other runbooks.",
+            next_step="Nothing was done. `provision runbook show` shows the other runbooks.",
         )
 
 

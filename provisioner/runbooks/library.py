@@ -22,6 +22,6 @@ def runbook(name: str) -> Runbook:
         raise InventoryError(
             f"there is no runbook {name}",
             why=f"the available runbooks are {', '.join(runbook_names())}",
-            next_step="`provision runbook list` shows what each is for.",
+            next_step="`provision runbook show` shows what each is for.",
         )
     return read_page(name, (FOLDER / f"{name}.md").read_text())

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator, Mapping
 import click
 import yaml
 
+from cluster.cli_support.lazy_commands import LazyGroup
 from cluster.machinery.objects import Object
 from federation.api.kinds import definitions
 from federation.cli import federate
@@ -61,10 +62,13 @@ def _row(*cells: str) -> str:
 # --- commands ----------------------------------------------------------------------------------------------
 
 
-def _commands(group: click.Group, path: str) -> Iterator[tuple[str, click.Command]]:
+def visible_commands(group: click.Group, path: str) -> Iterator[tuple[str, click.Command]]:
+    """Yield the command lines that `--help` leads to, with their commands."""
     for name, command in sorted(group.commands.items()):
+        if command.hidden or (isinstance(group, LazyGroup) and not group.lazy[name].section):
+            continue
         if isinstance(command, click.Group):
-            yield from _commands(command, f"{path} {name}")
+            yield from visible_commands(command, f"{path} {name}")
         else:
             yield f"{path} {name}", command
 
@@ -89,11 +93,7 @@ def _paragraphs(text: str) -> str:
 
 
 def commands_reference(program: click.Group, name: str) -> str:
-    commands = dict(_commands(program, name))
-    first: dict[int, str] = {}
-    for path, command in sorted(commands.items(), key=lambda item: "federation" in item[0]):
-        first.setdefault(id(command), path)
-    own = {path: command for path, command in commands.items() if first[id(command)] == path}
+    own = dict(visible_commands(program, name))
     counted = Counter(option for command in own.values() for option in set(_options(command)))
     common = sorted(option for option, count in counted.items() if count >= COMMON)
 
@@ -106,8 +106,6 @@ def commands_reference(program: click.Group, name: str) -> str:
         lines += [f"- `{typed}`: {meaning}" for typed, meaning in options if (typed, meaning) not in common]
         if also := [f"`{typed.split()[0].rstrip(',')}`" for typed, meaning in options if (typed, meaning) in common]:
             lines.append(f"- Common options: {', '.join(also)}")
-    if same := [f"- `{path}`" for path, command in commands.items() if first[id(command)] != path]:
-        lines += ["", "## Commands for a federation's hosts", "", "These work like the cluster commands:", "", *same]
     return "\n".join(lines)
 
 

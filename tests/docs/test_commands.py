@@ -13,6 +13,7 @@ from tests.docs.guides import Terminal, shell_blocks
 from tests.docs.pages import each_page, prose
 
 PROGRAMS = {"provision": provision, "federate": federate}
+HIDDEN = {(name, word) for name, program in PROGRAMS.items() for word, row in program.lazy.items() if not row.section}
 
 
 def commands(page: pathlib.Path) -> list[str]:
@@ -29,11 +30,12 @@ def unknown_words(line: str) -> list[str]:
     command: click.Command = PROGRAMS[program]
     while isinstance(command, click.Group) and words and words[0][0].islower():
         name = words.pop(0)
-        if name not in command.commands:
+        if name not in command.commands or command.commands[name].hidden or (program, name) in HIDDEN:
             return [name]
         command = command.commands[name]
     options = {
         "--help",
+        "--federation",
         *(option for parameter in command.params for option in (*parameter.opts, *parameter.secondary_opts)),
     }
     return [word for word in words if word.startswith("--") and word.partition("=")[0] not in options]

@@ -9,7 +9,9 @@ from tests.docs.reference import ROOT
 
 def test_every_command_is_listed() -> None:
     page = (ROOT / "docs" / "reference" / "federate.md").read_text()
-    assert set(COMMANDS) <= set(re.findall(r"^## `federate ([\w-]+)", page, re.M))
+    assert {name for name, row in COMMANDS.items() if row.section} <= set(
+        re.findall(r"^## `federate ([\w-]+)", page, re.M)
+    )
 
 
 def test_every_kind_is_listed() -> None:

@@ -8,6 +8,7 @@ from click.testing import CliRunner
 
 from federation.cli import federate
 from provisioner.cli import provision
+from tests.docs.reference import visible_commands
 
 
 def groups(command: click.Command, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
@@ -21,6 +22,10 @@ def groups(command: click.Command, path: tuple[str, ...] = ()) -> Iterator[tuple
 def test_command_summaries_are_not_truncated(program: click.Group) -> None:
     for path in groups(program):
         text = CliRunner().invoke(program, [*path, "--help"], terminal_width=80).output
-        listed = text.partition("Commands:")[2]
+        listed = text.partition("Show this message and exit.")[2].strip()
         assert listed
         assert "..." not in listed, listed
+
+
+def test_at_most_90_commands_are_visible():
+    assert sum(1 for program in (provision, federate) for _ in visible_commands(program, "")) <= 90

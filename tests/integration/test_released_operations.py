@@ -76,7 +76,7 @@ def test_move_continues_with_the_same_hosts(site, folder, release):
 
     [command] = commands(home)
 
-    assert command.startswith(f"provision etcd restore-on-new-hosts c {snapshot.name} --inventory=")
+    assert command.startswith(f"provision etcd restore c {snapshot.name} --on-new-hosts --inventory=")
     assert command.endswith("m4.yaml")
     assert has_begun(home, planned_move(home, home.read_record(), folder / "m4.yaml", snapshot))
     assert "the move to new hosts is unfinished" in site.run("provision upgrade c").out

@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 
 from federation.cli import federate
-from provisioner.cli import provision
+from provisioner.cli import in_federation_group, provision
 
 PROGRAMS = {"provision": provision, "provisioner": provision, "federate": federate, "federation": federate}
 """By the name of the script or the module."""
@@ -40,7 +40,8 @@ def _command_of(argv: Sequence[str]) -> click.Command | None:
     if not programs or {"--dry-run", "--help"} & set(argv):
         return None
     command = PROGRAMS[Path(argv[programs[0]]).name]
-    for word in argv[programs[0] + 1 :]:
+    words = list(argv[programs[0] + 1 :])
+    for word in in_federation_group(words) if command is provision else words:
         if isinstance(command, click.Group) and word in command.commands:
             command = command.commands[word]
     return None if isinstance(command, click.Group) else command

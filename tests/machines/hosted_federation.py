@@ -3,6 +3,7 @@
 import contextlib
 import json
 import pathlib
+import shlex
 import threading
 from collections.abc import Iterator
 from typing import Any
@@ -30,7 +31,11 @@ class Federation:
     def must(self, *words: str) -> str:
         """Run a subcommand and assert that it succeeds. `NAME` is replaced by the federation's name."""
         argv = [self.name if word == "NAME" else word for word in words]
-        done = self.operator.provision("federation", *argv, timeout=900)
+        return self.follow(shlex.join(["provision", "federation", *argv]))
+
+    def follow(self, command: str) -> str:
+        """Run an advised command line, and assert that it succeeds."""
+        done = self.operator.provision(*shlex.split(command)[1:], timeout=900)
         assert done.code == 0, done.err + done.out
         return done.out
 

@@ -40,7 +40,7 @@ def test_a_snapshot_of_a_host_is_collected_and_restores(cluster: Operator) -> No
     assert newest["snapshot"] in json.loads(collected.out.splitlines()[-1])["fetched"]
     places = {Path(snapshot["snapshot"]).name: snapshot["places"] for snapshot in listed(cluster)}
     assert places[newest["snapshot"]] == ["here", f"{NAME}-2"]
-    again = cluster.provision("etcd", "collect", NAME, "--json")
+    again = cluster.provision("etcd", "snapshot", NAME, "--collect", "--json")
     assert not any("here" in places.get(name, ()) for name in json.loads(again.out.splitlines()[-1])["fetched"])
 
     verified = cluster.provision("etcd", "snapshots", NAME, "--verify", "--json")

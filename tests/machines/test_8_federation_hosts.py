@@ -105,7 +105,7 @@ def test_three_hosts_are_upgraded_one_at_a_time(three: Federation, other: Callab
     digest = other()
     with staying_available(three):
         paused = three.must("upgrade", "NAME", f"--to={digest}", f"--pause-after={three.name}-1")
-        assert f"`provision federation upgrade {three.name}` to resume" in paused
+        assert f"`provision upgrade --federation {three.name}` to resume" in paused
         three.must("upgrade", "NAME")
     assert {host["release"] for host in three.hosts()} == {digest}
 

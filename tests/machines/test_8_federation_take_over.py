@@ -4,7 +4,6 @@ its link. The tests run in order.
 """
 
 import json
-import shlex
 import threading
 
 import dns.exception
@@ -20,7 +19,7 @@ from tests.waiting import eventually
 
 pytestmark = [long_run, pytest.mark.timeout(900)]
 NAME = "pair"
-TAKE_OVER = f"provision federation etcd restore {NAME} --from-data-dir home --without main --without witness"
+TAKE_OVER = f"provision etcd restore --federation {NAME} --from-data-dir home --without main --without witness"
 
 
 class TwoSites(Federation):
@@ -120,7 +119,7 @@ def test_the_majority_serves_after_a_restart_once_the_operator_says_that_no_one_
     sites.main.power_on()
     sites.wait_held()
     assert sites.names("main") is None
-    assert f"provision federation etcd repair {NAME}" in [advice["command"] for advice in sites.status()["advice"]]
+    assert f"provision etcd repair --federation {NAME}" in [advice["command"] for advice in sites.status()["advice"]]
     sites.must("etcd", "repair", "NAME")
     assert "first" in sites.names("main")
     sites.home.power_on()
@@ -133,7 +132,7 @@ def test_both_status_commands_name_the_take_over(sites):
     done = run([str(BIN / "federate"), "status", NAME], env=sites.operator.env)
     assert done.code != 0
     assert TAKE_OVER in done.err + done.out
-    sites.must(*shlex.split(TAKE_OVER)[2:])
+    sites.follow(TAKE_OVER)
     sites.write("home", "after-the-take-over")
     assert "first" in sites.names("home")
 
@@ -169,7 +168,7 @@ def test_the_old_majority_rejoins_without_a_command_and_never_serves_its_store(s
 
 def test_a_majority_that_kept_running_gives_way_when_its_link_returns(sites):
     sites.main.cut_link()
-    sites.must(*shlex.split(TAKE_OVER)[2:])
+    sites.follow(TAKE_OVER)
     sites.write("home", "after-the-cut")
     # At first, only the site that took over can open connections, as if the others' certificates were revoked.
     sites.main.nft(

@@ -329,7 +329,7 @@ def lose_host(team: Team) -> Sequence[str]:
     host = team.chance.choice(team.hosts())
     if team.hosts("etcd") == [host]:
         _with_snapshot(team)
-        remedy = ["etcd", "restore-on-new-hosts", team.cluster]
+        remedy = ["etcd", "restore", team.cluster, "--on-new-hosts"]
     else:
         remedy = ["nodes", "replace", team.cluster, host, "--dead"]
     if Ability.EXISTING_HOSTS in team.site.abilities:

@@ -55,7 +55,7 @@ class Team:
         """The arguments are those for a cluster, or those that were advised."""
         arguments = arguments[1:] if arguments[0] == "federation" else arguments
         options = [] if arguments[0] in ("machines", "start") else ["--json"]
-        if self.site.is_federation:
+        if self.site.is_federation and "--federation" not in arguments:
             arguments = ["federation", "init" if arguments[0] == "cluster" else arguments[0], *arguments[1:]]
         result = self.site.provision(self.operator, [*arguments, *options], kill_at)
         command = " ".join(arguments).replace(f"{self.site.folder}/", "")

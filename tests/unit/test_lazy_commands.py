@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from cluster.cli_support.lazy_commands import LazyGroup
 from federation.cli import federate
-from provisioner.cli import provision
+from provisioner.cli import in_federation_group, provision
 
 GROUPS = [federate, provision]
 
@@ -21,14 +21,13 @@ def test_summaries_match_command_help(group: LazyGroup) -> None:
     for name, row in group.lazy.items():
         command = group.get_command(context, name)
         assert command is not None
-        assert command.name == name
         assert " ".join((command.help or "").split()).startswith(row.help), name
 
 
 @pytest.mark.parametrize("group", GROUPS, ids=lambda group: str(group.name))
 def test_help_names_every_command(group: LazyGroup) -> None:
     shown = CliRunner().invoke(group, ["--help"]).output
-    assert all(f"  {name} " in shown for name in group.lazy)
+    assert all(f"  {name} " in shown for name, row in group.lazy.items() if row.section)
 
 
 def test_help_imports_no_command() -> None:
@@ -39,6 +38,37 @@ def test_help_imports_no_command() -> None:
     )
     output = subprocess.run([sys.executable, "-c", requested], capture_output=True, text=True, check=True)
     assert output.stdout.strip() == "['federation.cli']"
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("nodes remove --federation prod a --dead", "federation nodes remove prod a --dead"),
+        ("status --json --federation=prod", "federation status prod --json"),
+        ("--federation prod cluster", "federation init prod"),
+        ("machines start --federation prod a", "federation start prod a"),
+        ("status prod", "status prod"),
+    ],
+)
+def test_federation_option_selects_the_hosts_of_a_federation(typed, meant):
+    assert in_federation_group(typed.split()) == meant.split()
+
+
+@pytest.mark.parametrize(
+    ("group", "typed", "message"),
+    [
+        (provision, "pools list --federation prod", "only these commands take --federation"),
+        (provision, "status --federation --json", "needs the name"),
+        (provision, "etcd restore dev --on-new-hosts --without a", "--without cannot be used with --on-new-hosts"),
+        (provision, "etcd restore dev --inventory a", "--inventory cannot be used with a restore without"),
+        (provision, "etcd repair dev --defragment --dry-run", "--dry-run cannot be used with --defragment"),
+        (federate, "stop --federation unknown", "unknown"),
+    ],
+)
+def test_options_that_have_no_effect_are_rejected(group, typed, message, tmp_path):
+    rejected = CliRunner().invoke(group, typed.split(), env={"HANSE_HOME": str(tmp_path)})
+
+    assert (rejected.exit_code, message in rejected.output) == (2, True), rejected.output
 
 
 def test_unknown_command_is_rejected() -> None:

@@ -266,7 +266,7 @@ async def _run_stage(run: Run, stage: Stage) -> None:
 
 
 async def _move_old_snapshots(run: Run, host: HostSpec) -> None:
-    """Keep snapshots that only the lost key decrypts out of the way of `etcd collect` and `etcd restore`."""
+    """Keep snapshots that only the lost key decrypts from being collected or restored."""
     argv = ["sh", "-c", _MOVE_SNAPSHOTS, "sh", str(settings.SNAPSHOT_DIR), OLD_SNAPSHOTS, run.spec.name]
     await etcd.run_checked(run.transport(host), argv, "move the old snapshots")
 

@@ -1,5 +1,5 @@
 """
-`provision certs schedule`: a timer on the operator's machine that runs `provision certs rotate --due`.
+`provision certs rotate --timer install`: a timer on the operator's machine that runs `provision certs rotate --due`.
 
 Uses a system or user systemd timer, or the user's crontab if there is no systemd. Pure functions generate the content.
 On most days no certificate is due and the command changes nothing.
@@ -19,7 +19,7 @@ from provisioner.errors import ProvisionError
 from provisioner.state import ClusterHome, hanse_home
 
 SERVICE = """\
-# Written by `provision certs schedule {name}`; `--remove` deletes it.
+# Written by `provision certs rotate {name} --timer install`; `--remove` deletes it.
 [Unit]
 Description=Renew due certificates of cluster {name}
 Wants=network-online.target
@@ -31,7 +31,7 @@ Type=oneshot
 ExecStart={command}
 """
 TIMER = """\
-# Written by `provision certs schedule {name}`; `--remove` deletes it.
+# Written by `provision certs rotate {name} --timer install`; `--remove` deletes it.
 [Unit]
 Description=Renew due certificates of cluster {name} twice a day
 

@@ -1,5 +1,5 @@
 """
-`provision etcd collect`: copy the hosts' automatic snapshots to this machine and to S3, in case the hosts are lost.
+`provision etcd snapshot --collect`: copy the hosts' automatic snapshots to this machine and to S3.
 
 It only reads from the hosts, and etcd need not be running. Each snapshot is decrypted locally to verify it.
 """

@@ -1,4 +1,4 @@
-"""`provision etcd defragment`: defragment members one at a time, each only while all others are healthy."""
+"""`provision etcd repair --defragment`: defragment members one at a time, each only while all others are healthy."""
 
 from inventory.model import Role
 from provisioner.errors import ProvisionError

@@ -119,7 +119,7 @@ def _check(cluster: str, members: Sequence[MemberSpace]) -> None:
         raise ProvisionError(
             f"the data of {', '.join(corrupt)} differs from that of the other members",
             why="etcd raised the CORRUPT alarm",
-            next_step=f"`provision etcd replace {cluster} {corrupt[0]}` replaces its data with that of the "
+            next_step=f"`provision etcd repair {cluster} --replace {corrupt[0]}` replaces its data with that of the "
             f"other members.",
             host="",
         )

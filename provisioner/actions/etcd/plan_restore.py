@@ -79,6 +79,6 @@ def without_hosts(spec: ClusterSpec, names: Sequence[str]) -> ClusterSpec:
         raise InventoryError(
             "no control plane would remain",
             why=f"without {', '.join(names)} there is no master with an etcd member",
-            next_step=f"Restore on new hosts: `{command_line(spec.kind, spec.name, 'etcd restore-on-new-hosts')}`.",
+            next_step=f"Restore on new hosts: `{command_line(spec.kind, spec.name, 'etcd restore')} --on-new-hosts`.",
         )
     return left

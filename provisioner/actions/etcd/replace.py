@@ -1,5 +1,5 @@
 """
-`provision etcd replace`: wipe one etcd member and let it resync from the others, on the same host.
+`provision etcd repair --replace`: wipe one etcd member and let it resync from the others, on the same host.
 
 Use it for a member whose data is corrupt, or that a restore has excluded. The member is removed first, because a
 member that lost its voting history must not rejoin under the same ID.

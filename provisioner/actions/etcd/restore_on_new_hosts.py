@@ -1,5 +1,5 @@
 """
-`provision etcd restore-on-new-hosts`: rebuild the masters, or all hosts, from a snapshot and the local state.
+`provision etcd restore --on-new-hosts`: rebuild the masters, or all hosts, from a snapshot and the local state.
 
 The CAs, the token signing and Secret encryption keys, and the inventory are in the cluster's directory under
 $HANSE_HOME; everything else is in the snapshot. No service starts on a new host before etcd has the snapshot, because
@@ -174,7 +174,7 @@ async def require_old_hosts_down(old: Run, kept: Sequence[HostSpec] = ()) -> Non
             )
         else:
             next_step = (
-                f"`{old.home.command('etcd collect')}` copies the masters' snapshots to this machine, and "
+                f"`{old.home.command('etcd snapshot')} --collect` copies the masters' snapshots to this machine, and "
                 f"`{old.home.command('etcd restore')}` recovers the {old.spec.kind} on them. To replace them, shut "
                 "them down permanently first."
             )

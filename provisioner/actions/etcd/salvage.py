@@ -87,6 +87,6 @@ async def _require_lost_quorum(run: Run, hosts: Sequence[HostSpec]) -> None:
             raise InventoryError(
                 "etcd has not lost its quorum",
                 why=f"the member on {host.name} is part of a quorum",
-                next_step=f"Use `{run.home.command('etcd replace')} HOST` to repair one member, or restore a "
+                next_step=f"Use `{run.home.command('etcd repair')} --replace HOST` to repair one member, or restore a "
                 f"snapshot to go back in time. If that member's data is not needed, stop its etcd first.",
             )

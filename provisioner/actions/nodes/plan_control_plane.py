@@ -283,13 +283,13 @@ def _check_federation(change: ControlPlaneChange, *, is_undo: bool) -> None:
         raise InventoryError(
             f"federation {name} cannot change its only host",
             why="that host stores its data in a file, which other hosts cannot replicate",
-            next_step=f"Add two hosts with `provision federation nodes add {name}`, and replace this one afterwards.",
+            next_step=f"Add two hosts with `provision nodes add --federation {name}`, and replace this one afterwards.",
         )
     if count not in FEDERATION_SIZES[0 if is_undo else 1 :]:
         raise InventoryError(
             f"federation {name} would have {pluralize(count, 'host')}",
             why="a federation with etcd has 3 or 5 hosts",
-            next_step=f"Add or remove two hosts, or replace one with `provision federation nodes replace {name} HOST`.",
+            next_step=f"Add or remove two hosts, or run `provision nodes replace --federation {name} HOST`.",
         )
     if not change.after.masters:
         raise InventoryError(

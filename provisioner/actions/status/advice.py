@@ -106,7 +106,7 @@ def _starts(status: ClusterStatus, hosts: Iterable[HostStatus], reason: str) -> 
     """Advise starting the stopped machines, for cases in which `provision cluster` cannot run."""
     stopped = [host for host in hosts if host.machine == MachineState.STOPPED]
     if Provider(status.provider).is_local:
-        start = status.command("machines start" if status.kind == CLUSTER else "start")
+        start = status.command("machines start")
         yield from (
             _about([host], f"{start} {host.name}", f"{reason} {host.name} is needed, but stopped.") for host in stopped
         )
@@ -139,7 +139,7 @@ def _alarms(status: ClusterStatus) -> Iterator[Advice]:
     for host in status.hosts:
         if CORRUPT in host.alarms:
             reason = f"etcd has raised the CORRUPT alarm: the data of {host.name} differs from the others'."
-            yield _about([host], f"{status.command('etcd replace')} {host.name}", reason)
+            yield _about([host], f"{status.command('etcd repair')} --replace {host.name}", reason)
     if any(NOSPACE in host.alarms for host in status.hosts):
         yield Advice(
             status.command("etcd repair"),
@@ -176,7 +176,7 @@ def _excluded(status: ClusterStatus) -> Iterator[Advice]:
     excluded = [host for host in status.hosts if host.is_excluded or host.has_outdated_store]
     for host in (host for host in excluded if not host.reachable):
         reason = f"{host.name} has not rejoined etcd after a restore. It should do so by itself within a minute."
-        yield _about([host], f"{status.command('etcd replace')} {host.name}", reason)
+        yield _about([host], f"{status.command('etcd repair')} --replace {host.name}", reason)
     yield from _starts(status, excluded, "A restore has excluded a host, which rejoins when it starts.")
     if deleted := [host for host in excluded if host.machine == MachineState.ABSENT]:
         reason = f"{_names(deleted)} no longer exist{'s' * (len(deleted) == 1)}."
@@ -205,10 +205,10 @@ def _lost_members(status: ClusterStatus) -> Iterator[Advice]:
     elif 2 * len(others) > len(members):
         if deleted:
             yield _about(deleted, f"{status.command('nodes replace')} {_names(deleted, ' ')} --dead", reason)
-        yield from (_about([host], f"{status.command('etcd replace')} {host.name}", reason) for host in empty)
+        yield from (_about([host], f"{status.command('etcd repair')} --replace {host.name}", reason) for host in empty)
     elif len(deleted) == len(members):
         reason += " Writes after the snapshot are lost."
-        yield _about(deleted, status.command("etcd restore-on-new-hosts"), reason)
+        yield _about(deleted, f"{status.command('etcd restore')} --on-new-hosts", reason)
     else:
         source = f" --from-data-dir {others[0].name}" if others else ""
         without = "".join(f" --without {host.name}" for host in deleted)
@@ -289,7 +289,7 @@ def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
     yield from _offsite(status)
     if status.lacks_snapshot_copy:
         yield Advice(
-            status.command("etcd collect"),
+            f"{status.command('etcd snapshot')} --collect",
             "This machine has no snapshot from the last 24 hours, and those on the hosts are lost with them. Unless "
             "another machine collects them, run this from a timer, or set `etcd.offsite`.",
             finding="snapshot-copy",
@@ -302,7 +302,7 @@ def _offsite(status: ClusterStatus) -> Iterator[Advice]:
     if not offsite.is_supported:
         yield Advice(status.command("upgrade"), "The hosts' release cannot upload the off-site copy.")
     elif offsite.problems:
-        yield Advice(status.command("etcd upload"), " ".join(offsite.problems))
+        yield Advice(f"{status.command('etcd snapshot')} --offsite", " ".join(offsite.problems))
     if not offsite.is_key_saved:
         reason = "The recovery key has not been saved, and the off-site copy cannot be read without it."
         yield Advice(f"{status.command('etcd recovery-key')} {status.name}-{offsite.key_id}.key", reason)

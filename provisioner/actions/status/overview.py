@@ -45,7 +45,7 @@ def _reminders(status: ClusterStatus, installed_release: str) -> Iterator[Advice
     for warning in status.snapshots.warnings if status.snapshots else ():
         yield Advice(status.command("etcd snapshot"), f"Snapshots are missing: {warning}.")
     if status.lacks_backup:
-        backup = status.command("backup" if status.kind == FEDERATION else "etcd snapshot")
+        backup = f"federate backup {status.name}" if status.kind == FEDERATION else status.command("etcd snapshot")
         yield Advice(
             backup,
             "The hosts take no snapshots, and this machine has none from the last 24 hours.",
@@ -61,7 +61,7 @@ def _reminders(status: ClusterStatus, installed_release: str) -> Iterator[Advice
         yield Advice(status.command("upgrade"), reason, manual_step, finding=f"end-of-life.{component.name}")
     if status.lacks_renewal_timer:
         reason = "Some certificates expire unless a command renews them, and this machine has no timer for that."
-        yield Advice(status.command("certs schedule"), reason, finding="renewal-timer")
+        yield Advice(f"{status.command('certs rotate')} --timer install", reason, finding="renewal-timer")
     if status.backup_problems:
         yield Advice(status.command("backup list"), " ".join(status.backup_problems))
     yield from left_behind(status)

@@ -15,7 +15,7 @@ from provisioner.actions.settings.roll_out import FAILED as SETTINGS_FAILED
 from provisioner.actions.status.logged_operations import WorkerRemoval, operation_of
 from provisioner.actions.upgrade.state import UpgradeState, describe_upgrade as upgrade_message
 from provisioner.actions.write_files import hosts_that_missed_a_change
-from provisioner.execution.invocation import is_command, option_value, without_option
+from provisioner.execution.invocation import option_value, without_option
 from provisioner.execution.ledger import read_entries
 from provisioner.operation_record import Operation, VersionChange, unfinished_operations
 from provisioner.phases.encryption_keys import active_keys
@@ -133,7 +133,7 @@ def _is_readable(path: str) -> bool:
 def _of_operation(
     home: ClusterHome, operation: Operation, runs: Iterable[RecordedRun], masters: Collection[str]
 ) -> Unfinished:
-    run = next((run for run in reversed(list(runs)) if is_command(run.command, operation.verb)), None)
+    run = next((run for run in reversed(list(runs)) if operation.is_started_by(run.command)), None)
     command, summary = operation.resume_command(home, run.command if run else ""), operation.summary(home)
     summary = f"{summary[0].upper()}{summary[1:]}"
     return _with_hosts(_unfinished(summary, command, run, operation.next_step(command)), operation, masters)

@@ -230,7 +230,7 @@ def _etcd_moved_error(run: Run, failure: ProvisionError) -> EtcdMovedError:
         "an etcd member is unhealthy, and the upgrade cannot be rolled back",
         why=f"{failure}; etcd has already switched to the new version, whose data the old one cannot read",
         next_step=f"Fix the cause, then run `{run.home.command('upgrade')}` again to resume; "
-        f"`{run.home.command('etcd replace')} HOST` lets a member copy its data from the others.",
+        f"`{run.home.command('etcd repair')} --replace HOST` lets a member copy its data from the others.",
     )
 
 

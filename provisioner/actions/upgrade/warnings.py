@@ -40,7 +40,7 @@ async def upgrade_warnings(run: Run, bundle: Bundle) -> list[str]:
     if not run.spec.renews_all_certificates and not is_scheduled(home):
         warnings.append(
             "the cluster stops when the certificates of etcd expire, and this machine has no timer that renews them. "
-            f"Set `certificate_renewal: cluster` in the inventory, or run `{home.command('certs schedule')}`"
+            f"Set `certificate_renewal: cluster`, or run `{home.command('certs rotate')} --timer install`"
         )
     is_before_0_2 = any(ReleaseFeature.BACKUPS in facts.missing_features(facts.release) for facts in run.facts.values())
     try:

@@ -212,7 +212,7 @@ def test_lost_state_is_recovered_from_the_offsite_copy(adopter, people, site, ho
         inventory = site.write_inventory(settings | {"etcd": {"offsite": offsite}})
         adopter.provision("cluster", f"--inventory={inventory}")
         overview = adopter.try_provision("status", "--all").out
-        assert re.search(rf"NoSuchBucket.*\n +provision etcd upload {NAME}\n", overview), overview
+        assert re.search(rf"NoSuchBucket.*\n +provision etcd snapshot {NAME} --offsite\n", overview), overview
 
         new_client(endpoint, ACCESS).create_bucket(Bucket=BUCKET)
         hosts.sh(0, "systemctl stop etcd-snapshot.timer etcd-offsite")  # a run that began too early would fail

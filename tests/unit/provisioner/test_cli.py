@@ -100,7 +100,7 @@ def test_unknown_federation_error_explains_how_to_create_it(command: list[str]) 
 
     assert result.exit_code == 2
     assert "there is no federation nowhere" in result.stderr
-    assert "provision federation init nowhere" in result.stderr
+    assert "provision cluster --federation nowhere" in result.stderr
 
 
 @pytest.mark.parametrize(

@@ -67,7 +67,7 @@ def test_lost_quorum_error_lists_full_disks_and_the_recovery_command() -> None:
 
 
 def test_corruption_is_not_treated_as_lack_of_space() -> None:
-    with pytest.raises(ProvisionError, match=r"the data of h3 differs.*provision etcd replace dev h3"):
+    with pytest.raises(ProvisionError, match=r"the data of h3 differs.*provision etcd repair dev --replace h3"):
         plan_repair("dev", changed(h3={"alarms": ("CORRUPT",)}))
 
 

@@ -72,7 +72,7 @@ def test_timeouts_follow_the_delay_unless_the_inventory_sets_them(team):
 def test_an_even_number_of_hosts_is_rejected_with_the_command_that_works(team):
     result = team.run(["nodes", "remove", "sim", "host-1"])
     assert result.exit_code == 2
-    assert "provision federation nodes replace sim HOST" in str(result)
+    assert "provision nodes replace --federation sim HOST" in str(result)
 
 
 def test_problems_of_the_hosts_name_the_take_over_first(team):
@@ -84,7 +84,7 @@ def test_problems_of_the_hosts_name_the_take_over_first(team):
         ("HostDown", "host-1"),
         ("HostDown", "host-2"),
     ]
-    take_over = "provision federation etcd restore sim --from-data-dir host-3 --without host-1 --without host-2"
+    take_over = "provision etcd restore --federation sim --from-data-dir host-3 --without host-1 --without host-2"
     assert problems[0].command == take_over
 
 
@@ -93,7 +93,7 @@ def test_a_host_gets_the_advice_that_is_about_it(team):
     status = team.run(["status", "sim"]).events[-1]
     assert status["advice"][0]["hosts"] == ["host-2"]
     status["advice"].insert(0, {"command": "other", "reason": "Unlike host-2.", "manual_step": "", "hosts": ["host-1"]})
-    assert state_of_hosts(status).problems[0].command == "provision federation status sim"
+    assert state_of_hosts(status).problems[0].command == "provision status --federation sim"
 
 
 @pytest.mark.parametrize(
@@ -156,5 +156,5 @@ def test_errors_of_shared_code_name_the_federations_commands(team):
     inventory = team.inventory()
     inventory["hosts"].append(team.site.new_host())
     result = team.run(["nodes", "replace", "sim", "host-1", "--dead", team.inventory_option(inventory)])
-    assert "`provision federation init`" in str(result)
-    assert "`provision federation etcd restore`" in str(result)
+    assert "`provision cluster --federation NAME`" in str(result)
+    assert "`provision etcd restore --federation NAME`" in str(result)

@@ -80,7 +80,7 @@ def test_overview_reports_every_cluster_and_federation(site):
     assert [(event["health"], event["advice"][0]["command"]) for event in result.events] == [
         ("unknown", "provision status damaged"),
         ("unreachable", "provision status sim"),
-        ("unknown", "provision federation status newer"),
+        ("unknown", "provision status --federation newer"),
     ]
     assert "Cluster sim is unreachable.\n  1. " in site.provision(0, ["status", "--all"]).stdout
     assert team.run(["status", "sim", "--all"]).exit_code == 2

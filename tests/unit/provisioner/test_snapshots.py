@@ -92,7 +92,7 @@ def test_excluded_hosts_are_not_restored() -> None:
     assert {action.host for action in plan_restore(left, "a.snapshot")} == {"", "dev-1"}
     with pytest.raises(InventoryError, match=r"dev-9 is not a host"):
         without_hosts(spec, ["dev-9"])
-    with pytest.raises(InventoryError, match=r"restore-on-new-hosts"):
+    with pytest.raises(InventoryError, match="--on-new-hosts"):
         without_hosts(spec, ["dev-1", "dev-2", "dev-3"])
 
 

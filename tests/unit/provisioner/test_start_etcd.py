@@ -61,7 +61,7 @@ async def test_first_start_bootstraps_a_cluster_and_records_it(tmp_path: pathlib
 @pytest.mark.parametrize(
     ("empty", "command"),
     [
-        (["dev-2"], "provision etcd replace dev dev-2"),
+        (["dev-2"], "provision etcd repair dev --replace dev-2"),
         (["dev-1", "dev-2"], "provision etcd restore dev"),
         (["dev-1", "dev-2", "dev-3"], "provision etcd restore dev"),
     ],

@@ -23,7 +23,7 @@ RECORD = ClusterRecord(provider="local", nodes=3, subnet="10.89.0.0/24")
 BEGAN = dt.datetime(2026, 1, 2, 3, 4, tzinfo=dt.UTC)
 
 
-@pytest.mark.parametrize(("kind", "command"), [("cluster", "cluster c"), ("federation", "federation init c")])
+@pytest.mark.parametrize(("kind", "command"), [("cluster", "cluster c"), ("federation", "cluster --federation c")])
 def test_stopped_machine_is_reported_with_its_fix(kind: str, command: str) -> None:
     host = HostStatus("c-1", "192.0.2.1", ["etcd"], "stopped", reachable="the machine is stopped")
 

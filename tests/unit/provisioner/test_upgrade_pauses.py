@@ -138,4 +138,4 @@ def test_pause_is_recorded_reported_and_resumed(tmp_path: pathlib.Path) -> None:
 
 
 def test_messages_for_a_federation_name_its_commands(tmp_path: pathlib.Path) -> None:
-    assert ClusterHome(tmp_path, "prod", kind=FEDERATION).command("upgrade") == "provision federation upgrade prod"
+    assert ClusterHome(tmp_path, "prod", kind=FEDERATION).command("upgrade") == "provision upgrade --federation prod"
