@@ -1,9 +1,9 @@
 """How the inventory's setting `proxy` reaches Pods, and a federation's connections to its members. No I/O."""
 
+import base64
 from collections.abc import Mapping, Sequence
+from typing import Any
 
-from cluster.machinery.base64_text import from_base64
-from cluster.machinery.objects import Object
 from cluster.net.proxy_environment import proxy_for
 
 SECRET = "hanse-proxy"  # noqa: S105 - its name
@@ -14,10 +14,10 @@ FOR_MEMBERS = "HANSE_PROXY_FOR_MEMBERS"
 """Set on a federation's hosts. Elsewhere, the environment's proxy is not meant for the federation's members."""
 
 
-def variables_in(secret: Object) -> dict[str, str]:
+def variables_in(secret: Mapping[str, Any]) -> dict[str, str]:
     data = secret.get("data") or {}
     names = ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
-    return {name: from_base64(data[name]).decode(errors="replace") for name in names if name in data}
+    return {name: base64.b64decode(data[name]).decode(errors="replace") for name in names if name in data}
 
 
 def member_proxy(servers: Sequence[str], environment: Mapping[str, str]) -> str:

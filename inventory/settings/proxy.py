@@ -3,7 +3,6 @@
 import re
 from collections.abc import Mapping
 
-from cluster.net.cluster_proxy import FOR_MEMBERS
 from inventory.model import ClusterSpec
 from inventory.settings.host_file import HEADER, HostFile
 from inventory.settings.quoting import toml_string
@@ -52,6 +51,6 @@ def service_environment(spec: ClusterSpec, proxy: Proxy) -> tuple[HostFile, list
     """Return the file of the setting `proxy`, and the units that read it."""
     values = service_variables(spec, proxy)
     values |= {name.lower(): value for name, value in values.items()}  # apt and curl read only these
-    values |= {FOR_MEMBERS: "true"} if spec.federation else {}
+    values |= {"HANSE_PROXY_FOR_MEMBERS": "true"} if spec.federation else {}
     units = _UNITS if spec.settings.pull_proxy else (*_UNITS, "containerd")
     return environment_file(ENVIRONMENT, values), [f"{unit}.service" for unit in units]
