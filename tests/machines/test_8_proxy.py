@@ -16,6 +16,7 @@ from inventory.settings.proxy import ENVIRONMENT
 from tests import s3_server
 from tests.kill_points.site import Site
 from tests.long_runs import long_run
+from tests.machines.conftest import WEB
 from tests.ports import free_port
 from tests.waiting import eventually
 
@@ -91,7 +92,7 @@ def test_services_reach_the_outside_through_the_proxy_and_the_cluster_directly(s
         with pytest.raises(AssertionError, match="failed calling webhook") as rejection:
             site.kubectl("create", "-f", "-", stdin=TEMPLATE)
         updates = site.provision("os-update", NAME, "--dry-run")
-        for wanted in ("registry.outside.test:443", "hook.outside.test:443", "logs.outside.test"):
+        for wanted in ("registry.outside.test:443", "hook.outside.test:443"):
             eventually(lambda wanted=wanted: wanted in str(requests()), f"a request for {wanted}")
 
         for_packages = [line for line in requests() if ".outside.test" not in line]
@@ -99,6 +100,8 @@ def test_services_reach_the_outside_through_the_proxy_and_the_cluster_directly(s
         assert not re.search(rf"{re.escape(host)}\b|10\.(96|244)\.|127\.0\.0\.1|\.svc", str(for_packages))
         manager = "cat /proc/$(systemctl show -P MainPID kube-controller-manager)/environ"
         assert f"HTTPS_PROXY=http://hosts:{PASSWORD}@" in site.on_host(host, manager)
+        site.kubectl("run", "talker", f"--image={WEB}", "--restart=Never", "--command", "--", "echo", "a line")
+        eventually(lambda: "logs.outside.test" in str(requests()), "a request of the log shipper")
 
     public = "find /etc /run/systemd /var/lib/hanse /var/log -type f -perm -o=r -exec grep -l PASSWORD {} + ; true"
     assert site.on_host(host, public.replace("PASSWORD", PASSWORD)) == ""

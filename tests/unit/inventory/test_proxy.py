@@ -86,7 +86,7 @@ async def test_copy_pods_get_the_proxy_without_the_hosts_password(tenant_url):
     bucket = Bucket("https://s3.test/bucket", {})
     await apply_addons(client, load(proxy={"url": URL} | ({"tenant_url": tenant_url} if tenant_url else {})))
 
-    await pod_start.start_pods(session, [], Repository(bucket, "a"), "restic", writable=False)
+    await pod_start.start_pods(session, [], Repository(bucket, "a"), "restic", pod_start.Substitutes(), writable=False)
 
     variables = (await pod_start._with_proxy(client, bucket)).variables
     assert variables["HTTPS_PROXY"] == (tenant_url or "http://192.0.2.9:3128")
