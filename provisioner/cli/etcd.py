@@ -93,6 +93,8 @@ _NEW_HOSTS = click.option(
     type=click.Path(path_type=Path),
     help="Inventory file that lists the new hosts and the workers to keep.",
 )
+_IMAGE = click.option("--image", default="", help="Cloud: the image for new hosts, if the cluster's has vanished.")
+_TYPES = click.option("--instance-type", default="", help="Cloud: more types to try for new hosts.")
 
 
 @etcd.command()
@@ -100,6 +102,8 @@ _NEW_HOSTS = click.option(
 @click.argument("snapshot", required=False)
 @click.option("--on-new-hosts", is_flag=True, help="Rebuild a cluster that has lost all its masters.")
 @_NEW_HOSTS
+@_IMAGE
+@_TYPES
 @ACCEPT_NEW_HOST_KEYS
 @SKIP
 @click.option(
@@ -142,7 +146,7 @@ def restore(on_new_hosts: bool, **options: Any) -> None:
     if on_new_hosts:
         _restore_on_new_hosts(**without_options(options, "survivor", "without", "release", because="--on-new-hosts"))
     else:
-        others = ("inventory", "accept_new_host_keys", "skipped")
+        others = ("inventory", "image", "instance_type", "accept_new_host_keys", "skipped")
         _restore_in_place(**without_options(options, *others, because="a restore without --on-new-hosts"))
 
 
@@ -220,8 +224,8 @@ def _surviving_member(run: Run, survivor: str, without: tuple[str, ...]) -> Host
 @NAME
 @click.argument("snapshot", required=False)
 @_NEW_HOSTS
-@click.option("--image", default="", help="Cloud: the image for the new machines, if the cluster's has vanished.")
-@click.option("--instance-type", default="", help="Cloud: more types to try if the cluster's are unavailable.")
+@_IMAGE
+@_TYPES
 @S3
 @S3_ENDPOINT
 @DRY_RUN_PLAN
