@@ -12,7 +12,6 @@ from typing import Any, ClassVar, TypeVar
 
 from cluster.stored_formats import OPERATION_FILES, OPERATIONS, Content
 from provisioner.errors import ProvisionError
-from provisioner.execution.invocation import is_command, option_value
 from provisioner.state import CLUSTER, RECONCILE, ClusterHome, ClusterRecord, record_of
 from provisioner.state_files import read_stored, write_stored
 
@@ -63,9 +62,6 @@ class Operation:
     def resume_command(self, home: ClusterHome, typed: str = "") -> str:
         """`typed` is the command line in the ledger, if it has one."""
         return getattr(self, "command", "") or typed or home.command(self.verb)
-
-    def is_started_by(self, command: str) -> bool:
-        return is_command(command, self.verb)
 
     def needed_hosts(self, masters: Collection[str]) -> set[str]:
         """Return the hosts that must be up before an exclusive operation resumes."""
@@ -138,9 +134,6 @@ class Move(Operation):
     def resume_command(self, home: ClusterHome, typed: str = "") -> str:
         inventory = f" --inventory={self.after.inventory_name}" if self.inventory else ""
         return typed or f"{home.command('etcd restore')} {self.snapshot} --on-new-hosts{inventory}"
-
-    def is_started_by(self, command: str) -> bool:
-        return super().is_started_by(command) or option_value(command, "--on-new-hosts") is not None
 
     def blocks(self, verb: str) -> bool:
         return not self.is_restored and super().blocks(verb)

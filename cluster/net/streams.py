@@ -6,6 +6,7 @@ import fcntl
 import select
 import socket
 import struct
+import sys
 from collections.abc import AsyncIterator, Callable
 
 import aiohttp
@@ -16,7 +17,11 @@ POLL_SECONDS = 1.0
 GRACE_SECONDS = 30.0
 """How long the other end may take to read what a client sent before it disconnected."""
 _SIOCOUTQNSD = 0x894B
-_KEEPALIVE = {socket.TCP_KEEPIDLE: 30, socket.TCP_KEEPINTVL: 15, socket.TCP_KEEPCNT: 6}
+if sys.platform == "darwin":  # where a hang-up is reported only once both directions are closed
+    _KEEP_IDLE, _HANG_UP = socket.TCP_KEEPALIVE, select.POLLHUP
+else:
+    _KEEP_IDLE, _HANG_UP = socket.TCP_KEEPIDLE, select.POLLRDHUP
+_KEEPALIVE = {_KEEP_IDLE: 30, socket.TCP_KEEPINTVL: 15, socket.TCP_KEEPCNT: 6}
 """A client that disappears without closing its connection is noticed after two minutes."""
 
 
@@ -81,7 +86,7 @@ def _is_connected(transport: asyncio.BaseTransport | None, *, keep_alive: bool) 
             for option, value in _KEEPALIVE.items():
                 sock.setsockopt(socket.IPPROTO_TCP, option, value)
     poll = select.poll()
-    poll.register(sock.fileno(), select.POLLRDHUP)
+    poll.register(sock.fileno(), _HANG_UP)
     return not poll.poll(0)
 
 

@@ -125,7 +125,7 @@ class HttpOutput:
             return http.client.HTTPConnection(host, port, timeout=TIMEOUT)
         connection = http.client.HTTPSConnection(host, port, timeout=TIMEOUT, context=tls(self._receiver))
         if self._proxy:
-            connection.set_tunnel(*server, proxy_login(self._proxy))
+            connection.set_tunnel(server[0], server[1], proxy_login(self._proxy))
         return connection
 
     def _auth_headers(self) -> Mapping[str, str]:

@@ -15,9 +15,9 @@ from provisioner.actions.settings.roll_out import FAILED as SETTINGS_FAILED
 from provisioner.actions.status.logged_operations import WorkerRemoval, operation_of
 from provisioner.actions.upgrade.state import UpgradeState, describe_upgrade as upgrade_message
 from provisioner.actions.write_files import hosts_that_missed_a_change
-from provisioner.execution.invocation import option_value, without_option
+from provisioner.execution.invocation import is_command, option_value, without_option
 from provisioner.execution.ledger import read_entries
-from provisioner.operation_record import Operation, VersionChange, unfinished_operations
+from provisioner.operation_record import Move, Operation, VersionChange, unfinished_operations
 from provisioner.phases.encryption_keys import active_keys
 from provisioner.pools.record import unfinished_pools
 from provisioner.report.runs import RecordedRun, open_runs, runs_in
@@ -133,10 +133,15 @@ def _is_readable(path: str) -> bool:
 def _of_operation(
     home: ClusterHome, operation: Operation, runs: Iterable[RecordedRun], masters: Collection[str]
 ) -> Unfinished:
-    run = next((run for run in reversed(list(runs)) if operation.is_started_by(run.command)), None)
+    run = next((run for run in reversed(list(runs)) if _has_started(run.command, operation)), None)
     command, summary = operation.resume_command(home, run.command if run else ""), operation.summary(home)
     summary = f"{summary[0].upper()}{summary[1:]}"
     return _with_hosts(_unfinished(summary, command, run, operation.next_step(command)), operation, masters)
+
+
+def _has_started(command: str, operation: Operation) -> bool:
+    is_move = isinstance(operation, Move) and option_value(command, "--on-new-hosts") is not None
+    return is_move or is_command(command, operation.verb)
 
 
 def _with_hosts(work: Unfinished, operation: Operation, masters: Collection[str]) -> Unfinished:
