@@ -18,7 +18,7 @@ from provisioner.machines.aws import choose, descriptor
 from provisioner.machines.aws.identity import control_policy, observe_given
 from provisioner.machines.aws.leftover_resources import volumes
 from provisioner.machines.aws.observe import own_name
-from provisioner.machines.aws.quotas import ADDRESSES, CPUS, _cpus_in_use
+from provisioner.machines.aws.quotas import ADDRESSES, CPUS
 from provisioner.machines.aws.session import Session
 from provisioner.machines.cloud.driver import ExistingResource
 from tests.clouds.accounts import AwsAccount
@@ -62,6 +62,17 @@ class Account:
             for instance in reservation["Instances"]
         ]
         return [instance for instance in listed if instance["State"]["Name"] != "terminated"]
+
+    def cpus_in_use(self) -> int:
+        """Includes the instances that earlier tests have left. The simulation does not report their CpuOptions."""
+        kinds = [
+            instance["InstanceType"]
+            for instance in self.instances()
+            if instance["State"]["Name"] in ("pending", "running") and not instance.get("InstanceLifecycle")
+        ]
+        described = self.ec2.describe_instance_types(InstanceTypes=sorted(set(kinds)))["InstanceTypes"]
+        cpus = {entry["InstanceType"]: entry["VCpuInfo"]["DefaultVCpus"] for entry in described}
+        return sum(cpus[kind] for kind in kinds)
 
     def counts(self) -> dict[str, int]:
         ec2, nats = self.ec2, self.ec2.describe_nat_gateways()["NatGateways"]
@@ -378,7 +389,7 @@ def test_the_operator_of_a_private_cluster_reaches_ssh(commands: Commands, accou
 def test_a_pool_grows_as_far_as_its_quota_allows(commands, account, monkeypatch):
     commands.succeed(*SMALL)
     pool, before = ScaledPool(commands, monkeypatch), len(account.instances())
-    used = _cpus_in_use(Session(REGION))
+    used = account.cpus_in_use()
     account.simulate(applied_quotas={CPUS.code: used + 2 * 7 + 1}, speed=2)  # so slow that launches are throttled
 
     first, second = asyncio.run(pool.grow(9)), asyncio.run(pool.grow(1))
