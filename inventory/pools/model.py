@@ -118,7 +118,7 @@ def pools_from_json(stored: Mapping[str, Any]) -> NodePools:
     return NodePools(
         pools=tuple(NodePool(**converted(pool)) for pool in stored.get("pools", ())),
         members=tuple(
-            PoolMember(**converted(member) | {"state": MemberState(member["state"])})
+            PoolMember(**converted({**member, "state": MemberState(member["state"])}))
             for member in stored.get("members", ())
         ),
         created=stored.get("created", 0),

@@ -123,7 +123,7 @@ class Route53Provider:
         if len(wanted) != 1:
             ids = ", ".join(zone["Id"].removeprefix("/hostedzone/") for zone in wanted) or "none"
             raise ProviderError(f"Route53 has these {kind} zones {self._settings.zone}: {ids}; select one by its ID")
-        self._zone_id = wanted[0]["Id"].removeprefix("/hostedzone/")
+        self._zone_id = str(wanted[0]["Id"]).removeprefix("/hostedzone/")
         return self._zone_id
 
     async def observe(self, names: Iterable[str]) -> Mapping[str, Observed]:

@@ -105,9 +105,10 @@ def federation_of_servers(home: pathlib.Path, etcd: str, count: int) -> Iterator
     made.kubeconfig.write_text(json.dumps(config))
     with contextlib.ExitStack() as stack:
         servers = []
-        for url in urls:
-            own = (f"--etcd-servers={etcd}", f"--secure-port={url.rpartition(':')[2]}")
-            servers.append(Server(url, stack.enter_context(_apiserver(made, url, [*argv["apiserver"], *own]))))
+        for address in urls:
+            own = (f"--etcd-servers={etcd}", f"--secure-port={address.rpartition(':')[2]}")
+            server = stack.enter_context(_apiserver(made, address, [*argv["apiserver"], *own]))
+            servers.append(Server(address, server))
         manager = [*argv["controller-manager"], f"--kubeconfig={made.kubeconfig}"]
         stack.enter_context(process(made.folder / "manager.log", *manager))
         yield made, servers

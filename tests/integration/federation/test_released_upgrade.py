@@ -79,8 +79,8 @@ def released_federation(folder, commit):
 def test_federation_of_the_released_version_is_upgraded_without_touching_a_pod(tmp_path):
     with released_federation(tmp_path, RELEASED) as (old, members):
         web, database = deployment("web", replicas=5), stateful_set("db", 4)
-        for workload in (web, database):
-            workload["spec"]["template"]["spec"]["containers"][0] |= {
+        for manifest in (web, database):
+            manifest["spec"]["template"]["spec"]["containers"][0] |= {
                 "resources": {},
                 "envFrom": [{"configMapRef": {"name": "settings"}}, {"secretRef": {"name": "password"}}],
             }
