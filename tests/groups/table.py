@@ -177,6 +177,7 @@ POOL = {
     "guides": _machines("8_guides", "8_release_transfer", covers=("docs/create/", "provisioner/sharing/", *_RELEASE)),
     "cloud-pools": _machines("8_cloud_pools", covers=_POOLS),
     "proxy": _machines("8_proxy", covers=("inventory/settings/", "cluster/net/", "playbooks/")),
+    "upgrade-in-use": _machines("8_upgrade_in_use", covers=(*_UPGRADES, *_AUTOSCALER)),
     "autoscaling": _machines("8_autoscaler", covers=_AUTOSCALER),
     "rebuild-with-data": _machines("8_rebuild_with_data", covers=("provisioner/actions/lost_data/", *_ETCD, *_BACKUPS)),
     "instant-backups": _machines("8_instant_copies", covers=(*_INSTANT, *_BACKUPS)),
@@ -231,7 +232,7 @@ SETS = {
     "before-release": (
         *QUICK,
         *("data-histories", "site-loss", "data-mishaps", "fencing", "operator-histories", "federation-histories"),
-        *("released-upgrade", "installation", "release"),
+        *("released-upgrade", "upgrade-in-use", "installation", "release"),
     ),
     "node": ("node-comparison", "node-services"),
     "interruptions": ("existing-hosts",),

@@ -1,54 +1,17 @@
 """Clusters that released versions created move to this one, also from containerd 1.6 to 2.x, and lose nothing."""
 
-import collections
-import contextlib
 import json
-import pathlib
-import shutil
-import threading
 
 import pytest
 
 from cluster.machinery.patches import merge_patch
-from tests.allowed_skips import NO_HISTORY
-from tests.machines.conftest import BIN, ROOT, WEB, Operator, long_run, run, run_runbook
+from tests.machines.conftest import BIN, long_run, run, run_runbook
+from tests.machines.released_clusters import OLD, created_by, requests_to_the_service
 from tests.machines.writes import RetryingWriter
-from tests.packages import call, installed
 from tests.waiting import eventually
 
 LAST_RELEASE = "6a492dfa"
 WITH_CONTAINERD_1 = "9abb33b1"
-OLD = "released"
-OBJECTS = f"""
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {{name: data}}
-spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Mi}}}}}}
----
-apiVersion: v1
-kind: Pod
-metadata: {{name: database}}
-spec:
-  containers: [{{name: main, image: "{WEB}", volumeMounts: [{{name: data, mountPath: /data}}]}}]
-  volumes: [{{name: data, persistentVolumeClaim: {{claimName: data}}}}]
----
-apiVersion: apps/v1
-kind: StatefulSet
-metadata: {{name: queue}}
-spec:
-  selector: {{matchLabels: {{app: queue}}}}
-  template: {{metadata: {{labels: {{app: queue}}}}, spec: {{containers: [{{name: main, image: "{WEB}"}}]}}}}
----
-apiVersion: v1
-kind: Secret
-metadata: {{name: password}}
-stringData: {{password: kept}}
----
-apiVersion: v1
-kind: Service
-metadata: {{name: web}}
-spec: {{type: NodePort, selector: {{app: web}}, ports: [{{port: 80, nodePort: 30080}}]}}
-"""
 NEW_OBJECT = """
 apiVersion: resource.k8s.io/v1
 kind: DeviceTaintRule
@@ -57,95 +20,12 @@ spec: {deviceSelector: {driver: gpu.example.com}, taint: {key: example.com/repai
 """
 
 
-class OldCluster(Operator):
-    @property
-    def kubeconfig(self):
-        return self.home / "clusters" / OLD / "kubeconfig"
-
-    def use_cache(self, folder):
-        folder.mkdir(exist_ok=True)
-        self.home.mkdir(exist_ok=True)
-        (self.home / "cache").unlink(missing_ok=True)
-        (self.home / "cache").symlink_to(folder)
-
-    def runtimes(self):
-        return {node["status"]["nodeInfo"]["containerRuntimeVersion"][:15] for node in self.get("nodes")["items"]}
-
-    def containers(self):
-        return {
-            pod["metadata"]["uid"]: sorted(status["containerID"] for status in pod["status"]["containerStatuses"])
-            for pod in self.get("pods")["items"]
-        }
-
-    def wait_for_version(self, minor):
-        def versions():
-            kubelets = [node["status"]["nodeInfo"]["kubeletVersion"] for node in self.get("nodes")["items"]]
-            server = json.loads(self.kubectl("get", "--raw", "/version"))["gitVersion"]
-            return {version.rpartition(".")[0] for version in (server, *kubelets)}
-
-        eventually(lambda: versions() == {f"v{minor}"}, f"the API server and the kubelets report {minor}")
-
-    def content(self):
-        objects = self.get("deployments,statefulsets,pods,services,secrets,pvc")["items"]
-        return {obj["metadata"]["uid"]: obj.get("spec") or obj["data"] for obj in objects}
-
-    def must(self, *arguments):
-        done = self.provision(*arguments, timeout=900)
-        assert done.code == 0, done.err + done.out
-        return done.out
-
-
-@contextlib.contextmanager
-def created_by(commit, operator, work, *options):
-    """Yield a cluster with a Service, a Secret and a volume. Each version has its own cache, which is kept."""
-    if run(["git", "-C", str(ROOT), "cat-file", "-e", commit]).code:
-        pytest.skip(NO_HISTORY)
-    call("git", "archive", "--prefix=source/", f"--output={work / 'source.tar'}", commit, cwd=ROOT)
-    call("tar", "-xf", "source.tar", cwd=work)
-    provision = installed(work / "venv", f"{work / 'source'}[operator]") / "provision"
-    cluster = OldCluster(pathlib.Path(f"{operator.home}-released"), operator.kubectl_binary)
-    cluster.provision("destroy", OLD, "--purge")
-    try:
-        cluster.use_cache((operator.home / "cache").resolve().with_name(f"cache-{commit}"))
-        done = run([str(provision), "cluster", OLD, *options, "--no-merge"], env=cluster.env, timeout=900)
-        assert done.code == 0, done.err + done.out
-        cluster.use_cache(operator.home / "cache")
-        cluster.kubectl("create", "deployment", "web", f"--image={WEB}", "--replicas=2")
-        cluster.kubectl("create", "-f", "-", stdin=OBJECTS)
-        cluster.kubectl("rollout", "status", "deployment/web", "--timeout=100s")
-        cluster.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--timeout=100s")
-        cluster.kubectl("exec", "database", "--", "sh", "-c", "echo kept > /data/file")
-        yield cluster
-    finally:
-        cluster.provision("destroy", OLD, "--purge")
-        shutil.rmtree(cluster.home, ignore_errors=True)
-
-
 @pytest.fixture(scope="module")
 def old(operator, tmp_path_factory):
     options = ("--nodes=4", "--masters=3", "--ingress", "--monitoring")
     with created_by(WITH_CONTAINERD_1, operator, tmp_path_factory.mktemp("released"), *options) as cluster:
         assert cluster.runtimes() == {"containerd://1."}
         yield cluster
-
-
-@contextlib.contextmanager
-def requests_to_the_service(cluster):
-    """Send requests to the node port of every node during the block. Yield the count of each exit code of curl."""
-    addresses = [node["status"]["addresses"][0]["address"] for node in cluster.get("nodes")["items"]]
-    results, stop = collections.Counter(), threading.Event()
-
-    def send():
-        while not stop.wait(0.2):
-            results.update(run(["curl", "-sf", "-m", "20", f"http://{address}:30080/"]).code for address in addresses)
-
-    thread = threading.Thread(target=send)
-    thread.start()
-    try:
-        yield results
-    finally:
-        stop.set()
-        thread.join()
 
 
 def test_cluster_of_the_last_release_goes_to_the_next_version_and_back(operator, tmp_path):
