@@ -1,13 +1,14 @@
 """
 Compare the API server with kube-apiserver in one run: `make bench SUITES=paired`.
 
-Both servers get the same flags and requests, in alternating rounds, and the best round of each counts. Without
+Both servers get the same flags and requests, in alternating rounds, and each figure is their median. Without
 kube-apiserver only Hanse's figures are reported. `python -m tests.bench.paired.suite ROW...` runs some rows.
 """
 
 import argparse
 import asyncio
 import contextlib
+import statistics
 import sys
 import time
 from collections.abc import Collection
@@ -72,14 +73,19 @@ def compare(figures: Figures, commands: dict[str, list[str]], only: Collection[s
 
 
 def _report(figures: Figures, name: str, results: dict[str, list[Result]]) -> None:
-    best = [max(runs)._replace(cpu_microseconds=min(result[1] for result in runs)) for runs in results.values()]
-    for key, fastest in zip(results, best, strict=True):
-        figures.add(f"{name}: {key}", fastest.per_second, "/s")
-        figures.add(f"{name}: {key}, CPU", fastest.cpu_microseconds, "us")
-        figures.add(f"{name}: {key}, client busy", 100 * fastest.client_share, "%")
-    if len(best) == 2:
-        figures.add(f"{name}: throughput ratio", best[0].per_second / best[1].per_second, "x")
-        figures.add(f"{name}: CPU ratio", best[1].cpu_microseconds / best[0].cpu_microseconds, "x")
+    for key, runs in results.items():
+        median = Result(*map(statistics.median, zip(*runs, strict=True)))
+        figures.add(f"{name}: {key}", median.per_second, "/s")
+        figures.add(f"{name}: {key}, CPU", median.cpu_microseconds, "us")
+        figures.add(f"{name}: {key}, client busy", 100 * median.client_share, "%")
+    if len(results) == 2:
+        rounds = list(zip(*results.values(), strict=True))
+        throughput = [ours.per_second / theirs.per_second for ours, theirs in rounds]
+        figures.add(f"{name}: throughput ratio", statistics.median(throughput), "x")
+        figures.add(f"{name}: throughput ratio, lowest", min(throughput), "x")
+        figures.add(f"{name}: throughput ratio, highest", max(throughput), "x")
+        cpu = [theirs.cpu_microseconds / ours.cpu_microseconds for ours, theirs in rounds]
+        figures.add(f"{name}: CPU ratio", statistics.median(cpu), "x")
 
 
 def _commands(*python_flags: str) -> dict[str, list[str]]:
