@@ -20,7 +20,7 @@ from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.bundle.build import expected_digest
 from provisioner.bundle.model import UNBUILT
 from provisioner.execution.actions import Action, ActionPlan, Change, hash_inputs
-from provisioner.execution.execute import self_checking
+from provisioner.execution.execute import run_once
 from provisioner.first_boot_keys import replace_first_boot_keys, with_first_boot_key
 from provisioner.operation_record import end_reconciled_operations
 from provisioner.phases.connect import disconnect
@@ -95,20 +95,20 @@ async def reconciling(
                 or traffic
                 or pool_steps
             ):
-                builder.add(Action("kubeconfig", "store the release and the kubeconfig"), self_checking(finish))
+                builder.add(Action("kubeconfig", "store the release and the kubeconfig"), run_once(finish))
             work.plan_hook("after_provision")
             if keys:
-                step = self_checking(lambda: replace_first_boot_keys(work.run, work.run.spec.hosts))
+                step = run_once(lambda: replace_first_boot_keys(work.run, work.run.spec.hosts))
                 builder.add(keys, step, phase=HOST_KEYS)
             if secret:
-                step = self_checking(lambda: store_secret(work.run, work.record, work.bundle.digest))
+                step = run_once(lambda: store_secret(work.run, work.record, work.bundle.digest))
                 builder.add(secret, step, phase=CLOUD_CREDENTIALS)
             if disks:
-                builder.add(disks, self_checking(lambda: prepare_disks(work.run, work.record)), phase=CLOUD_DISKS)
+                builder.add(disks, run_once(lambda: prepare_disks(work.run, work.record)), phase=CLOUD_DISKS)
             if traffic:
-                builder.add(traffic, self_checking(lambda: require_traffic(work.run)), phase=TEST_TRAFFIC)
+                builder.add(traffic, run_once(lambda: require_traffic(work.run)), phase=TEST_TRAFFIC)
             if pool_steps:
-                builder.add(Action("unlock", "unlock the hosts"), self_checking(work.let_go))
+                builder.add(Action("unlock", "unlock the hosts"), run_once(work.let_go))
             for action, step in pool_steps:  # a new cluster's members are listed with its other machines
                 builder.add(action if record.quorum_formed else dataclasses.replace(action, effects=()), step)
             builder.inputs = _inputs_hash(work) if exact else ""

@@ -11,10 +11,10 @@ from cluster.wording import pluralize
 from inventory.load_pools import AUTOSCALING_KEYS, as_declared, pool_from_options
 from inventory.model import Provider
 from inventory.pools.model import NodePool
-from provisioner.actions.action_log import save_state
 from provisioner.actions.autoscaler.location import require_autoscaler_possible
 from provisioner.actions.autoscaler.status import AutoscalerStatus, read_status
 from provisioner.actions.describe import describe_record
+from provisioner.actions.execute import execute
 from provisioner.actions.nodes.add import require_clock_of_a_master
 from provisioner.actions.pools.apply import PoolUpdater
 from provisioner.actions.pools.plan import losses, pool_summary
@@ -24,7 +24,6 @@ from provisioner.cli.nodes import DELETE_VOLUMES, DRAIN_TIMEOUT
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.errors import InventoryError
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.ledger import Ledger
 from provisioner.pools.declare import with_requested_pool
 from provisioner.pools.record import recorded_context
 
@@ -263,13 +262,13 @@ def _change(
         run = work.run()
         work.finish(run, require_clock_of_a_master(run))
         updater = PoolUpdater(work.home, work.run, **run_options)
-        builder = PlanBuilder(name, Ledger(work.home.ledger, "pools"), work.progress)
+        builder = PlanBuilder("pools", name)
         run_to_end(updater.plan_pool(builder, record, pool))
         if not should_execute_plan(builder.plan, digest, dry_run=dry_run, as_json=as_json):
             return
         if consequences := losses(builder.plan):
             work.confirm(consequences, sure=sure)
-        run_to_end(builder.execute(f"change pool {pool.name}", save_state(work.home)))
+        run_to_end(execute(run, builder, f"change pool {pool.name}"))
         members = [member.name for member in updater.record.pools.members_of(pool.name)]
         text = f"Pool {pool.name} has {pluralize(len(members), 'node')}"
         text += f": {', '.join(members)}." if members else "."

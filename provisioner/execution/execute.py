@@ -30,8 +30,8 @@ def step_for(do: Callable[[ItemT], Awaitable[None]], done: Callable[[ItemT], Awa
     return Step(lambda: do(item), lambda: done(item))
 
 
-def self_checking(do: Callable[[], Awaitable[object]], is_needed: Callable[[], object] = lambda: True) -> Step:
-    """Return the step for work that compares the actual state and waits for its result itself. It runs once."""
+def run_once(do: Callable[[], Awaitable[object]], is_needed: Callable[[], object] = lambda: True) -> Step:
+    """Return the step for work that leaves no state to check, such as a check or a hook. It is done once it has run."""
     has_run = False
 
     async def run() -> None:

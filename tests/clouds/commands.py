@@ -13,7 +13,7 @@ from provisioner.actions.describe import DescribedCluster, describe_record, mach
 from provisioner.bundle.model import Bundle
 from provisioner.cli import provision
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import self_checking
+from provisioner.execution.execute import run_once
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.phase_titles import CREATE_NETWORK
 from provisioner.plan import Phase
@@ -45,7 +45,7 @@ class Commands:
         add = PlanBuilder.add
 
         def add_without_ssh(builder, action, step, **how):
-            add(builder, action, step if action.id in _WITHOUT_SSH else self_checking(_nothing), **how)
+            return add(builder, action, step if action.id in _WITHOUT_SSH else run_once(_nothing), **how)
 
         monkeypatch.setattr(PlanBuilder, "add", add_without_ssh)
 

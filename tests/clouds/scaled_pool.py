@@ -13,7 +13,7 @@ from provisioner.actions.nodes import add
 from provisioner.actions.pools import apply as pools_apply
 from provisioner.actions.scaling import apply as scaling_apply
 from provisioner.cli.frame import ConnectionOptions, new_run
-from provisioner.execution.execute import self_checking
+from provisioner.execution.execute import run_once
 from provisioner.pools.declare import with_requested_pool
 from provisioner.pools.scaling import Scaling, fingerprint
 from provisioner.progress import PlainProgress
@@ -33,9 +33,9 @@ class ScaledPool:
         def machine_steps(joining):
             name = joining._host.name
             status = {"conditions": [{"type": "Ready", "status": "True"}]}
-            register = self_checking(lambda: self._register({"metadata": {"name": name}, "status": status}))
+            register = run_once(lambda: self._register({"metadata": {"name": name}, "status": status}))
             kept = {f"{name}/machine": steps(joining)[f"{name}/machine"], f"{name}/ready": register}
-            return {key: self_checking(mock.AsyncMock()) for key in steps(joining)} | kept
+            return {key: run_once(mock.AsyncMock()) for key in steps(joining)} | kept
 
         async def remove_nodes(run, leaving, after, *_, **__):
             self.home.write_record(after)
@@ -55,7 +55,7 @@ class ScaledPool:
                 "expecting_files": nothing,
                 "locked_hosts": nothing,
                 "master_taint_steps": lambda run, client, actions: {
-                    action.id: self_checking(mock.AsyncMock()) for action in actions
+                    action.id: run_once(mock.AsyncMock()) for action in actions
                 },
                 "ReleaseSender": nothing,
                 "require_clock_of_a_master": mock.AsyncMock(),

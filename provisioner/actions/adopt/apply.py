@@ -38,6 +38,7 @@ from provisioner.actions.adopt.read_hosts import (
 from provisioner.actions.certs.rotation_gates import SETTLE
 from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options
 from provisioner.actions.etcd.snapshot import take_snapshot
+from provisioner.actions.execute import execute
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
 from provisioner.actions.kubernetes_version import stated_version
 from provisioner.actions.upgrade.steps import KEPT_SNAPSHOTS
@@ -45,10 +46,9 @@ from provisioner.actions.write_files import with_etcd_as_it_runs, write_files
 from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.actions import Action, ActionPlan, hash_inputs
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import ignore_entry, self_checking
+from provisioner.execution.execute import run_once
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.invocation import typed_command
-from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import ETCD_UNIT
 from provisioner.operation_record import Adoption, Stage, VersionChange, end_operation, read_operation, record_operation
 from provisioner.operations import etcd
@@ -138,7 +138,7 @@ async def adopt_cluster(
         unless_accepted.pop_all()
     async with locked_hosts(run):
         await gather_facts(run, run.spec.hosts)
-        await builder.execute(f"adopt {run.spec.name}", ignore_entry)
+        await execute(run, builder, f"adopt {run.spec.name}")
     ca_generations.end(home)
     home.write_record(record)
     end_operation(home, Adoption)
@@ -146,12 +146,12 @@ async def adopt_cluster(
 
 
 def _plan(run: Run, record: ClusterRecord, first: Stage) -> PlanBuilder:
-    builder = PlanBuilder(run.spec.name, Ledger(run.home.ledger, "adopt"), run.progress)
+    builder = PlanBuilder("adopt", run.spec.name)
     for stage in list(_STAGES)[list(_STAGES).index(first) :]:
         phase, what = _STAGES[stage]
-        builder.add(Action(f"adopt/{stage}", what), self_checking(partial(_run_stage, run, stage)), phase=phase)
-    builder.add(Action("kubeconfig", "store the release and the kubeconfig"), self_checking(partial(_store, run)))
-    snapshot = self_checking(partial(take_snapshot, run, keep=KEPT_SNAPSHOTS))
+        builder.add(Action(f"adopt/{stage}", what), run_once(partial(_run_stage, run, stage)), phase=phase)
+    builder.add(Action("kubeconfig", "store the release and the kubeconfig"), run_once(partial(_store, run)))
+    snapshot = run_once(partial(take_snapshot, run, keep=KEPT_SNAPSHOTS))
     builder.add(Action("snapshot", "take a snapshot with the new snapshot key"), snapshot, phase="Take a snapshot")
     builder.inputs = hash_inputs(
         dataclasses.asdict(dataclasses.replace(record, inventory_name="")),

@@ -19,7 +19,7 @@ from provisioner.actions.kubeconfig_files import refresh_kubeconfig
 from provisioner.actions.write_files import files_step
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, Difference, chain
-from provisioner.execution.execute import self_checking
+from provisioner.execution.execute import run_once
 from provisioner.execution.fan_out import failures_in, raise_together
 from provisioner.execution.ledger import read_entries
 from provisioner.facts.ownership import raise_if_foreign
@@ -97,7 +97,7 @@ async def renew_certificates(
         issued = await asyncio.to_thread(issue_certificates, served.spec, pki, now, renew_all=not only_due)
         refresh_kubeconfig(run)
 
-    steps = {"issue": self_checking(issue), "files": files_step(run, outdated)}
+    steps = {"issue": run_once(issue), "files": files_step(run, outdated)}
     async with locked_hosts(served, any_clock=True):  # their clocks were read above
         await run_plan(run, plan, steps, phase="Renew certificates", description="renew certificates")
     if failures and pending_certificates(run.spec, pki, now):

@@ -21,7 +21,7 @@ from provisioner.actions.kubeconfig_files import refresh_kubeconfig
 from provisioner.actions.write_files import files_step
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, self_checking, step_for
+from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import ETCD_UNIT
 from provisioner.operation_record import CaRotation, Stage, record_operation
@@ -87,11 +87,11 @@ class _CaRotationSteps:
         steps: dict[str, Step] = {}
         for stage in stages:
             steps |= {
-                f"{stage}/tokens": self_checking(self._check_tokens),
+                f"{stage}/tokens": run_once(self._check_tokens),
                 f"{stage}/authorities": step_for(self._issue, self._is_issued, stage),
                 f"{stage}/files": files_step(self._run, self._run.spec.hosts),
                 f"{stage}/etcd": Step(self._restart_all, self._all_restarted),
-                f"{stage}/gate": self_checking(partial(self._gate, stage)),
+                f"{stage}/gate": run_once(partial(self._gate, stage)),
             }
             for host in self._run.spec.with_role(Role.ETCD):
                 steps[f"{stage}/etcd {host.name}"] = step_for(self._restart, self._is_restarted, host)

@@ -15,13 +15,14 @@ from pathlib import Path
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from inventory.model import ClusterSpec, HostSpec, Role
-from provisioner.actions.action_log import admin_client, save_state
+from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.cloud import NETWORK, TRYING_FALLBACK, ensure_endpoints, with_fallback_placement
 from provisioner.actions.cluster.ingress_kinds import wait_for_ingress_kinds
 from provisioner.actions.cluster.observe import build_bundle, observe, with_file_changes
 from provisioner.actions.cluster.old_templates import without_template_changes
 from provisioner.actions.cluster.traffic import mark_untested
 from provisioner.actions.describe import DescribedCluster, describe_record, with_applied_settings
+from provisioner.actions.execute import execute
 from provisioner.actions.hooks import hook_action, run_hook
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
 from provisioner.actions.settings.roll_out import plan_settings, with_staged_files
@@ -30,7 +31,7 @@ from provisioner.bundle.model import UNBUILT, Bundle
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, Change
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import self_checking
+from provisioner.execution.execute import run_once
 from provisioner.execution.fan_out import raise_together
 from provisioner.execution.ledger import Ledger, read_entries
 from provisioner.facts.host_facts import units_of
@@ -137,7 +138,7 @@ class Convergence:
     def __post_init__(self) -> None:
         run = self.run
         self._ledger = Ledger(run.home.ledger, "converge")
-        self.builder = PlanBuilder(run.spec.name, self._ledger, run.progress)
+        self.builder = PlanBuilder(self._ledger.verb, run.spec.name)
         running = [name for name, state in self.observed.machines.items() if state is MachineState.RUNNING]
         self._uninspected = [name for name in running if name not in run.facts]
         """The hosts that are unreachable until the network is changed."""
@@ -174,19 +175,17 @@ class Convergence:
         self.plan_build()
         if self.network:
             effects = tuple(self.network)
-            self.builder.add(
-                Action(NETWORK, display_title(NETWORK), effects=effects), self_checking(self._make_network)
-            )
+            self.builder.add(Action(NETWORK, display_title(NETWORK), effects=effects), run_once(self._make_network))
         if self._uninspected:
-            self.builder.add(Action("connect", "connect to the hosts"), self_checking(self._connect_running))
+            self.builder.add(Action("connect", "connect to the hosts"), run_once(self._connect_running))
         if self._has_before_hook:
             self._plan_creation()
-            self.builder.add(Action("lock", "lock the hosts and check their clocks"), self_checking(self._lock))
+            self.builder.add(Action("lock", "lock the hosts and check their clocks"), run_once(self._lock))
             self.plan_hook("before_provision")
             self._add(Phase.CHECK_HOSTS, self._check_hosts)
         if self._previous:
             await plan_settings(self.builder, self._settings_change, self._uninspected)
-        self.builder.add(Action("record", "store the inventory and its files"), self_checking(self._store))
+        self.builder.add(Action("record", "store the inventory and its files"), run_once(self._store))
         if self._has_before_hook:
             self._add(Phase.ISSUE_CERTIFICATES, self._issue_certificates)
         else:
@@ -195,7 +194,7 @@ class Convergence:
 
     def plan_hook(self, hook: str) -> None:
         if action := hook_action(self.run.spec, hook):
-            self.builder.add(action, self_checking(lambda: run_hook(self.run, hook, self.run.spec.hosts)))
+            self.builder.add(action, run_once(lambda: run_hook(self.run, hook, self.run.spec.hosts)))
 
     def plan_machines(self) -> None:
         """Add the actions that create and check the machines, and that issue their certificates."""
@@ -241,7 +240,7 @@ class Convergence:
                 with self.run.progress.phase(Phase.CHECK_HOSTS):
                     await self._check_hosts()
             await self._lock()
-            await self.builder.execute(f"{verb} {name}", save_state(self.run.home))
+            await execute(self.run, self.builder, f"{verb} {name}")
         elif self._ledger.verb in open_runs(runs_in(read_entries(self._ledger.path))):
             with self._ledger.running(f"confirm that {name} is up to date"):
                 pass  # the interrupted run's work has since completed on its own
@@ -270,14 +269,14 @@ class Convergence:
     ) -> None:
         listed = (*effects, *(change for change in self._changes if change.phase == phase))
         action = Action(phase, display_title(phase), effects=listed)
-        self.builder.add(action, self_checking(do, is_needed), phase=phase, after=after)
+        self.builder.add(action, run_once(do, is_needed), phase=phase, after=after)
 
     def _plan_creation(self) -> None:
         earlier = self.builder.last
         if self.network or self._lacks_machines():
             self._add(Phase.CREATE_MACHINES, self._create_machines, self._lacks_machines)
         if self.run.provider.shared_releases and self._needing_release():
-            step = self_checking(lambda: share_bundle(self.run, self.bundle))
+            step = run_once(lambda: share_bundle(self.run, self.bundle))
             self.builder.add(Action("share-release", "unpack the release for local machines"), step, after=earlier)
 
     def _lacks_machines(self) -> bool:

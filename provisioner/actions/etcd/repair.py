@@ -12,7 +12,7 @@ from provisioner.actions.etcd.plan_repair import NOSPACE, MemberSpace, plan_repa
 from provisioner.actions.etcd.restore import restored_revision
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, self_checking, step_for
+from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.facts.ownership import ForeignHostError
 from provisioner.operations import etcd, etcd_guard
 from provisioner.operations.etcd_members import connected_members
@@ -94,13 +94,13 @@ class _RepairSteps:
 
     def steps(self) -> dict[str, Step]:
         steps = {
-            "etcd/compact": self_checking(self._compact),
+            "etcd/compact": run_once(self._compact),
             "etcd/disarm": Step(self._disarm, self._is_disarmed),
         }
         for host in self._members:
             steps[f"{host.name}/clear"] = step_for(self._clear, self._is_clear, host)
-            steps[f"{host.name}/serve"] = self_checking(partial(self._serve, host))
-            steps[f"{host.name}/defragment"] = self_checking(partial(self._defragment, host))
+            steps[f"{host.name}/serve"] = run_once(partial(self._serve, host))
+            steps[f"{host.name}/defragment"] = run_once(partial(self._defragment, host))
         return steps
 
     async def _serve(self, host: HostSpec) -> None:

@@ -13,7 +13,7 @@ from provisioner.actions.describe import hosts_named
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference, chain
-from provisioner.execution.execute import Step, self_checking
+from provisioner.execution.execute import Step, run_once
 from provisioner.facts.host_facts import ETCD_UNIT, NAME_SERVER_UNIT, SERVING_UNITS, units_of
 from provisioner.operations import etcd, etcd_guard, etcd_members
 from provisioner.operations.etcd_members import Quorum
@@ -131,15 +131,15 @@ class _ReplaceSteps:
     def steps(self) -> dict[str, Step]:
         name = self._host.name
         return {
-            "snapshot": self_checking(self._take_snapshot),
+            "snapshot": run_once(self._take_snapshot),
             f"{name}/stop": Step(self._stop, self._is_stopped),
             f"etcd/remove {name}": Step(self._remove, self._is_removed),
-            f"{name}/wipe": self_checking(self._wipe),
+            f"{name}/wipe": run_once(self._wipe),
             f"etcd/add {name}": Step(self._add, self._is_added),
-            f"{name}/files": self_checking(self._install_files),
+            f"{name}/files": run_once(self._install_files),
             f"{name}/etcd": Step(self._start, self._is_running),
             f"etcd/promote {name}": Step(self._promote, self._is_voting_member),
-            f"{name}/services": self_checking(self._start_services),
+            f"{name}/services": run_once(self._start_services),
         }
 
     async def _quorum(self, *, health: bool = False) -> tuple[Quorum, Transport]:

@@ -25,7 +25,7 @@ from provisioner.actions.write_files import are_written, record_missed_change, w
 from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, self_checking, step_for
+from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, FEDERATION_LATE_UNITS, FEDERATION_UNITS
 from provisioner.operation_record import Restore, end_operation, read_operation, record_operation
@@ -162,7 +162,7 @@ class _RestoreSteps:
             "control-plane/stop": Step(self._stop_masters, self._masters_stopped),
             "etcd/stop": Step(self._stop_members, self._members_stopped),
             "etcd/start": Step(self._start_members, self._members_healthy),
-            "etcd/exclude": self_checking(self._exclude),
+            "etcd/exclude": run_once(self._exclude),
             "control-plane/keys": Step(self._add_retired_keys, self._have_keys),
             "control-plane/start": Step(self._start_masters, self._masters_serve),
         }

@@ -17,7 +17,7 @@ from provisioner.actions.nodes.master_taints import master_taint_steps
 from provisioner.actions.nodes.plan import plan_addition
 from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, self_checking
+from provisioner.execution.execute import Step, run_once
 from provisioner.execution.fan_out import raise_together
 from provisioner.facts.host_facts import RUNTIME_UNITS, units_of
 from provisioner.machines.cloud.machines import CloudMachines
@@ -157,7 +157,7 @@ class Joining:
             name: Step(perform if name in read_only else self._counted(perform), done)
             for name, (perform, done) in table.items()
         }
-        steps["fit"] = with_hooks(self._run, self._host, self_checking(self._check), before="before_provision")
+        steps["fit"] = with_hooks(self._run, self._host, run_once(self._check), before="before_provision")
         steps["ready"] = with_hooks(self._run, self._host, steps["ready"], after="after_provision")
         return {f"{self._host.name}/{name}": step for name, step in steps.items()}
 

@@ -21,7 +21,7 @@ from provisioner.actions.nodes.remove import Leaving
 from provisioner.bundle.model import Bundle
 from provisioner.errors import HostUnreachableError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, self_checking, step_for
+from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.facts.host_facts import ETCD_UNIT, FEDERATION_LATE_UNITS, SERVING_UNITS, units_of
 from provisioner.machines.base import MachineState
 from provisioner.operations import etcd_guard, etcd_members
@@ -169,7 +169,7 @@ class _ControlPlaneSteps:
 
     def steps(self) -> dict[str, Step]:
         steps: dict[str, Step] = {
-            "snapshot": self_checking(self._take_snapshot),
+            "snapshot": run_once(self._take_snapshot),
             "clients": Step(self._reconfigure_hosts, self._hosts_reconfigured),
         }
         for host in self._change.coming:

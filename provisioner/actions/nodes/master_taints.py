@@ -8,7 +8,7 @@ from inventory.model import HostSpec
 from provisioner.actions.write_files import are_written, record_missed_change, write_files
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action
-from provisioner.execution.execute import Step, self_checking
+from provisioner.execution.execute import Step, run_once
 from provisioner.operations.node_taints import taint_steps
 from provisioner.operations.units import restart_units
 from provisioner.phases.connect import connect_hosts, disconnect, locked_hosts
@@ -25,7 +25,7 @@ def master_taint_steps(run: Run, client: ApiClient, actions: Collection[Action])
         await _update_kubelet(run, masters[action.host])
 
     def step(action: Action) -> Step:
-        once = self_checking(partial(change, action))
+        once = run_once(partial(change, action))
 
         async def done() -> bool:
             return await once.done() and await on_nodes[action.id].done()

@@ -22,7 +22,7 @@ from provisioner.actions.settings.roll_out import api_is_ready, roll_out_setting
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import Step, self_checking
+from provisioner.execution.execute import Step, run_once
 from provisioner.machines.base import MachineState
 from provisioner.machines.registry import cloud_of
 from provisioner.operations.node_taints import taint_actions
@@ -87,7 +87,7 @@ class PoolUpdater:
         """Add the actions for one pool of `wanted`. Raises ProvisionError if they would delete data without consent."""
         if wanted != self.record:
             action = pool_action(self.record.pools.pool(pool.name), pool)
-            builder.add(action, self_checking(partial(self._update, wanted, pool)))
+            builder.add(action, run_once(partial(self._update, wanted, pool)))
         lost = await self.find_lost(wanted, wanted.pools.members_of(pool.name))
         async for action, step in self._steps(wanted, [pool], partial(self._find_data, wanted), lost):
             builder.add(action, step)
@@ -149,7 +149,7 @@ class PoolUpdater:
                     leave = Step(partial(self.leave, old, is_lost=old.name in lost), partial(self._has_left, old))
                     yield leave_action(old, data.get(old.name, ())), leave
             if pool.removing:
-                yield forget_action(pool), self_checking(partial(self._forget, pool))
+                yield forget_action(pool), run_once(partial(self._forget, pool))
 
     async def _update(self, wanted: ClusterRecord, pool: NodePool) -> None:
         """Apply the pool's labels and taints to its members, then store it."""

@@ -23,7 +23,7 @@ from provisioner.actions.secrets.plan_rotate_key import plan_key_rotation, targe
 from provisioner.actions.write_files import are_written, files_step
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step, self_checking, step_for
+from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import operator_tls
@@ -114,7 +114,7 @@ class _KeyRotationSteps:
             steps |= {
                 f"{step}/key": step_for(self._write, self._is_written, step),
                 f"{step}/files": files_step(self._run, masters_of(self._run)),
-                f"{step}/gate": self_checking(partial(self._gate, step)),
+                f"{step}/gate": run_once(partial(self._gate, step)),
             }
         return steps
 

@@ -19,14 +19,14 @@ from typing import NamedTuple
 from inventory.field import Change as FieldChange, fields_of
 from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.topology import CONTROL_PLANE_TAINT
-from provisioner.actions.action_log import admin_client, save_state
+from provisioner.actions.action_log import admin_client
+from provisioner.actions.execute import execute
 from provisioner.actions.write_files import are_written, group_by_release, write_files
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, Change
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import Step, self_checking
+from provisioner.execution.execute import Step, run_once
 from provisioner.execution.fan_out import for_each
-from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import ETCD_UNIT, units_of
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import operator_tls, readiness
@@ -93,13 +93,13 @@ async def plan_settings(
         add(f"{name}/settings", "apply the new settings and check its health", step, name)
 
     def add_health_check(name: str) -> None:
-        step = self_checking(lambda: started().check_writes(name))
+        step = run_once(lambda: started().check_writes(name))
         add(f"{name}/health", "check that it runs Pods with the new settings", step, name)
 
     for name in names:
         add_host(name)
     if is_full:  # the alarm stays until every member has the new quota
-        add("etcd/disarm", "disarm the NOSPACE alarm", self_checking(lambda: started().disarm()))
+        add("etcd/disarm", "disarm the NOSPACE alarm", run_once(lambda: started().disarm()))
         for name in names:
             if name not in planned.only_etcd:
                 add_health_check(name)
@@ -107,11 +107,11 @@ async def plan_settings(
 
 async def roll_out_settings(run: Run, previous: ClusterSpec) -> None:
     """Plan and apply the settings of `run.spec`, as part of another command. Raises ProvisionError."""
-    builder = PlanBuilder(run.spec.name, Ledger(run.home.ledger, "settings"), run.progress)
+    builder = PlanBuilder("settings", run.spec.name)
     await plan_settings(builder, lambda: (run, previous))
     if names := {action.host for action in builder.plan}:
         async with locked_hosts(run, [host for host in run.spec.hosts if host.name in names]):
-            await builder.execute(f"change the settings of {run.spec.name}", save_state(run.home))
+            await execute(run, builder, f"change the settings of {run.spec.name}")
 
 
 def _require_members(run: Run, uninspected: Collection[str]) -> None:

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 
 from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import log_actions
+from provisioner.actions.execute import log_actions
 from provisioner.actions.upgrade.plan import (
     EtcdVersions,
     check_containerd,

@@ -10,7 +10,7 @@ from provisioner.actions.upgrade import plan_version
 from provisioner.actions.upgrade.steps import KEPT_SNAPSHOTS, Failing, UpgradeSteps
 from provisioner.actions.upgrade.version_checks import require_no_newer_objects, version_of_server
 from provisioner.errors import ProvisionError
-from provisioner.execution.execute import Step, self_checking, step_for
+from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS
 from provisioner.operation_record import VersionChange, VersionStage, read_operation, record_operation
@@ -37,13 +37,13 @@ class VersionSteps:
     def steps(self) -> dict[str, Step]:
         run = self._run
         steps = {
-            plan_version.SNAPSHOT: self_checking(lambda: take_snapshot(run, keep=KEPT_SNAPSHOTS)),
-            plan_version.BASELINE: self_checking(
+            plan_version.SNAPSHOT: run_once(lambda: take_snapshot(run, keep=KEPT_SNAPSHOTS)),
+            plan_version.BASELINE: run_once(
                 lambda: for_each(run.spec.hosts, lambda host: self._steps_of(host).find_existing_failures(host))
             ),
-            plan_version.CHECK: self_checking(self._check_objects),
-            plan_version.LAST_CHECK: self_checking(self._check_objects),
-            plan_version.STORE: self_checking(self._store),
+            plan_version.CHECK: run_once(self._check_objects),
+            plan_version.LAST_CHECK: run_once(self._check_objects),
+            plan_version.STORE: run_once(self._store),
         }
         for stage in plan_version.remaining_stages(self.change):
             steps[f"kubernetes/{stage}"] = step_for(self._enter, self._has_entered, stage)

@@ -12,11 +12,10 @@ import pytest
 from provisioner.errors import ConnectionLostError, ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, Difference, InvalidPlanError, chain
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import Step, execute_plan, self_checking
+from provisioner.execution.execute import Step, execute_plan, run_once
 from provisioner.execution.failpoints import VARIABLE
 from provisioner.execution.fan_out import MAX_CONNECTION_LOSSES, SeveralHostsError, retry_on_connection_loss
 from provisioner.execution.ledger import Ledger, read_entries
-from provisioner.progress import PlainProgress
 
 
 class World:
@@ -225,7 +224,7 @@ async def test_failure_in_the_task_group_of_a_step_is_raised(tmp_path):
 
     plan = ActionPlan("grow", "c", (Action("a", "fail"),))
     with pytest.raises(ExceptionGroup) as raised:
-        await execute_plan(plan, {"a": self_checking(do)}, Ledger(tmp_path / "ledger", "grow"), cancel_on_failure=True)
+        await execute_plan(plan, {"a": run_once(do)}, Ledger(tmp_path / "ledger", "grow"), cancel_on_failure=True)
 
     assert raised.group_contains(ConnectionLostError)
 
@@ -233,7 +232,7 @@ async def test_failure_in_the_task_group_of_a_step_is_raised(tmp_path):
 async def test_failure_can_cancel_the_actions_that_are_running(tmp_path):
     world, plan = World(), a_plan()
     world.broken = {"a"}
-    steps = world.steps(plan) | {"e": self_checking(asyncio.Event().wait)}
+    steps = world.steps(plan) | {"e": run_once(asyncio.Event().wait)}
 
     with pytest.raises(ProvisionError, match="one: broken"):
         await execute_plan(plan, steps, Ledger(tmp_path / "ledger", "grow"), cancel_on_failure=True)
@@ -241,8 +240,8 @@ async def test_failure_can_cancel_the_actions_that_are_running(tmp_path):
     assert not {"c", "d"} & set(world.order)
 
 
-def test_contributed_action_follows_all_earlier_ones_by_default(tmp_path):
-    builder, step = PlanBuilder("dev", Ledger(tmp_path / "ledger", "grow"), PlainProgress()), World().step("")
+def test_contributed_action_follows_all_earlier_ones_by_default():
+    builder, step = PlanBuilder("grow", "dev"), World().step("")
 
     for name, after in (("a", None), ("b", None), ("c", ["a"]), ("d", None)):
         builder.add(Action(name, name), step, after=after)

@@ -5,16 +5,18 @@ import datetime as dt
 import html.parser
 import json
 import pathlib
+from unittest import mock
 
 import pytest
 from click.testing import CliRunner
 
 from inventory.model import HostSpec
+from provisioner.actions.execute import execute
 from provisioner.cli import provision
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action
 from provisioner.execution.builder import PlanBuilder
-from provisioner.execution.execute import ignore_entry, self_checking
+from provisioner.execution.execute import run_once
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Entry, Event, Ledger, read_entries
 from provisioner.progress import PlainProgress
@@ -94,9 +96,9 @@ def test_secrets_are_redacted() -> None:
 
 
 async def join_nodes(ledger, work):
-    builder = PlanBuilder("dev", ledger, PlainProgress())
-    builder.add(Action("Join nodes", "Join nodes"), self_checking(work), phase="Join nodes")
-    await builder.execute("converge dev", ignore_entry)
+    builder = PlanBuilder(ledger.verb, "dev")
+    builder.add(Action("Join nodes", "Join nodes"), run_once(work), phase="Join nodes")
+    await execute(mock.Mock(home=mock.Mock(ledger=ledger.path), progress=PlainProgress()), builder, "converge dev")
 
 
 def test_the_command_writes_one_file(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,7 @@ import io
 import pytest
 
 from inventory.model import ClusterSpec
-from provisioner.actions.action_log import log_actions
+from provisioner.actions.execute import log_actions
 from provisioner.actions.team_state import attach_state, locked_state, refresh_state, share_state, unlock_state
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, chain
