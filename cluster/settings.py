@@ -31,16 +31,13 @@ KUBELET_DIR = PurePosixPath("/var/lib/kubelet")
 CONTAINERD_DIR = PurePosixPath("/var/lib/containerd")
 CONTAINERD_SOCKET = PurePosixPath("/run/containerd/containerd.sock")
 POD_STARTS_VARIABLE = "HANSE_POD_STARTS_SOCKET"
-"""
-The socket on which the kubelet notifies kube-proxy of starting Pods. Units pass it as an environment variable rather
-than a flag, because older releases without this feature run from the same units.
-"""
+"""The default for --pod-starts-socket, on which the kubelet notifies kube-proxy of starting Pods."""
 UNNEEDED_PLUGINS_VARIABLE = "HANSE_DISABLE_ADMISSION_PLUGINS"
-"""The apiserver's default for --disable-admission-plugins, for the same reason."""
+"""The apiserver's default for --disable-admission-plugins."""
 ADDONS_VARIABLE = "HANSE_ADDONS_DIR"
 """The directory of addon manifests that the controller manager keeps applied. If unset, there are no addons."""
 PROMETHEUS_VARIABLE = "HANSE_PROMETHEUS_URL"
-"""The apiserver's default for --prometheus-url, for the same reason."""
+"""The apiserver's default for --prometheus-url."""
 HEALTH_CHECKS_VARIABLE = "HANSE_ANONYMOUS_READYZ"
 """If `true`, the apiserver serves /readyz without credentials, which cloud load balancers cannot send."""
 CLOUD_SECRET = "hanse-cloud-controller"  # noqa: S105 - the name of a Secret

@@ -16,13 +16,12 @@ The roles read these variables:
 - hanse_host.api_url, client_url and peer_url: where the other hosts reach its API server and its etcd member.
 - hanse_host.ports (api, etcd_client, etcd_peer): where they listen, which depends on hanse_host.shares_machine.
 - hanse_python (only with shares_machine): the command that runs Python in the host's container.
-- hanse_host.renews_expired: whether the release renews expired certificates and checks the clock.
 - hanse_host.targets (only the host that runs Prometheus): masters, etcd, ingress and log_shippers (lists of {name,
   address}; only nodes, whose kubelets expose their metrics). Ansible evaluates shared variables again for each host, so
   lists that grow with the cluster do not belong in hanse_cluster.
 - hanse_settings: the files and flags that result from the operator's settings; see `inventory.settings.export`.
 - hanse_release: digest of the release under /opt/hanse/releases.
-- hanse_release_environment: NAME=VALUE for each variable that the release's Debian programs need.
+- hanse_features: the release's features. Only the frozen templates read it.
 - hanse_renewed: certificates that hosts renew themselves, as paths under /etc/kubernetes/pki without .crt or .key.
 - hanse_log_files (nodes): name under /etc/kubernetes/log-shipper -> file on the operator's machine.
 - hanse_addons (masters): path under /etc/kubernetes/addons -> file on the operator's machine.
@@ -59,8 +58,6 @@ class ExportContext:
     """Host name -> release that its etcd member runs, if it differs from `release`."""
     interpreters: Mapping[str, str] = field(default_factory=dict)
     """Host name -> the Python that runs Ansible's modules there."""
-    release_environment: Sequence[str] = ()
-    """The value of `hanse_release_environment`."""
     renewed: Sequence[str] = ()
     """The value of `hanse_renewed`."""
     provider_ids: Mapping[str, str] = field(default_factory=dict)
@@ -85,7 +82,6 @@ def ansible_inventory(
     shared = {
         "hanse_cluster": cluster_variables(spec),
         "hanse_release": context.release,
-        "hanse_release_environment": list(context.release_environment),
         "hanse_renewed": list(context.renewed),
     }
     return {

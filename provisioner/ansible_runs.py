@@ -24,15 +24,13 @@ from typing import Any
 
 import psutil
 
-import playbooks
 from inventory.ansible_export import as_literal
+from provisioner.bundle.templates import Templates, project_files
 from provisioner.errors import HostUnfitError, HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import raise_together
 from provisioner.phase_status import current_phase
 from provisioner.remove_tree import remove_tree
 from provisioner.transports.base import COMMAND_TIMEOUT
-
-PLAYBOOKS = Path(playbooks.__path__[0])
 
 OnLine = Callable[[str, str], None]
 """Called with a host name and a message."""
@@ -81,7 +79,8 @@ class Ansible:
         _remove_remains(base)
         self.folder = Path(tempfile.mkdtemp(prefix=f"{_PREFIX}{os.getpid()}-", dir=base))
         self._inventory = self.folder / "hosts.json"
-        self._playbooks = _plain_playbooks(self.folder)
+        self._playbooks = self.folder / "playbooks"
+        self._add_files(project_files())
         options = ["-i", str(self._inventory), "--diff", *(["--check"] if check else [])]
         if limit:
             options.append(f"--limit={','.join((*limit, 'localhost'))}")
@@ -103,18 +102,21 @@ class Ansible:
                     Path(f"{name}{more}").symlink_to(f"{path.absolute()}{more}")
         return str(name)
 
-    async def run(self, inventory: Mapping[str, Any], on_line: OnLine | None = None) -> dict[str, HostResult]:
+    async def run(
+        self, inventory: Mapping[str, Any], on_line: OnLine | None = None, templates: Templates | None = None
+    ) -> dict[str, HostResult]:
         """
         Run the playbook on an inventory in Ansible's JSON format, and return the result for each host.
 
-        `on_line` is called when a task changes a host. Raises ProvisionError if Ansible itself failed or skipped a
-        host; use `raise_failed` for failed tasks.
+        `on_line` is called when a task changes a host. `templates` provides site.yml. Raises ProvisionError if
+        Ansible itself failed or skipped a host; use `raise_failed` for failed tasks.
         """
         self._on_line = on_line or self._on_line
         self._results |= {name: HostResult() for name in _host_names(inventory)}
         partial = self.folder / "hosts.new"
         with contextlib.suppress(FileNotFoundError):  # Ansible has already exited; the error is raised below
             partial.write_text(json.dumps(as_literal(inventory)))
+            self._add_files(templates.files if templates else {})
             partial.rename(self._inventory)
         if self._is_hook:
             self._results.setdefault("localhost", HostResult())
@@ -146,18 +148,61 @@ class Ansible:
         if not self._ended.cancelled():
             self._ended.exception()  # mark as retrieved; `run` raises it
 
+    def _add_files(self, files: Mapping[str, str]) -> None:
+        for name, content in files.items():
+            (self._playbooks / name).parent.mkdir(parents=True, exist_ok=True)
+            (self._playbooks / name).write_text(content, "utf-8")
+
     def _run(self, options: Sequence[str], become_password: str, ssh_password: str) -> tuple[str, str]:
         try:
             with (
                 _password_pipe(self.folder, become_password) as become,
                 _password_pipe(self.folder, ssh_password, "connection") as connection,
             ):
-                options = [*become, *connection, *options]
-                settings = _hook_settings() if self._is_hook else {}
-                return _run(self.folder, self._playbooks, options, self._on_event, self._stopped.is_set, settings)
+                return self._run_program([*become, *connection, *options])
         finally:
             _end_connections(self.folder)
             remove_tree(self.folder)
+
+    def _run_program(self, options: Sequence[str]) -> tuple[str, str]:
+        """Block until Ansible exits. Return its status and the end of its output."""
+        import ansible_runner  # imported late because it takes 0.3 s
+
+        if self._stopped.is_set():
+            return "canceled", ""
+        # The interval at which ansible-runner checks for cancellation. Without this file, it ignores the argument.
+        (self.folder / "env").mkdir()
+        (self.folder / "env" / "settings").write_text('{"pexpect_timeout": 0.2}')
+        own_programs = str(Path(sys.executable).parent)
+        operators = {name for name in os.environ if name.startswith("ANSIBLE_")}
+        overrides = {
+            **(_hook_settings() if self._is_hook else {}),
+            "ANSIBLE_CONFIG": str(self._playbooks / "ansible.cfg"),
+            "ANSIBLE_LOCAL_TEMP": f"{self.folder}/work",
+            "ANSIBLE_HOME": f"{self.folder}/home",
+            "ANSIBLE_SSH_CONTROL_PATH_DIR": f"{self.folder}/cp",
+            "ANSIBLE_HOST_KEY_CHECKING": "True",  # ansible-runner's default is False
+            "OBJC_DISABLE_INITIALIZE_FORK_SAFETY": "YES",  # otherwise macOS may abort Ansible's forked workers
+            "PATH": f"{own_programs}:{os.environ.get('PATH', '/usr/bin:/bin')}",
+        }
+        run = ansible_runner.interface.init_runner(
+            private_data_dir=str(self.folder),
+            binary=sys.executable,
+            # Pass the inventory on the command line. ansible-runner treats the path of a missing file as the
+            # inventory's content, and Ansible would succeed without hosts.
+            cmdline=shlex.join(["-P", str(_PROGRAM), *options]),
+            project_dir=str(self._playbooks),
+            envvars={**dict.fromkeys(operators, ""), **overrides},
+            suppress_env_files=True,
+            quiet=True,
+            event_handler=self._on_event,
+            cancel_callback=self._stopped.is_set,
+        )
+        unset = {name for name in operators if not run.config.env.get(name)}  # ansible-runner has set the rest
+        run.config.env = environment(run.config.env, overrides, unset)
+        run.run()
+        with run.stdout as output:
+            return str(run.status), output.read()[-2000:]
 
     def _on_event(self, event: dict[str, Any]) -> bool:
         if event.get("event") == "playbook_on_no_hosts_matched":
@@ -213,13 +258,6 @@ def _hook_settings() -> dict[str, str]:
     return settings
 
 
-def _plain_playbooks(folder: Path) -> Path:
-    """Return the playbooks' directory, or a copy if its path has characters that Ansible would expand."""
-    if _PLAIN.fullmatch(str(PLAYBOOKS)):
-        return PLAYBOOKS
-    return Path(shutil.copytree(PLAYBOOKS, folder / "playbooks"))
-
-
 def _scratch() -> str:
     """Return a directory with a short path without special characters. It appears in socket paths and ssh arguments."""
     for candidate in ("/dev/shm", tempfile.gettempdir(), "/tmp"):  # noqa: S108 - mkdtemp uses mode 0700
@@ -269,54 +307,6 @@ def _end_connections(folder: Path) -> None:
         except subprocess.TimeoutExpired:  # the connection then ends when it has been idle for a minute
             process.kill()
             process.wait()
-
-
-def _run(
-    folder: Path,
-    source: Path,
-    options: Sequence[str],
-    on_event: Callable[[dict[str, Any]], bool],
-    stopped: Callable[[], bool],
-    settings: Mapping[str, str],
-) -> tuple[str, str]:
-    """Run Ansible with the playbooks in `source`. Blocks. Return its status and the end of its output."""
-    import ansible_runner  # imported late because it takes 0.3 s
-
-    if stopped():
-        return "canceled", ""
-    # The interval at which ansible-runner checks for cancellation. It ignores the argument if this file is missing.
-    (folder / "env").mkdir()
-    (folder / "env" / "settings").write_text('{"pexpect_timeout": 0.2}')
-    own_programs = str(Path(sys.executable).parent)
-    operators = {name for name in os.environ if name.startswith("ANSIBLE_")}
-    overrides = {
-        **settings,
-        "ANSIBLE_CONFIG": str(source / "ansible.cfg"),
-        "ANSIBLE_LOCAL_TEMP": f"{folder}/work",
-        "ANSIBLE_HOME": f"{folder}/home",
-        "ANSIBLE_SSH_CONTROL_PATH_DIR": f"{folder}/cp",
-        "ANSIBLE_HOST_KEY_CHECKING": "True",  # ansible-runner's default is False
-        "OBJC_DISABLE_INITIALIZE_FORK_SAFETY": "YES",  # otherwise macOS may abort Ansible's forked workers
-        "PATH": f"{own_programs}:{os.environ.get('PATH', '/usr/bin:/bin')}",
-    }
-    run = ansible_runner.interface.init_runner(
-        private_data_dir=str(folder),
-        binary=sys.executable,
-        # Pass the inventory on the command line. ansible-runner treats the path of a missing file as the inventory's
-        # content, and Ansible would succeed without hosts.
-        cmdline=shlex.join(["-P", str(_PROGRAM), *options]),
-        project_dir=str(source),
-        envvars={**dict.fromkeys(operators, ""), **overrides},
-        suppress_env_files=True,
-        quiet=True,
-        event_handler=on_event,
-        cancel_callback=stopped,
-    )
-    unset = {name for name in operators if not run.config.env.get(name)}  # ansible-runner has set the others itself
-    run.config.env = environment(run.config.env, overrides, unset)
-    run.run()
-    with run.stdout as output:
-        return str(run.status), output.read()[-2000:]
 
 
 def _host_names(inventory: Mapping[str, Any]) -> set[str]:

@@ -9,6 +9,7 @@ been installed on the operator's machine.
     clusters/NAME/bundle/DIGEST.arm64.tar.zst  their archives for arm64
     clusters/NAME/bundle/ARCHIVE.sha256        the checksum of an archive that differs from the recorded one
     clusters/NAME/release-contents/ARCHIVE     the content digest that verifies a copy from a host
+    clusters/NAME/release-contents/DIGEST.templates  the templates of each release that hosts have run
 
 `bundle/` is not shared with colleagues. A machine that lacks an archive gets one with the same files, but other bytes.
 """
@@ -20,7 +21,6 @@ import tempfile
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import overload
 
 from cluster.process.atomic_file import write_atomically
 from cluster.stored_formats import RELEASES, Content
@@ -93,7 +93,7 @@ def keep_release(home: ClusterHome, bundle: Bundle) -> None:
         earlier, raised_from = state.earlier, state.raised_from
     release = _store_archives(home, bundle)
     _write(home, ReleaseState(release, earlier, raised_from=raised_from))
-    for path in (*_archives(home).glob("*"), *_contents(home).glob("*")):
+    for path in (*_archives(home).glob("*"), *contents_directory(home).glob("*.tar.zst")):
         if path.name.partition(".")[0] not in (release.digest, earlier and earlier.digest):
             path.unlink()
 
@@ -104,7 +104,7 @@ def record_contents(home: ClusterHome) -> None:
     for release in filter(None, (state.current, state.earlier) if state else ()):
         for architecture in release.architectures:
             archive = release.archive(architecture)
-            target = _contents(home) / archive.name
+            target = contents_directory(home) / archive.name
             if target.exists() or _own_checksum(archive).exists():
                 continue
             if file_sha256(archive) == release.checksums[architecture]:
@@ -113,7 +113,7 @@ def record_contents(home: ClusterHome) -> None:
 
 def recorded_contents(home: ClusterHome, digest: str, architecture: Architecture) -> str:
     """Return the content digest of an archive, or "" if no machine that has the archive has recorded it."""
-    path = _contents(home) / archive_name(digest, architecture)
+    path = contents_directory(home) / archive_name(digest, architecture)
     return path.read_text().strip() if path.exists() else ""
 
 
@@ -203,54 +203,25 @@ def recorded_bundle(home: ClusterHome) -> Bundle | None:
     return state.current
 
 
-@overload
-def bundle_of(
-    home: ClusterHome,
-    report: Report,
-    components: Sequence[ComponentBuild] = (),
-    *,
-    initial_release: str = "",
-    architectures: Collection[Architecture] = (),
-) -> Bundle: ...
+def bundle_of(home: ClusterHome, report: Report, components: Sequence[ComponentBuild] = ()) -> Bundle:
+    """Return the release that hosts should run, and build it if it is the installed one. See `known_bundle`."""
+    return known_bundle(home, report, components) or ensure_bundle(home.cache, report, (), components)
 
 
-@overload
-def bundle_of(
-    home: ClusterHome,
-    report: Report,
-    components: Sequence[ComponentBuild] = (),
-    *,
-    initial_release: str = "",
-    build: bool,
-) -> Bundle | None: ...
-
-
-def bundle_of(
-    home: ClusterHome,
-    report: Report,
-    components: Sequence[ComponentBuild] = (),
-    *,
-    initial_release: str = "",
-    architectures: Collection[Architecture] = (),
-    build: bool = True,
+def known_bundle(
+    home: ClusterHome, report: Report, components: Sequence[ComponentBuild], initial_release: str = ""
 ) -> Bundle | None:
     """
-    Return the release that hosts should run: the recorded one, or the installed one for a new cluster.
+    Return the release that hosts should run: the recorded one, or for a new cluster the installed one if it is built.
 
     Args:
-        report: Called for slow steps, and if the recorded release differs from the installed one.
+        report: Called if the recorded release differs from the installed one.
         components: The inventory's upstream builds.
         initial_release: The digest of an imported release to use for a new cluster.
-        architectures: The architectures to build for.
-        build: If false, return None instead of building.
     """
     recorded = recorded_bundle(home)
-    if recorded is None and initial_release:
-        return find_bundle(home, initial_release, {})
-    if recorded is None and build:
-        return ensure_bundle(home.cache, report, architectures, components)
     if recorded is None:
-        return built_bundle(home.cache, components)
+        return find_bundle(home, initial_release, {}) if initial_release else built_bundle(home.cache, components)
     if expected_digest(home.cache, components) != recorded.digest:
         report(
             f"{home.kind} {home.name} stays on its release {recorded.digest}; "
@@ -434,7 +405,7 @@ def _state_file(home: ClusterHome) -> Path:
     return home.path / "release.json"
 
 
-def _contents(home: ClusterHome) -> Path:
+def contents_directory(home: ClusterHome) -> Path:
     return home.path / "release-contents"
 
 

@@ -70,6 +70,21 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         default=os.environ.get(ADDONS_VARIABLE) or None,
         help=f"directory of addon manifests to keep applied; default ${ADDONS_VARIABLE}, or none",
     )
+    parser.add_argument(
+        "--cloud",
+        default=os.environ.get("HANSE_CLOUD") or os.environ.get("HANSE_CLOUD_WITH_SECRET", ""),
+        help="the cloud whose controllers run; default $HANSE_CLOUD, or none",
+    )
+    parser.add_argument(
+        "--cloud-cluster-id",
+        default=os.environ.get("HANSE_CLOUD_CLUSTER_ID", ""),
+        help="the ID that marks the cluster's cloud resources; default $HANSE_CLOUD_CLUSTER_ID",
+    )
+    parser.add_argument(
+        "--api-virtual-address",
+        default=os.environ.get("HANSE_API_VIRTUAL_ADDRESS", ""),
+        help="the address that the masters share; default $HANSE_API_VIRTUAL_ADDRESS, or none",
+    )
     return parse_flags(parser, argv)
 
 
@@ -98,10 +113,9 @@ def settings_of(options: argparse.Namespace) -> ManagerSettings:
         signing_key_file=options.cluster_signing_key_file,
         signing_duration=options.cluster_signing_duration,
         cluster_name=options.cluster_name,
-        # Environment variables rather than flags, so that an older release still starts.
-        cloud=os.environ.get("HANSE_CLOUD") or os.environ.get("HANSE_CLOUD_WITH_SECRET", ""),
-        cloud_cluster_id=os.environ.get("HANSE_CLOUD_CLUSTER_ID", ""),
-        api_virtual_address=os.environ.get("HANSE_API_VIRTUAL_ADDRESS", ""),
+        cloud=options.cloud,
+        cloud_cluster_id=options.cloud_cluster_id,
+        api_virtual_address=options.api_virtual_address,
         addons_dir=options.addons_dir,
     )
 

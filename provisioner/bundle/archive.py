@@ -15,7 +15,7 @@ import shutil
 import stat
 import subprocess
 import tarfile
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import IO
 
@@ -36,8 +36,7 @@ def write_segment(tree: Path, segment: Path) -> None:
 
     Every file is readable by all users and writable only by root, whatever the umask was during the build.
     """
-    compressor = zstandard.ZstdCompressor(level=_LEVEL, threads=-1, write_checksum=True)
-    with compressor.stream_writer(segment.open("wb")) as out:
+    with _compressed(segment, _LEVEL) as out:
         for path in sorted(tree.rglob("*")):
             member = _member(path, f"./{path.relative_to(tree).as_posix()}")
             out.write(member.tobuf(tarfile.GNU_FORMAT))
@@ -86,12 +85,23 @@ def content_digest(archive: Path, keep: Callable[[tarfile.TarInfo, IO[bytes]], N
 
 def repack(untrusted: Path, target: Path) -> str:
     """Write an archive with only what the content digest covers, and return the digest. Raise TarError or OSError."""
-    compressor = zstandard.ZstdCompressor(level=_FAST_LEVEL, threads=-1, write_checksum=True)
-    with (
-        compressor.stream_writer(target.open("wb")) as compressed,
-        tarfile.open(fileobj=compressed, mode="w|", format=tarfile.GNU_FORMAT) as tar,
-    ):
+    with writing_archive(target, _FAST_LEVEL) as tar:
         return content_digest(untrusted, tar.addfile)
+
+
+@contextlib.contextmanager
+def writing_archive(target: Path, level: int = _LEVEL) -> Iterator[tarfile.TarFile]:
+    with (
+        _compressed(target, level) as stream,
+        tarfile.open(fileobj=stream, mode="w|", format=tarfile.GNU_FORMAT) as tar,
+    ):
+        yield tar
+
+
+def add_file(tar: tarfile.TarFile, name: str, content: bytes) -> None:
+    member = tarfile.TarInfo(name)
+    member.size = len(content)
+    tar.addfile(member, io.BytesIO(content))
 
 
 def unpack_archive(archive: Path, target: Path, launcher: Sequence[str] = ()) -> None:
@@ -126,6 +136,10 @@ def extract_runtime(archive: Path, target: Path) -> bool:
             elif has_runtime:
                 break
     return has_runtime
+
+
+def _compressed(target: Path, level: int) -> zstandard.ZstdCompressionWriter:
+    return zstandard.ZstdCompressor(level=level, threads=-1, write_checksum=True).stream_writer(target.open("wb"))
 
 
 def _decompressed(archive: Path) -> zstandard.ZstdDecompressionReader:

@@ -30,6 +30,7 @@ from provisioner.bundle.errors import BundleBuildError
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.layers import Layers, Report, hash_files, hash_of, recipe
 from provisioner.bundle.model import Bundle
+from provisioner.bundle.templates import IN_RELEASE, PLAYBOOKS, templates_in
 from provisioner.bundle.versions import versions_in
 from provisioner.file_lock import file_lock
 
@@ -127,6 +128,7 @@ def release_metadata(
         "kubernetes": PATCH_VERSIONS[NEWEST],
         "architecture": architecture,
         "features": list(features),
+        "templates": templates_in(PLAYBOOKS).checksum,
         "replaced_packages": replaced,
     }
     return with_version_header(RELEASE, content)
@@ -147,6 +149,7 @@ def _add_archive(
         tree.mkdir()
         (tree / "release.json").write_text(json.dumps(release) + "\n")
         (tree / "packages.json").write_text(json.dumps(packages, indent=1, sort_keys=True) + "\n")
+        templates_in(PLAYBOOKS).write(tree / IN_RELEASE)
         if layers.compiler is None:
             (tree / UNCOMPILED).touch()
         write_segment(tree, metadata)
@@ -173,7 +176,8 @@ def _sources_hash() -> str:
 def _index_path(cache: Path, sources: str, components: Sequence[ComponentBuild]) -> Path:
     """Return the file that describes the release with these inputs. The URL of a build is not an input."""
     builds = [(build.name, build.version, [download.sha256 for download in build.downloads]) for build in components]
-    inputs = hash_of(recipe(), sources, hash_files((LOCK_FILE, services.LOCK_FILE)), builds)
+    locks = hash_files((LOCK_FILE, services.LOCK_FILE))
+    inputs = hash_of(recipe(), sources, templates_in(PLAYBOOKS).checksum, locks, builds)
     return cache / "bundles" / f"{inputs}.json"
 
 

@@ -1,7 +1,8 @@
 """
 What the services of a release can do. A release lists its features in release.json.
 
-Today's templates and phases also manage older releases. They ask for a feature, never for a release's age or version.
+The phases and the frozen templates manage older releases. They ask for a feature, never for a release's age or
+version. A change to the templates needs no feature, because a release brings its own.
 """
 
 from collections.abc import Collection
@@ -72,8 +73,3 @@ def _implied_by(versions: ReleaseVersions) -> list[ReleaseFeature]:
         ReleaseFeature.BGP: versions.bird,
     }
     return [feature for feature, version in components.items() if version]
-
-
-def unit_environment(missing: Collection[ReleaseFeature]) -> list[str]:
-    """Return the variables that the units of a release need in order to run its Debian programs."""
-    return ["LD_LIBRARY_PATH=/opt/hanse/current/lib"] if ReleaseFeature.RUNTIME in missing else []

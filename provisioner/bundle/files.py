@@ -5,25 +5,26 @@ The file is a tar archive of bundle.json (the digest and checksums) and one rele
 """
 
 import contextlib
-import hashlib
-import io
 import json
+import shutil
 import tarfile
 import tempfile
 from pathlib import Path
 from typing import IO, Any
 
-from cluster.stored_formats import BUNDLE, RELEASE, migrate_to_current, with_version_header
+from cluster.stored_formats import BUNDLE, RELEASE, TEMPLATES, migrate_to_current, parsed, with_version_header
 from provisioner.bundle.architectures import Architecture
-from provisioner.bundle.archive import read_members
+from provisioner.bundle.archive import add_file, read_members
+from provisioner.bundle.download import file_sha256
 from provisioner.bundle.model import Bundle, archive_name
+from provisioner.bundle.templates import IN_RELEASE, Templates, templates_file
 from provisioner.bundle.versions import ReleaseVersions, versions_in
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.state_files import known_format, read_stored, write_stored
 
 _MANIFEST, _STEM = "bundle.json", "release"
-_MAX_METADATA = 1 << 16
-_METADATA = _RELEASE, _PACKAGES = "./release.json", "./packages.json"
+_MAX_METADATA = 1 << 22
+_METADATA = _RELEASE, _PACKAGES, _TEMPLATES = "./release.json", "./packages.json", f"./{IN_RELEASE}"
 _EXPORT_AGAIN = "Create one with `provision bundle export FILE` on a machine with Internet access."
 
 
@@ -34,9 +35,7 @@ def export_bundle(bundle: Bundle, target: Path) -> None:
     partial = target.with_name(f".{target.name}.part")
     try:
         with tarfile.open(partial, "w") as tar:
-            entry = tarfile.TarInfo(_MANIFEST)
-            entry.size = len(manifest)
-            tar.addfile(entry, io.BytesIO(manifest))
+            add_file(tar, _MANIFEST, manifest)
             for architecture in checksums:
                 tar.add(bundle.archive(architecture), archive_name(_STEM, architecture))
         partial.rename(target)
@@ -53,13 +52,15 @@ def import_bundle(source: Path, cache: Path) -> Bundle:
     directory.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=directory, prefix=".importing-") as scratch:
         extracted = _extract(source, Path(scratch))
-        versions = [_read_versions(extracted.archive(architecture), source) for architecture in extracted.checksums]
+        (versions, templates), *_ = [_read_metadata(extracted.archive(name), source) for name in extracted.checksums]
+        if templates:
+            templates.write(templates_file(directory, extracted.digest))
         # The same release may have been imported before for another architecture.
         earlier = imported(cache, extracted.digest)
         checksums = {**(earlier.checksums if earlier else {}), **extracted.checksums}
         for archive in Path(scratch).iterdir():
             archive.replace(directory / archive.name)
-    bundle = Bundle(extracted.digest, directory, checksums, versions[0])
+    bundle = Bundle(extracted.digest, directory, checksums, versions)
     record_import(bundle)
     return bundle
 
@@ -95,7 +96,7 @@ def forget_imported(cache: Path, digest: str) -> None:
             why=f"releases in {directory}: {', '.join(imported_digests(cache)) or 'none'}",
             next_step="Specify one of these releases.",
         )
-    for path in (directory / f"{digest}.json", *archives):
+    for path in (directory / f"{digest}.json", templates_file(directory, digest), *archives):
         path.unlink(missing_ok=True)
 
 
@@ -105,8 +106,8 @@ def _extract(source: Path, directory: Path) -> Bundle:
             bundle = _read_manifest(tar, source, directory)
             for architecture, expected in bundle.checksums.items():
                 with bundle.archive(architecture).open("wb") as out:
-                    actual = _copy(_member(tar, archive_name(_STEM, architecture)), out)
-                if actual != expected:
+                    shutil.copyfileobj(_member(tar, archive_name(_STEM, architecture)), out)
+                if (actual := file_sha256(bundle.archive(architecture))) != expected:
                     raise InventoryError(
                         f"{source} is damaged",
                         why=f"its sha256 is {actual}, expected {expected}",
@@ -119,18 +120,20 @@ def _extract(source: Path, directory: Path) -> Bundle:
     return bundle
 
 
-def _read_versions(archive: Path, source: Path) -> ReleaseVersions:
+def _read_metadata(archive: Path, source: Path) -> tuple[ReleaseVersions, Templates | None]:
     metadata: dict[str, Any] = {}
     try:
         with contextlib.closing(read_members(archive)) as members:
             for member, content in members:
                 if member.name in _METADATA and content is not None:
                     metadata[member.name] = json.loads(content.read(_MAX_METADATA))
-                if len(metadata) == len(_METADATA):
+                if len(metadata) == (3 if "templates" in metadata.get(_RELEASE, ()) else 2):
                     break
         with known_format():
             release = migrate_to_current(RELEASE, metadata[_RELEASE], str(source))
-        return versions_in({"kubernetes": release["kubernetes"]}, metadata.get(_PACKAGES, {}))
+            own = metadata.get(_TEMPLATES)
+            templates = parsed(TEMPLATES, own, str(source), Templates.from_record) if own else None
+        return versions_in({"kubernetes": release["kubernetes"]}, metadata.get(_PACKAGES, {})), templates
     except (OSError, tarfile.TarError, ValueError, TypeError, KeyError) as error:
         raise InventoryError(
             f"{source} does not contain a release",
@@ -160,12 +163,3 @@ def _member(tar: tarfile.TarFile, name: str) -> IO[bytes]:
     if content is None:
         raise ValueError(f"{name} is not a regular file")
     return content
-
-
-def _copy(source: IO[bytes], target: IO[bytes]) -> str:
-    """Return the sha256 of the copied content."""
-    digest = hashlib.sha256()
-    while chunk := source.read(1 << 20):
-        digest.update(chunk)
-        target.write(chunk)
-    return digest.hexdigest()

@@ -143,6 +143,11 @@ def addresses() -> "dict[str, str]":
     return by_address
 
 
+def read_records() -> "list[dict[str, Any]]":
+    """Return each role's record of the files that it installed."""
+    return [json.loads(read_text(path)) for path in sorted(glob.glob(f"{RECORDS}/*.json"))]
+
+
 def installed_files_hash() -> str:
     """
     Return a hash of the path, mode, owner and content of every file that the roles installed.
@@ -150,12 +155,10 @@ def installed_files_hash() -> str:
     A certificate that the host renews itself counts with the content that was originally installed.
     """
     digest = hashlib.sha256()
-    records = sorted(glob.glob(f"{RECORDS}/*.json"))
+    records = read_records()
     for record in records:
-        with open(record) as file:
-            data = json.load(file)
-        sent = data.get("renewed", {})
-        for path in sorted(data.get("paths", ())):
+        sent = record.get("renewed", {})
+        for path in sorted(record.get("paths", ())):
             digest.update(path.encode())
             try:
                 status = os.lstat(path)
@@ -174,19 +177,14 @@ def installed_files_hash() -> str:
 
 def records_format() -> int:
     """Return the newest format version among the roles' records. The provisioner may be too old to read it."""
-    formats = [1]
-    for record in glob.glob(f"{RECORDS}/*.json"):
-        with open(record) as data:
-            formats.append(json.load(data).get("format", 1))
-    return max(formats)
+    return max((int(record.get("format", 1)) for record in read_records()), default=1)
 
 
 def certificates() -> "dict[str, str]":
     """Return the PEM of each installed certificate that has a key, by path; empty if the key does not match."""
     contents = {}
-    for record in glob.glob(f"{RECORDS}/*.json"):
-        with open(record) as data:
-            sent = set(json.load(data).get("paths", ()))
+    for record in read_records():
+        sent = set(record.get("paths", ()))
         for path in sent:
             stem, suffix = os.path.splitext(path)
             if suffix != ".crt" or f"{stem}.key" not in sent or not os.path.exists(path):
@@ -221,12 +219,8 @@ def provider_id(unit: str = "/etc/systemd/system/kubelet.service") -> str:
 
 def etcd_release() -> str:
     """Return the release in etcd's unit file; empty if there is no unit or it uses the current release."""
-    try:
-        with open("/etc/systemd/system/etcd.service") as file:
-            _, separator, rest = file.read().partition("ExecStart=/opt/hanse/releases/")
-    except OSError:
-        return ""
-    return rest.partition("/")[0] if separator else ""
+    unit = read_text("/etc/systemd/system/etcd.service")
+    return unit.partition("ExecStart=/opt/hanse/releases/")[2].partition("/")[0]
 
 
 def inputs_in(lines: "list[str]") -> str:
@@ -253,10 +247,7 @@ def units(names: "list[str]") -> "dict[str, dict[str, str]]":
     states = {}
     for block in done.stdout.strip().split("\n\n"):
         data = dict(line.partition("=")[::2] for line in block.splitlines())
-        running = wanted = ""
-        if os.path.exists(data.get("FragmentPath", "")):
-            with open(data["FragmentPath"]) as file:
-                wanted = inputs_in(file.read().splitlines())
+        running, wanted = "", inputs_in(read_text(data.get("FragmentPath", "")).splitlines())
         if data.get("MainPID", "0") != "0":
             try:
                 with open(f"/proc/{data['MainPID']}/environ", errors="replace") as file:

@@ -4,9 +4,10 @@ The facts of a host, collected with one command that returns JSON.
 Only `read_facts` does I/O. A host that does not exist yet has the facts `FRESH`.
 """
 
+import inspect
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from typing import Any
 
 from cluster.clock import unix_time
@@ -17,9 +18,11 @@ from inventory.settings.export import bind_mounts
 from provisioner.bundle.features import ReleaseFeature, features_missing_from
 from provisioner.bundle.versions import ReleaseVersions, versions_in
 from provisioner.errors import HostUnfitError
-from provisioner.facts import facts_script
+from provisioner.facts import collect_facts
 from provisioner.state_files import known_format
 from provisioner.transports.base import Transport
+
+FACTS_SCRIPT = inspect.getsource(collect_facts).encode()
 
 CONTROL_PLANE_UNITS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 RUNTIME_UNITS = ("containerd", "hanse-images")
@@ -137,6 +140,8 @@ class HostFacts:
     """The component versions of each unpacked release, by digest."""
     declared_features: Mapping[str, Sequence[str] | None] = field(default_factory=dict)
     """The list in the release.json of each unpacked release, by digest. Use `missing_features`."""
+    declared_templates: Mapping[str, str] = field(default_factory=dict)
+    """The checksum of the templates of each unpacked release, by digest; empty if it has none."""
     files_hash: str = ""
     """Hash of all files that the roles installed; empty if there are none."""
     certificates: Mapping[str, str] = field(default_factory=dict)
@@ -165,7 +170,7 @@ async def read_facts(transport: Transport, host: HostSpec) -> HostFacts:
     """Collect the facts of one host. Raises HostUnreachableError, or HostUnfitError if the script fails."""
     request = json.dumps({"units": ALL_UNITS, "data_directories": bind_mounts(host)})
     before = unix_time()
-    result = await transport.run(["python3", "-I", "-", request], stdin=facts_script.SOURCE)
+    result = await transport.run(["python3", "-I", "-", request], stdin=FACTS_SCRIPT)
     after = unix_time()
     if result.exit_code != 0:
         raise HostUnfitError(
@@ -200,36 +205,20 @@ def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFac
         )
         for name, unit in data["units"].items()
     }
-    return HostFacts(
-        os_id=data["os"].get("ID", ""),
-        os_version=data["os"].get("VERSION_ID", ""),
-        os_name=data["os"].get("PRETTY_NAME", ""),
-        architecture=data["architecture"],
-        python_path=data.get("python_path") or FRESH.python_path,
-        cgroup_version=data["cgroup_version"],
-        cgroup_driver=data.get("cgroup_driver", ""),
-        resolv_conf=data.get("resolv_conf", FRESH.resolv_conf),
-        network_manager=data.get("network_manager", False),
-        apparmor=data.get("apparmor", False),
-        own_kernel=data.get("own_kernel", False),
-        systemd=data["systemd"],
-        memory=data["memory"],
-        free=data["free"],
-        clock_skew=min(0.0, data["time"] - before) + max(0.0, data["time"] - after),
-        listening={int(port): program for port, (program, _) in data["listening"].items()},
-        listening_units={int(port): unit for port, (_, unit) in data["listening"].items()},
-        addresses=data["addresses"],
-        mtu=data["mtu"],
-        swap=data["swap"],
-        missing_programs=tuple(data["missing_programs"]),
-        release=data["release"],
-        etcd_release=data["etcd_release"] or data["release"],
-        provider_id=data.get("provider_id", ""),
-        releases={digest: versions_in(release, packages) for digest, (release, packages) in data["releases"].items()},
-        declared_features={digest: release.get("features") for digest, (release, _) in data["releases"].items()},
-        files_hash=data["files_hash"],
-        certificates=data["certificates"],
-        sent_certificates=data.get("sent_certificates", {}),
-        preloaded_images=data.get("preloaded_images", {}),
-        units=units,
-    )
+    converted = {
+        "os_id": data["os"].get("ID", ""),
+        "os_version": data["os"].get("VERSION_ID", ""),
+        "os_name": data["os"].get("PRETTY_NAME", ""),
+        "python_path": data.get("python_path") or FRESH.python_path,
+        "clock_skew": min(0.0, data["time"] - before) + max(0.0, data["time"] - after),
+        "listening": {int(port): program for port, (program, _) in data["listening"].items()},
+        "listening_units": {int(port): unit for port, (_, unit) in data["listening"].items()},
+        "missing_programs": tuple(data["missing_programs"]),
+        "etcd_release": data["etcd_release"] or data["release"],
+        "releases": {digest: versions_in(*metadata) for digest, metadata in data["releases"].items()},
+        "declared_features": {digest: own.get("features") for digest, (own, _) in data["releases"].items()},
+        "declared_templates": {digest: own.get("templates", "") for digest, (own, _) in data["releases"].items()},
+        "units": units,
+    }
+    reported = {fact.name: data[fact.name] for fact in fields(HostFacts) if fact.name in data}
+    return HostFacts(**reported | converted)

@@ -9,8 +9,8 @@ from cluster.backups.kinds import MANIFEST
 from cluster.machinery.manifests import MODE_LABEL, RECONCILE, ManifestError, read_manifests
 from cluster.machinery.objects import Object
 from inventory.model import ClusterSpec, Role
-from provisioner.ansible_runs import PLAYBOOKS
 from provisioner.bundle.features import ReleaseFeature
+from provisioner.bundle.templates import PLAYBOOKS
 from provisioner.phases.operator_files import ADDONS, BUILT_IN, kept_operator_files
 
 FEATURES: Mapping[str, Callable[[ClusterSpec], bool]] = {

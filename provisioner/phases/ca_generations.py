@@ -11,11 +11,10 @@ import shutil
 from pathlib import Path
 
 from cluster.pki import catalogue, service_account_key
-from cluster.pki.authority import make_authority
 from cluster.process.atomic_file import write_atomically
 from inventory.model import ClusterSpec
 from provisioner.operation_record import CaRotation, Stage, end_operation, read_operation, record_operation
-from provisioner.phases.issue_certificates import authority_name
+from provisioner.phases.issue_certificates import write_authority, write_service_account_key
 from provisioner.state import ClusterHome
 
 FOLDER = "rotation"
@@ -42,14 +41,10 @@ def begin(spec: ClusterSpec, home: ClusterHome, now: dt.datetime, *, new_rotatio
     end(home)  # if interrupted after this, no rotation exists and the active files are intact
     folder = home.pki / FOLDER
     for name in _names():
-        _copy(home.pki / name, folder / "old" / name)
+        _write(folder / "old" / name, (home.pki / name).read_bytes())
     for entry in catalogue.AUTHORITIES:
-        authority = make_authority(authority_name(entry, spec), now=now)
-        write_atomically(folder / "new" / f"{entry.path}.crt", authority.certificate_pem, mode=0o644)
-        write_atomically(folder / "new" / f"{entry.path}.key", authority.key_pem, mode=0o600)
-    private, public = service_account_key.make_service_account_key()
-    write_atomically(folder / "new" / service_account_key.PRIVATE_FILE, private, mode=0o600)
-    write_atomically(folder / "new" / service_account_key.PUBLIC_FILE, public, mode=0o644)
+        write_authority(entry, spec, folder / "new", now)
+    write_service_account_key(folder / "new")
     record_operation(home, CaRotation(Stage.START, whole=False))
 
 
@@ -58,7 +53,7 @@ def settle(pki: Path, stage: Stage) -> None:
     for name in sorted(_names(), key=lambda name: name.endswith((".key",))):
         content = content_at_stage(pki, name, stage)
         if (pki / name).read_bytes() != content:
-            write_atomically(pki / name, content, mode=0o600 if name.endswith(".key") else 0o644)
+            _write(pki / name, content)
 
 
 def is_settled(pki: Path, stage: Stage) -> bool:
@@ -106,6 +101,5 @@ def _names() -> list[str]:
     return [f"{stem}{suffix}" for stem in stems for suffix in (".crt", ".key")] + keys
 
 
-def _copy(source: Path, target: Path) -> None:
-    mode = 0o600 if source.suffix == ".key" else 0o644
-    write_atomically(target, source.read_bytes(), mode=mode)
+def _write(path: Path, content: bytes) -> None:
+    write_atomically(path, content, mode=0o600 if path.suffix == ".key" else 0o644)

@@ -8,13 +8,13 @@ from collections.abc import Collection, Sequence
 
 from inventory.model import HostSpec, Role
 from inventory.settings.export import bind_mounts
-from provisioner.ansible_runs import raise_failed, start_ansible
+from provisioner.ansible_runs import raise_failed
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import units_of
 from provisioner.operations import clean_host, host_snapshots
 from provisioner.operations.units import stop_units
-from provisioner.phases.configure_hosts import export_inventory, forget_configured
+from provisioner.phases.configure_hosts import ansible_for, export_inventory, forget_configured
 from provisioner.phases.connect import disconnect, locked_hosts, try_connect_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
@@ -26,12 +26,7 @@ async def clean_hosts(run: Run, wanted: Sequence[HostSpec]) -> list[ProvisionErr
     hosts = [host for host in wanted if host.name in run.transports]
     if not hosts:
         return unreachable
-    async with (
-        locked_hosts(run, hosts, any_clock=True),
-        start_ansible(
-            "reset.yml", become_password=run.access.become_password, ssh_password=run.access.password
-        ) as ansible,
-    ):
+    async with locked_hosts(run, hosts, any_clock=True), ansible_for(run, "reset.yml") as ansible:
         await gather_facts(run, hosts)
 
         async def stop(host: HostSpec) -> None:

@@ -8,7 +8,6 @@ the hosts, and both hashes are recorded after each run.
 import asyncio
 import contextlib
 import difflib
-import functools
 import hashlib
 import json
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
@@ -21,20 +20,22 @@ from cluster.pki.catalogue import CERTIFICATES
 from cluster.stored_formats import INSTALLED_FILES, migrate_to_current
 from inventory.ansible_export import ExportContext, ansible_inventory
 from inventory.model import HostSpec
-from provisioner.ansible_runs import PLAYBOOKS, Ansible, HostResult, raise_failed, start_ansible
+from provisioner.ansible_runs import Ansible, HostResult, raise_failed, start_ansible
 from provisioner.bundle import runtime
-from provisioner.bundle.features import ReleaseFeature, unit_environment
+from provisioner.bundle.features import ReleaseFeature
+from provisioner.bundle.layers import hash_of
+from provisioner.bundle.templates import project_files
 from provisioner.execution.fan_out import Batcher
 from provisioner.facts.collect_facts import inputs_in
 from provisioner.facts.host_facts import HostFacts
-from provisioner.facts.role_variables import role_variables
 from provisioner.phases.addon_files import addon_files
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import host_files, replace_outdated_copies
 from provisioner.phases.offsite.send import send_new_keys
 from provisioner.phases.operator_files import LOGS, kept_operator_files
 from provisioner.phases.revoke_certificates import ensure_revocations
-from provisioner.phases.settings.variables import missing_features, settings_digests, settings_of_hosts
+from provisioner.phases.settings.templates import keep_templates, templates_of
+from provisioner.phases.settings.variables import cgroup_driver, missing_features, settings_digests, settings_of_hosts
 from provisioner.plan import FileChanges
 from provisioner.run import Run
 from provisioner.state import ClusterHome
@@ -64,15 +65,13 @@ def export_inventory(
     }
     installed_ids = {host.name: known for host in hosts if (known := run.facts_of(host).provider_id)}
     missing = missing_features(run, release)
-    can_renew = ReleaseFeature.CERTIFICATE_RENEWAL not in missing
-    renews_all = can_renew and run.spec.renews_all_certificates
+    renews_all = ReleaseFeature.CERTIFICATE_RENEWAL not in missing and run.spec.renews_all_certificates
     context = ExportContext(
         release=release,
         known_hosts=name(run.home.known_hosts),
         pki={host.name: host_files(host, pki, renews_all=renews_all) for host in hosts},
         interfaces=interfaces,
         interpreters={host.name: _interpreter(run.facts_of(host), release) for host in hosts},
-        release_environment=unit_environment(missing),
         etcd_releases=run.etcd_releases,
         # A host keeps what it has renewed even after it loses the CA key.
         renewed=[entry.path for entry in CERTIFICATES if entry.path],
@@ -82,12 +81,24 @@ def export_inventory(
         keys={host.ssh.key: name(Path(host.ssh.key).expanduser()) for host in hosts if host.ssh.key},
     )
     inventory = ansible_inventory(run.spec, context, hosts)
+    inventory["all"]["vars"]["hanse_features"] = sorted(set(ReleaseFeature) - missing)
     own_settings = settings_of_hosts(run, hosts, release, name)
     for host in hosts:
         variables = inventory["all"]["hosts"][host.name]
-        variables["hanse_host"] |= role_variables(run.facts_of(host), release) | {"renews_expired": can_renew}
+        variables["hanse_host"] |= _fact_variables(run.facts_of(host), release)
         variables["hanse_settings"] = own_settings[host.name]
     return inventory
+
+
+def _fact_variables(facts: HostFacts, release: str) -> dict[str, str | bool]:
+    """Return the entries of `hanse_host` that depend on the host's facts. Installing the roles does not change them."""
+    return {
+        "apparmor": facts.apparmor,
+        "own_kernel": facts.own_kernel,
+        "cgroup_driver": cgroup_driver(facts, release),
+        "resolv_conf": facts.resolv_conf,
+        "network_manager": facts.network_manager,
+    }
 
 
 def _interpreter(facts: HostFacts, release: str) -> str:
@@ -100,7 +111,7 @@ def _interpreter(facts: HostFacts, release: str) -> str:
 def wanted_inputs(run: Run, release: str, hosts: Sequence[HostSpec] | None = None) -> dict[str, str]:
     """Return, for `hosts` or for all, a hash of the inputs of the host's files: variables, certificates and roles."""
     hosts = run.spec.hosts if hosts is None else hosts
-    roles = _roles_digest()
+    roles = hash_of(templates_of(run, release).checksum, project_files())
     digests = {}
     inventory = export_inventory(run, hosts, release)["all"]
     shared = json.dumps(inventory["vars"], sort_keys=True)
@@ -124,9 +135,7 @@ def wanted_inputs(run: Run, release: str, hosts: Sequence[HostSpec] | None = Non
 @contextlib.asynccontextmanager
 async def expecting_files(run: Run) -> AsyncIterator[None]:
     """Start Ansible in the background, for the next call of `configure_hosts` in the block."""
-    async with start_ansible(
-        PLAYBOOK, become_password=run.access.become_password, ssh_password=run.access.password
-    ) as ansible:
+    async with ansible_for(run, PLAYBOOK) as ansible:
         run.ready.append(ansible)
         try:
             yield
@@ -135,22 +144,19 @@ async def expecting_files(run: Run) -> AsyncIterator[None]:
                 run.ready.remove(ansible)
 
 
-@contextlib.asynccontextmanager
-async def _ready_or_started(run: Run, *, check: bool) -> AsyncIterator[Ansible]:
-    if run.ready and not check:
-        yield run.ready.pop()  # `expecting_files` stops it
-        return
-    async with start_ansible(
-        PLAYBOOK, check=check, become_password=run.access.become_password, ssh_password=run.access.password
-    ) as ansible:
-        yield ansible
+def ansible_for(run: Run, playbook: str, *, check: bool = False) -> contextlib.AbstractAsyncContextManager[Ansible]:
+    """Start Ansible with the run's passwords for the duration of a block."""
+    access = run.access
+    return start_ansible(playbook, check=check, become_password=access.become_password, ssh_password=access.password)
 
 
 async def configure_hosts(
     run: Run, release: str, hosts: Sequence[HostSpec], *, check: bool = False
 ) -> Mapping[str, HostResult]:
     """Run the playbook and record the hashes of the installed files. With `check`, change nothing."""
+    templates = templates_of(run, release)
     if not check:
+        keep_templates(run, release, templates)
         ensure_revocations(run.home.pki, utc_now())  # older clusters have no revocation list
         for host in hosts:
             replace_outdated_copies(run.spec, host, run.facts_of(host), run.home.pki, utc_now())
@@ -167,8 +173,9 @@ async def configure_hosts(
     results: dict[str, HostResult] = {}
     for start in range(0, len(hosts), MAX_HOSTS_PER_PLAY):
         batch = hosts[start : start + MAX_HOSTS_PER_PLAY]
-        async with _ready_or_started(run, check=check) as ansible:
-            results |= await ansible.run(export_inventory(run, batch, release, ansible.plain_name), report)
+        started = contextlib.nullcontext(run.ready.pop()) if run.ready and not check else None  # see `expecting_files`
+        async with started or ansible_for(run, PLAYBOOK, check=check) as ansible:
+            results |= await ansible.run(export_inventory(run, batch, release, ansible.plain_name), report, templates)
     if not check:
         for name, result in results.items():
             for path in dict.fromkeys(result.changed) if name not in fresh else ():
@@ -251,15 +258,6 @@ def forget_configured(home: ClusterHome, host: str) -> None:
 
 def _record(home: ClusterHome) -> Path:
     return home.path / "laid_down.json"
-
-
-@functools.cache
-def _roles_digest() -> str:
-    digest = hashlib.sha256()
-    for path in sorted(p for p in PLAYBOOKS.rglob("*") if p.is_file() and "__pycache__" not in p.parts):
-        digest.update(str(path.relative_to(PLAYBOOKS)).encode())
-        digest.update(path.read_bytes())
-    return digest.hexdigest()
 
 
 def hosts_with_files(run: Run, hosts: Sequence[HostSpec], release: str) -> set[str]:

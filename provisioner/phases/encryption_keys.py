@@ -77,10 +77,7 @@ def first(keys: Sequence[EncryptionKey], name: str) -> tuple[EncryptionKey, ...]
 
 
 def named(keys: Sequence[EncryptionKey], name: str) -> EncryptionKey:
-    matching = next((key for key in keys if key.name == name), None)
-    if matching is None:
-        raise KeyError(name)
-    return matching
+    return {key.name: key for key in keys}[name]
 
 
 def read_keys(pki: Path) -> tuple[EncryptionKey, ...]:

@@ -6,7 +6,6 @@ from enum import StrEnum
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec, PodNetwork, Role
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
@@ -14,7 +13,7 @@ from provisioner.operations import etcd, federation_probe, smoke
 from provisioner.operations.api_probe import operator_tls, wait_ready
 from provisioner.operations.etcd_members import connected_members
 from provisioner.phases.gather_facts import gather_facts
-from provisioner.phases.join_nodes import not_ready
+from provisioner.phases.join_nodes import not_ready, wait_nodes_ready
 from provisioner.polling import still_pending
 from provisioner.run import Run
 
@@ -58,7 +57,7 @@ async def wait_passing(run: Run, client: ApiClient, host: HostSpec, check: Check
     elif check is Check.FEDERATION:
         await _wait_federation(run, host)
     elif check is Check.NODE:
-        await _wait_node(run, client, host)
+        await wait_nodes_ready(client, run.narrowed([host]).spec, run.waited_on(host), READY_TIMEOUT)
     elif not await _awaits_cni_plugin(run, client, host) and (
         denial := await smoke.run_pod(client, host.name, run.waited_on(host))
     ):
@@ -139,23 +138,5 @@ async def _wait_federation(run: Run, host: HostSpec) -> None:
             f"the federation's services on this host are not ready after {READY_TIMEOUT:g} s",
             why=why,
             next_step="Read `journalctl -u federation-controller-manager -u federation-dns` on the host.",
-            host=host.name,
-        )
-
-
-async def _wait_node(run: Run, client: ApiClient, host: HostSpec) -> None:
-    spec = run.narrowed([host]).spec
-
-    async def pending_reason() -> str:
-        try:
-            return not_ready(spec, [await client.get(resources.NODES, host.name)]).get(host.name, "")
-        except ApiError as error:
-            return str(error)
-
-    if why := await still_pending(pending_reason, READY_TIMEOUT, hosts=run.waited_on(host)):
-        raise ProvisionError(
-            f"node {host.name} is not Ready after {READY_TIMEOUT:g} s",
-            why=why,
-            next_step="Read `journalctl -u kubelet` on the host.",
             host=host.name,
         )

@@ -41,8 +41,8 @@ def pending_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> list
         pending.append("create the snapshot encryption keys")
     if revocations_pending(pki):
         pending.append("create etcd's certificate revocation list")
-    for entry, host, stem in _leaves(spec, pki):
-        reason = _reason(spec, entry, host, stem, pki, now)
+    for entry, host, files in _leaves(spec, pki):
+        reason = _reason(spec, entry, host, files, pki, now)
         if reason:
             pending.append(f"issue {entry.name} for {host.name if host else 'the operator'}: {reason}")
     return pending + [f"delete the unused {path.relative_to(pki)}" for path in _unused_files(spec, pki)]
@@ -54,8 +54,8 @@ def hosts_with_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> s
     if not _has_only_workers(spec, pki) and any(not (pki / name).exists() for name in shared):
         return set()
     incomplete = set()
-    for entry, host, stem in _leaves(spec, pki):
-        if host and _reason(spec, entry, host, stem, pki, now):
+    for entry, host, files in _leaves(spec, pki):
+        if host and _reason(spec, entry, host, files, pki, now):
             incomplete.add(host.name)
     return {host.name for host in spec.hosts} - incomplete
 
@@ -76,8 +76,8 @@ def issue_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime, *, renew_
     for path in _unused_files(spec, pki):
         path.unlink()
     issued = 0
-    for entry, host, stem in _leaves(spec, pki):
-        if renew_all or _reason(spec, entry, host, stem, pki, now):
+    for entry, host, files in _leaves(spec, pki):
+        if renew_all or _reason(spec, entry, host, files, pki, now):
             _issue(spec, authorities[entry.authority], entry, host, pki, now)
             issued += 1
     return issued
@@ -129,18 +129,15 @@ def _issue(
 
 def leaf_files(spec: ClusterSpec, pki: Path) -> list[tuple[CertificateEntry, str, Path]]:
     """Return (catalogue entry, host name or "", certificate path) for every leaf, whether or not it exists."""
-    return [
-        (entry, host.name if host else "", stem.with_name(f"{stem.name}.crt"))
-        for entry, host, stem in _leaves(spec, pki)
-    ]
+    return [(entry, host.name if host else "", files.certificate) for entry, host, files in _leaves(spec, pki)]
 
 
 def due_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> list[tuple[CertificateEntry, str, Path]]:
     """Return the leaves that `issue_certificates` would write, in the form of `leaf_files`."""
     return [
-        (entry, host.name if host else "", stem.with_name(f"{stem.name}.crt"))
-        for entry, host, stem in _leaves(spec, pki)
-        if _reason(spec, entry, host, stem, pki, now)
+        (entry, host.name if host else "", files.certificate)
+        for entry, host, files in _leaves(spec, pki)
+        if _reason(spec, entry, host, files, pki, now)
     ]
 
 
@@ -175,14 +172,14 @@ def host_files(host: HostSpec, pki: Path, *, renews_all: bool = False) -> dict[s
     return {path: str(source) for path, source in files.items()}
 
 
-def _leaves(spec: ClusterSpec, pki: Path) -> list[tuple[CertificateEntry, HostSpec | None, Path]]:
-    leaves: list[tuple[CertificateEntry, HostSpec | None, Path]] = [
-        (entry, host, _host_folder(pki, host) / entry.path)
+def _leaves(spec: ClusterSpec, pki: Path) -> list[tuple[CertificateEntry, HostSpec | None, PairFiles]]:
+    leaves: list[tuple[CertificateEntry, HostSpec | None, PairFiles]] = [
+        (entry, host, PairFiles.at(_host_folder(pki, host) / entry.path))
         for host in spec.hosts
         for entry in catalogue.certificates_for(_facts(host))
         if not (spec.renews_all_certificates and _is_unused(entry, host))
     ]
-    return [*leaves, (catalogue.ADMIN, None, pki / "admin")]
+    return [*leaves, (catalogue.ADMIN, None, PairFiles.at(pki / "admin"))]
 
 
 def _is_unused(entry: CertificateEntry, host: HostSpec) -> bool:
@@ -202,10 +199,10 @@ def _unused_files(spec: ClusterSpec, pki: Path) -> list[Path]:
 
 
 def _reason(
-    spec: ClusterSpec, entry: CertificateEntry, host: HostSpec | None, stem: Path, pki: Path, now: dt.datetime
+    spec: ClusterSpec, entry: CertificateEntry, host: HostSpec | None, files: PairFiles, pki: Path, now: dt.datetime
 ) -> str:
-    certificate, authority = stem.with_name(f"{stem.name}.crt"), catalogue.authority_named(entry.authority)
-    if not certificate.exists() or not stem.with_name(f"{stem.name}.key").exists():
+    certificate, authority = files.certificate, catalogue.authority_named(entry.authority)
+    if not certificate.exists() or not files.key.exists():
         return "missing"
     signer = signer_pem(pki, authority)
     if not signer:
@@ -253,9 +250,13 @@ def _ensure_authority(entry: AuthorityEntry, spec: ClusterSpec, pki: Path, now: 
         raise ProvisionError(
             f"cannot sign with CA {entry.name}", why=f"{key} is missing", next_step="Put the key back, then run again."
         )
+    return write_authority(entry, spec, pki, now)
+
+
+def write_authority(entry: AuthorityEntry, spec: ClusterSpec, pki: Path, now: dt.datetime) -> Authority:
     authority = make_authority(authority_name(entry, spec), now=now)
-    write_atomically(certificate, authority.certificate_pem, mode=0o644)
-    write_atomically(key, authority.key_pem, mode=0o600)
+    write_atomically(pki / f"{entry.path}.crt", authority.certificate_pem, mode=0o644)
+    write_atomically(pki / f"{entry.path}.key", authority.key_pem, mode=0o600)
     return authority
 
 
@@ -266,20 +267,19 @@ def _has_only_workers(spec: ClusterSpec, pki: Path) -> bool:
 
 
 def _ensure_shared_files(pki: Path, now: dt.datetime) -> None:
-    _ensure_service_account_key(pki)
+    private, public = pki / service_account_key.PRIVATE_FILE, pki / service_account_key.PUBLIC_FILE
+    if not (private.exists() and public.exists()):
+        write_service_account_key(pki)
     ensure_revocations(pki, now)
     ensure_keys(pki)
     if not (pki / encryption_config.FILE).exists():
         write_atomically(pki / encryption_config.FILE, encryption_config.make_encryption_config(), mode=0o600)
 
 
-def _ensure_service_account_key(pki: Path) -> None:
-    private, public = pki / service_account_key.PRIVATE_FILE, pki / service_account_key.PUBLIC_FILE
-    if private.exists() and public.exists():
-        return
+def write_service_account_key(pki: Path) -> None:
     private_pem, public_pem = service_account_key.make_service_account_key()
-    write_atomically(public, public_pem, mode=0o644)
-    write_atomically(private, private_pem, mode=0o600)
+    write_atomically(pki / service_account_key.PUBLIC_FILE, public_pem, mode=0o644)
+    write_atomically(pki / service_account_key.PRIVATE_FILE, private_pem, mode=0o600)
 
 
 def _host_folder(pki: Path, host: HostSpec) -> Path:

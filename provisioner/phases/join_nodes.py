@@ -109,7 +109,9 @@ async def delete_replaced_nodes(client: ApiClient, provider_ids: Mapping[str, st
     return gone
 
 
-async def wait_nodes_ready(client: ApiClient, spec: ClusterSpec, hosts: Collection[Transport] = ()) -> None:
+async def wait_nodes_ready(
+    client: ApiClient, spec: ClusterSpec, hosts: Collection[Transport] = (), seconds: float = READY_TIMEOUT
+) -> None:
     """Wait until all Nodes are Ready. On timeout, raises ProvisionError listing the others with their reasons."""
 
     async def pending_reasons() -> str:
@@ -119,11 +121,14 @@ async def wait_nodes_ready(client: ApiClient, spec: ClusterSpec, hosts: Collecti
             return f"API error: {error}"
         return "; ".join(f"{name}: {reason}" for name, reason in not_ready(spec, nodes).items())
 
-    if why := await still_pending(pending_reasons, READY_TIMEOUT, hosts=hosts):
+    if why := await still_pending(pending_reasons, seconds, hosts=hosts):
+        host = spec.hosts[0].name if len(spec.hosts) == 1 else ""
+        subject = f"node {host} is not" if host else "not every node is"
         raise ProvisionError(
-            f"not every node is Ready after {READY_TIMEOUT:g} s",
+            f"{subject} Ready after {seconds:g} s",
             why=why,
             next_step="Read `journalctl -u kubelet -u kube-proxy` on these hosts, then run again.",
+            host=host,
         )
 
 

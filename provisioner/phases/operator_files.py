@@ -19,7 +19,7 @@ from cluster.process.atomic_file import write_atomically
 from inventory.model import ClusterSpec, HostSpec
 from inventory.settings.host_file import stored_name
 from provisioner.errors import InventoryError
-from provisioner.phases.settings.files import local_path, read_file, read_settings_files, runtime_classes
+from provisioner.phases.settings.files import local_path, read_file, read_settings_files, runtime_classes, unusable
 from provisioner.phases.settings.images import wanted_archives
 from provisioner.state import ClusterHome
 
@@ -43,16 +43,16 @@ def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
     for path, relative in {path.resolve(): (path, relative) for path, relative in listed}.values():
         name = f"{ADDONS}/{relative}"
         if relative.parts[0] == BUILT_IN:
-            raise _unusable(path, f"the directory name {BUILT_IN} is reserved for built-in addons", "Rename it")
+            raise unusable(path, f"the directory name {BUILT_IN} is reserved for built-in addons", "Rename it")
         if not _is_manifest(path):
-            raise _unusable(path, f"an addon file must be named NAME{' or NAME'.join(SUFFIXES)}", "Rename it")
+            raise unusable(path, f"an addon file must be named NAME{' or NAME'.join(SUFFIXES)}", "Rename it")
         if name in files:
-            raise _unusable(path, "another addon has that file name", "Give one of them another name")
+            raise unusable(path, "another addon has that file name", "Give one of them another name")
         files[name] = _read(path)
         try:
             read_manifests(files[name])
         except ManifestError as error:
-            raise _unusable(path, str(error), "Correct it") from error
+            raise unusable(path, str(error), "Correct it") from error
     if spec.logs.to:
         try:
             read_receiver(spec.logs.to)
@@ -88,7 +88,7 @@ def _manifests(path: Path, *, recursive: bool) -> list[tuple[Path, Path]]:
     try:
         return [(file, file.relative_to(path)) for file in manifest_files(path, recursive=recursive)]
     except OSError as error:
-        raise _unusable(Path(error.filename), str(error.strerror), "Check the path and its mode") from error
+        raise unusable(Path(error.filename), str(error.strerror), "Check the path and its mode") from error
 
 
 def _is_manifest(path: Path) -> bool:
@@ -100,32 +100,32 @@ def _read(path: Path) -> bytes:
     try:
         return path.read_bytes()
     except OSError as error:
-        raise _unusable(path, str(error.strerror), "Check the path and its mode") from error
-
-
-def _unusable(path: Path, why: str, fix: str) -> InventoryError:
-    return InventoryError(f"cannot use {path}", why=why, next_step=f"{fix}, then run again.")
+        raise unusable(path, str(error.strerror), "Check the path and its mode") from error
 
 
 def pending_operator_files(files: Mapping[str, bytes] | None, folder: Path) -> list[str]:
     """Describe each file that `keep_operator_files` would write or remove. None means no changes."""
-    if files is None:
-        return []
-    kept = kept_operator_files(folder)
-    changed = [f"store {name}" for name, text in files.items() if name not in kept or kept[name].read_bytes() != text]
-    return changed + [f"remove {name}" for name in kept if name not in files]
+    return [f"{verb} {name}" for verb, name in file_changes(files, kept_operator_files(folder))]
 
 
 def keep_operator_files(files: Mapping[str, bytes] | None, folder: Path) -> None:
+    keep_files(files, kept_operator_files(folder), folder)
+
+
+def file_changes(files: Mapping[str, bytes] | None, kept: Mapping[str, Path]) -> list[tuple[str, str]]:
+    """Return `store` or `remove`, and the name, for each difference between the wanted and the stored files."""
     if files is None:
-        return
-    kept = kept_operator_files(folder)
-    for name, path in kept.items():
-        if name not in files:
-            path.unlink()
-    for name, text in files.items():
-        if name not in kept or kept[name].read_bytes() != text:
-            write_atomically(folder / name, text, mode=0o600)
+        return []
+    changed = [("store", name) for name, text in files.items() if name not in kept or kept[name].read_bytes() != text]
+    return changed + [("remove", name) for name in kept if name not in files]
+
+
+def keep_files(files: Mapping[str, bytes] | None, kept: Mapping[str, Path], folder: Path) -> None:
+    for _, name in reversed(file_changes(files, kept)):  # removals come first
+        if files and name in files:
+            write_atomically(folder / name, files[name], mode=0o600)
+        else:
+            kept[name].unlink()
 
 
 def kept_operator_files(folder: Path, below: str = "") -> dict[str, Path]:

@@ -25,17 +25,17 @@ async def start_control_plane(run: Run) -> None:
         if units:
             await start_units(run.transport(host), units)
         stale = units_to_restart(host, run.facts_of(host), SERVING_UNITS)
-        if stale and await readiness(_url(host), tls):
+        if stale and await readiness(host.api_url, tls):
             # It is not serving, and only the restart can fix that, so do not wait for its turn.
             await restart(host, stale)
         else:
-            await wait_ready(_url(host), tls, host.name, run.waited_on(host))
+            await wait_ready(host.api_url, tls, host.name, run.waited_on(host))
 
     async def restart(host: HostSpec, units: Sequence[str]) -> None:
         run.progress.line(f"restart {', '.join(units)}", host.name)
         restarted.add(host.name)
         await restart_units(run.transport(host), units)
-        await wait_ready(_url(host), tls, host.name, run.waited_on(host))
+        await wait_ready(host.api_url, tls, host.name, run.waited_on(host))
 
     restarted: set[str] = set()
     await for_each(masters, start)
@@ -43,7 +43,3 @@ async def start_control_plane(run: Run) -> None:
         stale = units_to_restart(host, run.facts_of(host), SERVING_UNITS)
         if stale and host.name not in restarted:
             await restart(host, stale)
-
-
-def _url(host: HostSpec) -> str:
-    return host.api_url

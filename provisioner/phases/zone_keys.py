@@ -7,8 +7,8 @@ They are read from the operator's files, stored with the certificates, and sent 
 from collections.abc import Mapping
 from pathlib import Path
 
-from cluster.process.atomic_file import write_atomically
 from provisioner.errors import InventoryError
+from provisioner.phases.operator_files import file_changes, keep_files
 
 UPDATE_KEY, TRANSFER_KEY, CREDENTIALS = "zone-update.key", "zone-transfer.key", "zone-credentials"
 """TSIG keys for RFC 2136 updates and zone transfers, and an AWS shared credentials file."""
@@ -30,26 +30,13 @@ def read_zone_keys(files: Mapping[str, Path]) -> dict[str, bytes]:
 
 def pending_zone_keys(keys: Mapping[str, bytes] | None, pki: Path) -> list[str]:
     """Describe each file that `keep_zone_keys` would write or remove. None means no changes."""
-    if keys is None:
-        return []
-    changed = [f"store {name}" for name, content in keys.items() if _read_stored_key(pki / name) != content]
-    return changed + [f"remove {name}" for name in ZONE_KEYS if name not in keys and (pki / name).exists()]
+    return [f"{verb} {name}" for verb, name in file_changes(keys, kept_zone_keys(pki))]
 
 
 def keep_zone_keys(keys: Mapping[str, bytes] | None, pki: Path) -> None:
-    if keys is None:
-        return
-    for name in ZONE_KEYS:
-        if name not in keys:
-            (pki / name).unlink(missing_ok=True)
-        elif _read_stored_key(pki / name) != keys[name]:
-            write_atomically(pki / name, keys[name], mode=0o600)
+    keep_files(keys, kept_zone_keys(pki), pki)
 
 
 def kept_zone_keys(pki: Path) -> dict[str, Path]:
     """Return path under /etc/kubernetes/pki -> local file."""
     return {name: pki / name for name in ZONE_KEYS if (pki / name).exists()}
-
-
-def _read_stored_key(path: Path) -> bytes | None:
-    return path.read_bytes() if path.exists() else None

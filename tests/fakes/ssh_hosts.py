@@ -22,7 +22,8 @@ from typing import Any
 
 import asyncssh
 
-from provisioner.facts import facts_script, ownership
+from provisioner.facts import ownership
+from provisioner.facts.host_facts import FACTS_SCRIPT
 from provisioner.machines.nspawn import ensure_key
 from provisioner.preflight import examine_host, probe_peers
 from provisioner.transports.ssh import remote_command
@@ -73,7 +74,7 @@ class StubHost:
         return 127, ""
 
     async def _script(self, source: bytes, arguments: Sequence[str]) -> Any:
-        if source == facts_script.SOURCE:
+        if source == FACTS_SCRIPT:
             return self._facts()
         if source == _EXAMINE:
             return examined(self._number)

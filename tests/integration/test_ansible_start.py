@@ -12,6 +12,7 @@ import pytest
 
 from provisioner import ansible_runs
 from provisioner.ansible_runs import Ansible, HostResult, start_ansible
+from provisioner.bundle import templates
 from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
 
@@ -166,8 +167,9 @@ async def test_files_get_safe_paths_while_ansible_runs(tmp_path: Path) -> None:
 
 async def test_hanse_can_be_installed_under_any_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     odd = tmp_path / "my check'out of 100% ${HOME} {{ 7 }} Grüße"
-    shutil.copytree(ansible_runs.PLAYBOOKS, odd)
-    monkeypatch.setattr(ansible_runs, "PLAYBOOKS", odd)
+    shutil.copytree(templates.PLAYBOOKS, odd)
+    monkeypatch.setattr(templates, "PLAYBOOKS", odd)
+    monkeypatch.setattr(ansible_runs, "project_files", templates.project_files.__wrapped__)
 
     async with start_ansible("reset.yml", check=True) as ansible:
         assert await run_late(ansible, "here") == {"here": HostResult(visited=True)}

@@ -3,15 +3,23 @@
 import dataclasses
 import json
 import re
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
+
+import pytest
 
 from cluster.clock import utc_now
 from inventory.model import FederationSettings
 from inventory.sources.nspawn import local_federation
-from provisioner.ansible_runs import PLAYBOOKS, start_ansible
+from provisioner.ansible_runs import start_ansible
+from provisioner.bundle.features import ReleaseFeature
+from provisioner.bundle.templates import PLAYBOOKS
+from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.facts.host_facts import HostFacts
 from provisioner.phases.configure_hosts import export_inventory
 from provisioner.phases.issue_certificates import issue_certificates
+from provisioner.phases.settings.templates import templates_of
 from tests.compare.node.isolation import TUNABLES
 from tests.unit.provisioner.counted_work import run_of
 
@@ -26,15 +34,19 @@ OOM_SCORES = {
 }
 
 
-async def test_each_host_gets_the_files_of_its_roles(tmp_path: Path) -> None:
+async def requests_to_hosts(tmp_path: Path, features: Sequence[str] | None = None) -> dict[str, Any]:
+    """Return the requests to a master, a federation's host and a worker. `features` are those of an old release."""
     federation = local_federation("fed", 1, "10.89.4.0/24", "/key", FederationSettings(zone="fed.example.com"))
     runs = [run_of(tmp_path / "dev", 1), dataclasses.replace(run_of(tmp_path / "fed", 1), spec=federation)]
     runs.append(run_of(tmp_path / "metal", 2))
+    unpacked = {} if features is None else {"r1": UNKNOWN_VERSIONS}
     hosts = {}
     for run in runs:
         issue_certificates(run.spec, run.home.pki, utc_now())
         name = run.spec.hosts[-1].name
-        run.facts[name] = HostFacts(apparmor=True, own_kernel=run is not runs[0])
+        run.facts[name] = HostFacts(
+            apparmor=True, own_kernel=run is not runs[0], releases=unpacked, declared_features={"r1": features}
+        )
         exported = export_inventory(run, run.spec.hosts, "r1")["all"]
         (python := tmp_path / name).write_text(RECORDER)
         python.chmod(0o755)
@@ -42,11 +54,27 @@ async def test_each_host_gets_the_files_of_its_roles(tmp_path: Path) -> None:
         hosts[name] = exported["vars"] | exported["hosts"][name] | connection
 
     async with start_ansible("site.yml", check=True) as ansible:
-        results = await ansible.run({"all": {"hosts": hosts}})
+        results = await ansible.run({"all": {"hosts": hosts}}, templates=templates_of(runs[0], "r1"))
 
     assert [result.failed for result in results.values()] == ["", "", ""]
-    requests = {name: json.loads((tmp_path / f"{name}.json").read_text()) for name in hosts}
-    master, member, worker = ({role["role"]: role for role in requests[name]["roles"]} for name in hosts)
+    return {name: json.loads((tmp_path / f"{name}.json").read_text()) for name in hosts}
+
+
+@pytest.mark.parametrize("features", [[], list(ReleaseFeature)], ids=["oldest", "newest"])
+async def test_frozen_templates_work_with_the_variables_of_this_version(tmp_path: Path, features: list[str]) -> None:
+    master, _, worker = (await requests_to_hosts(tmp_path, features)).values()
+
+    units = {unit["name"]: unit["content"] for role in master["roles"] for unit in role.get("units", ())}
+    assert "\nEnvironment=HANSE_ADDONS_DIR=" in units["kube-controller-manager.service"]
+    assert ("LD_LIBRARY_PATH=/opt/hanse/current/lib" in units["containerd.service"]) == (not features)
+    assert ("images import --local " in units["hanse-images.service"]) == bool(features)
+    assert ("etcd-guard.service" in units) == any(role.get("sysctls") for role in worker["roles"]) == bool(features)
+
+
+async def test_each_host_gets_the_files_of_its_roles(tmp_path: Path) -> None:
+    requests = await requests_to_hosts(tmp_path)
+
+    master, member, worker = ({role["role"]: role for role in requests[name]["roles"]} for name in requests)
     assert set(master) == {role.name for role in (PLAYBOOKS / "roles").iterdir()} - {"federation"}
     assert list(member) == ["host_baseline", "host_settings", "certificates", "federation"]
     files = {Path(file["path"]).name: file["content"] for file in master["monitoring"]["files"]}

@@ -37,8 +37,7 @@ from provisioner.execution import execute, failpoints
 from provisioner.execution.actions import Action
 from provisioner.execution.execute import EntryCallback, Step
 from provisioner.execution.ledger import Ledger
-from provisioner.facts import facts_script
-from provisioner.facts.host_facts import ALL_UNITS
+from provisioner.facts.host_facts import ALL_UNITS, FACTS_SCRIPT
 from provisioner.operations import etcd_members
 from provisioner.operations.etcd_members import Quorum
 from provisioner.operations.membership import Member
@@ -226,7 +225,7 @@ async def _connect(host: HostSpec, _: object) -> FakeTransport:
 
 
 def _facts(_: Sequence[str], stdin: bytes) -> CommandResult:
-    if stdin != facts_script.SOURCE:
+    if stdin != FACTS_SCRIPT:
         return CommandResult(127, "", "")
     unit = {"active": "active", "started": "1", "running_inputs": "", "wanted_inputs": ""}
     reported: dict[str, Any] = {

@@ -12,6 +12,7 @@ import datetime as dt
 import enum
 import json
 import os
+import re
 import sys
 import tempfile
 import types
@@ -44,6 +45,7 @@ from provisioner.actions.status.acknowledged import acknowledge
 from provisioner.bundle import build, files
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.model import Bundle
+from provisioner.bundle.templates import PLAYBOOKS, Templates, templates_in
 from provisioner.execution import ledger
 from provisioner.journal import Journal
 from provisioner.phases import configure_hosts, served_certificates
@@ -116,6 +118,7 @@ def current_fields() -> Fields:
         example(MoveRecord).encode()
         example(StandbyCopy).encode()
         records += _records_without_header(home)
+        records.append((stored_formats.TEMPLATES, {"variables": _variables_of_templates()}))
     fields: dict[str, set[str]] = {}
     names = {format_: name for name, format_ in FORMATS.items()}
     for format_, content in records:
@@ -178,6 +181,13 @@ def _write_releases(home: ClusterHome) -> None:
         bundle.archive(architecture).touch()
     files.export_bundle(bundle, home.path / "exported")
     files.record_import(bundle)
+    Templates({ANY: ANY}).write(home.path / "templates")
+
+
+def _variables_of_templates() -> dict[str, str]:
+    """They count as fields, because an older Hanse must reject templates that read a variable which it lacks."""
+    text = "\n".join(content for path, content in templates_in(PLAYBOOKS).files.items() if "/files/" not in path)
+    return dict.fromkeys(re.findall(r"\bhanse_(?!files|template)\w+(?:\.[a-z]\w*\b(?!\())*", text), ANY)
 
 
 def _write_shared_state(home: ClusterHome) -> None:

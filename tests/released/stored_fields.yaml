@@ -675,7 +675,7 @@ OPERATIONS:
   - .version_change.release_before str
   - .version_change.stage lower|raise-servers|raise-clients|higher|lower-clients|lower-servers
 RELEASE:
-  format: 3
+  format: 4
   fields:
   - .architecture amd64|arm64
   - .digest str
@@ -683,6 +683,7 @@ RELEASE:
   - .kubernetes str
   - .replaced_packages.*.locked str
   - .replaced_packages.*.used str
+  - .templates str
   - .version str
 RELEASES:
   format: 3
@@ -776,6 +777,120 @@ STATE_ARCHIVE:
   - .kind str
   - .name str
   - .revision int
+TEMPLATES:
+  format: 1
+  fields:
+  - .files.* str
+  - .variables.hanse_addons str
+  - .variables.hanse_cluster.anonymous_readyz str
+  - .variables.hanse_cluster.api_name str
+  - .variables.hanse_cluster.api_name_addresses str
+  - .variables.hanse_cluster.api_servers str
+  - .variables.hanse_cluster.bgp str
+  - .variables.hanse_cluster.bgp.asn str
+  - .variables.hanse_cluster.bgp.bfd str
+  - .variables.hanse_cluster.bgp.routers str
+  - .variables.hanse_cluster.cloud str
+  - .variables.hanse_cluster.cloud.cluster_id str
+  - .variables.hanse_cluster.cloud.name str
+  - .variables.hanse_cluster.cloud.region str
+  - .variables.hanse_cluster.dns_address str
+  - .variables.hanse_cluster.dns_domain str
+  - .variables.hanse_cluster.dns_zone str
+  - .variables.hanse_cluster.etcd str
+  - .variables.hanse_cluster.etcd_settings.auto_defragment str
+  - .variables.hanse_cluster.etcd_settings.election_timeout str
+  - .variables.hanse_cluster.etcd_settings.heartbeat_interval str
+  - .variables.hanse_cluster.etcd_settings.offsite str
+  - .variables.hanse_cluster.etcd_settings.quota_bytes str
+  - .variables.hanse_cluster.etcd_settings.snapshots_kept str
+  - .variables.hanse_cluster.has_forwarded_ports str
+  - .variables.hanse_cluster.logs_to str
+  - .variables.hanse_cluster.monitoring str
+  - .variables.hanse_cluster.monitoring.alertmanagers str
+  - .variables.hanse_cluster.monitoring.memory_megabytes str
+  - .variables.hanse_cluster.monitoring.remote_write str
+  - .variables.hanse_cluster.monitoring.retention_days str
+  - .variables.hanse_cluster.monitoring.retention_gigabytes str
+  - .variables.hanse_cluster.monitoring.url str
+  - .variables.hanse_cluster.name str
+  - .variables.hanse_cluster.name_servers str
+  - .variables.hanse_cluster.node_cidr_mask_size str
+  - .variables.hanse_cluster.node_cidr_mask_size_ipv6 str
+  - .variables.hanse_cluster.overlay_sources str
+  - .variables.hanse_cluster.pod_cidr str
+  - .variables.hanse_cluster.pod_network str
+  - .variables.hanse_cluster.service_account_issuer str
+  - .variables.hanse_cluster.service_cidr str
+  - .variables.hanse_cluster.virtual_address str
+  - .variables.hanse_cluster.waits_for_all_members str
+  - .variables.hanse_cluster.zone_served.private str
+  - .variables.hanse_cluster.zone_served.provider str
+  - .variables.hanse_cluster.zone_served.secondaries str
+  - .variables.hanse_cluster.zone_served.servers str
+  - .variables.hanse_cluster.zone_served.zone_id str
+  - .variables.hanse_host.address str
+  - .variables.hanse_host.api_url str
+  - .variables.hanse_host.apparmor str
+  - .variables.hanse_host.cgroup_driver str
+  - .variables.hanse_host.client_url str
+  - .variables.hanse_host.etcd_release str
+  - .variables.hanse_host.interface str
+  - .variables.hanse_host.labels str
+  - .variables.hanse_host.measured str
+  - .variables.hanse_host.monitors str
+  - .variables.hanse_host.name str
+  - .variables.hanse_host.network_manager str
+  - .variables.hanse_host.node_ips str
+  - .variables.hanse_host.own_kernel str
+  - .variables.hanse_host.peer_url str
+  - .variables.hanse_host.ports.api str
+  - .variables.hanse_host.ports.etcd_client str
+  - .variables.hanse_host.ports.etcd_peer str
+  - .variables.hanse_host.provider_id str
+  - .variables.hanse_host.resolv_conf str
+  - .variables.hanse_host.roles str
+  - .variables.hanse_host.runs_kube_proxy str
+  - .variables.hanse_host.shares_machine str
+  - .variables.hanse_host.ships_logs str
+  - .variables.hanse_host.snapshot_times str
+  - .variables.hanse_host.taints str
+  - .variables.hanse_host.targets.etcd str
+  - .variables.hanse_host.targets.ingress str
+  - .variables.hanse_host.targets.log_shippers str
+  - .variables.hanse_host.targets.masters str
+  - .variables.hanse_log_files str
+  - .variables.hanse_pki str
+  - .variables.hanse_release str
+  - .variables.hanse_renewed str
+  - .variables.hanse_settings.container_runtime.directories str
+  - .variables.hanse_settings.container_runtime.files str
+  - .variables.hanse_settings.containerd.logins str
+  - .variables.hanse_settings.containerd.plugin_directories str
+  - .variables.hanse_settings.containerd.runtimes str
+  - .variables.hanse_settings.control_plane.directories str
+  - .variables.hanse_settings.control_plane.files str
+  - .variables.hanse_settings.flags.apiserver str
+  - .variables.hanse_settings.flags.controller_manager str
+  - .variables.hanse_settings.flags.etcd str
+  - .variables.hanse_settings.flags.kube_proxy str
+  - .variables.hanse_settings.flags.kubelet str
+  - .variables.hanse_settings.flags.scheduler str
+  - .variables.hanse_settings.hardening str
+  - .variables.hanse_settings.hardening.reserve_ingress_hosts str
+  - .variables.hanse_settings.hardening.signing_key_copy str
+  - .variables.hanse_settings.host.files str
+  - .variables.hanse_settings.inputs.apiserver str
+  - .variables.hanse_settings.inputs.containerd str
+  - .variables.hanse_settings.inputs.kubelet str
+  - .variables.hanse_settings.inputs.scheduler str
+  - .variables.hanse_settings.kubelet str
+  - .variables.hanse_settings.mounts str
+  - .variables.hanse_settings.offsite str
+  - .variables.hanse_settings.offsite.config str
+  - .variables.hanse_settings.offsite.files str
+  - .variables.hanse_settings.proxy str
+  - .variables.hanse_settings.sysctls str
 USER_KUBECONFIGS:
   format: 1
   fields:

@@ -10,6 +10,7 @@ from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.describe import describe_record
+from provisioner.bundle.build import ensure_bundle
 from provisioner.bundle.model import UNBUILT, Bundle
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import failures_in, raise_together
@@ -41,7 +42,7 @@ from provisioner.phases.start_name_servers import require_dns_provider
 from provisioner.phases.validate_hosts import unfit_hosts
 from provisioner.phases.zone_keys import pending_zone_keys
 from provisioner.plan import Observed, needing_files
-from provisioner.releases import bundle_of
+from provisioner.releases import known_bundle
 from provisioner.run import Run
 
 
@@ -104,18 +105,11 @@ def _dry_run_notice(run: Run, running: Sequence[HostSpec]) -> str:
 
 def _find_bundle(run: Run) -> Bundle | None:
     """Return the cluster's release. For a new cluster, return the requested release, or else the installed one."""
-    return bundle_of(run.home, run.progress.line, run.spec.components, initial_release=run.initial_release, build=False)
+    return known_bundle(run.home, run.progress.line, run.spec.components, run.initial_release)
 
 
 def build_bundle(run: Run) -> Bundle:
-    architectures = architectures_of(run, run.spec.hosts)
-    return bundle_of(
-        run.home,
-        run.progress.line,
-        run.spec.components,
-        initial_release=run.initial_release,
-        architectures=architectures,
-    )
+    return ensure_bundle(run.home.cache, run.progress.line, architectures_of(run, run.spec.hosts), run.spec.components)
 
 
 async def _observe_hosts(run: Run, hosts: Sequence[HostSpec], *, may_be_cut_off: bool) -> None:

@@ -2,22 +2,17 @@
 
 import hashlib
 import inspect
-import io
 import json
 import posixpath
-import tarfile
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-import zstandard
-
-from provisioner.bundle.archive import read_members
+from provisioner.bundle.archive import add_file, read_members, writing_archive
 from provisioner.bundle.download import file_sha256
 from provisioner.phases.distribution import host_script
 
 SCRIPT_IN_DELTA = f"{host_script.DELTA_DIRECTORY}/complete.py"
-_LEVEL = 6
 _MIN_REUSED_SHARE = 1 / 3
 """With fewer unchanged bytes, compressing the others again takes longer than the smaller upload saves."""
 
@@ -53,20 +48,11 @@ def write_delta(whole: Payload, base: str, installed: Mapping[str, str], target:
             reused_size += member.size
     if reused_size < total_size * _MIN_REUSED_SHARE:
         return None
-    compressor = zstandard.ZstdCompressor(level=_LEVEL, threads=-1, write_checksum=True)
-    with (
-        compressor.stream_writer(target.open("wb")) as compressed,
-        tarfile.open(fileobj=compressed, mode="w|", format=tarfile.GNU_FORMAT) as tar,
-    ):
+    with writing_archive(target) as tar:
         for member, content in read_members(whole.path):
             if member.name not in reused:
                 tar.addfile(member, content)
-        _add(tar, SCRIPT_IN_DELTA, inspect.getsource(host_script))
-        _add(tar, f"{host_script.DELTA_DIRECTORY}/{host_script.REUSED_FILE}", json.dumps(list(reused.values())))
+        add_file(tar, f"./{SCRIPT_IN_DELTA}", inspect.getsource(host_script).encode())
+        listed = json.dumps(list(reused.values())).encode()
+        add_file(tar, f"./{host_script.DELTA_DIRECTORY}/{host_script.REUSED_FILE}", listed)
     return Payload(target, file_sha256(target), base) if target.stat().st_size < whole.size else None
-
-
-def _add(tar: tarfile.TarFile, path: str, text: str) -> None:
-    member, data = tarfile.TarInfo(f"./{path}"), text.encode()
-    member.size = len(data)
-    tar.addfile(member, io.BytesIO(data))

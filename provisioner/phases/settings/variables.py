@@ -17,7 +17,7 @@ from inventory.settings.export import settings_variable
 from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.errors import InventoryError
-from provisioner.facts.role_variables import cgroup_driver
+from provisioner.facts.host_facts import HostFacts
 from provisioner.operation_record import VersionChange, read_operation
 from provisioner.run import Run
 
@@ -25,6 +25,19 @@ from provisioner.run import Run
 def missing_features(run: Run, release: str) -> set[ReleaseFeature]:
     """Return the features that the release lacks, according to the hosts that have it."""
     return {feature for facts in run.facts.values() for feature in facts.missing_features(release)}
+
+
+def cgroup_driver(facts: HostFacts, release: str) -> str:
+    """
+    Return the cgroup driver for the kubelet and containerd.
+
+    A node keeps the driver that it was installed with, because its running Pods would not survive a change. See
+    decisions/0016-hosts-keep-their-settings.md.
+    """
+    if facts.cgroup_driver:
+        return facts.cgroup_driver
+    is_supported = ReleaseFeature.SYSTEMD_CGROUPS not in facts.missing_features(release)
+    return "systemd" if facts.cgroup_version == 2 and is_supported else "cgroupfs"
 
 
 def report_missing_hardening(run: Run, release: str) -> None:

@@ -28,7 +28,9 @@ class SimulatedAnsible:
     def plain_name(self, path: Path) -> str:
         return str(path)
 
-    async def run(self, inventory: Mapping[str, Any], on_line: Any = None) -> dict[str, HostResult]:
+    async def run(
+        self, inventory: Mapping[str, Any], on_line: Any = None, templates: Any = None
+    ) -> dict[str, HostResult]:
         results = {}
         for name, own in inventory["all"]["hosts"].items():
             await asyncio.sleep(0)

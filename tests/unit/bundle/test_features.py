@@ -2,21 +2,17 @@
 
 import io
 import json
-import pathlib
 
-import jinja2
 import pytest
 
-import playbooks
 from inventory.load import load_cluster
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.build import release_metadata
-from provisioner.bundle.features import ReleaseFeature, unit_environment
+from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.versions import versions_in
 from provisioner.facts.host_facts import HostFacts
-from provisioner.facts.role_variables import cgroup_driver, role_variables
 from provisioner.machines.existing import ExistingMachines
-from provisioner.phases.settings.variables import report_missing_hardening
+from provisioner.phases.settings.variables import cgroup_driver, report_missing_hardening
 from provisioner.progress import PlainProgress
 from provisioner.run import Run
 from provisioner.state import ClusterHome
@@ -42,22 +38,17 @@ def test_a_new_release_declares_every_feature_whatever_its_packages():
 
 
 @pytest.mark.parametrize(
-    ("packages", "missing", "environment"),
+    ("packages", "missing"),
     [
-        ({}, set(ReleaseFeature), ["LD_LIBRARY_PATH=/opt/hanse/current/lib"]),
-        (
-            SERVICES,
-            {"runtime", "systemd-cgroups", "hardening", *NEVER_IMPLIED},
-            ["LD_LIBRARY_PATH=/opt/hanse/current/lib"],
-        ),
-        (SELF_CONTAINED, NEVER_IMPLIED, []),
+        ({}, set(ReleaseFeature)),
+        (SERVICES, {"runtime", "systemd-cgroups", "hardening", *NEVER_IMPLIED}),
+        (SELF_CONTAINED, NEVER_IMPLIED),
     ],
 )
-def test_a_release_without_a_list_has_the_features_of_its_packages(packages, missing, environment):
+def test_a_release_without_a_list_has_the_features_of_its_packages(packages, missing):
     facts = host_with({"kubernetes": "1.36.2"}, packages)
 
     assert facts.missing_features("digest") == missing
-    assert unit_environment(facts.missing_features("digest")) == environment
 
 
 def test_the_list_decides_each_feature_separately_and_may_name_unknown_ones():
@@ -67,16 +58,6 @@ def test_the_list_decides_each_feature_separately_and_may_name_unknown_ones():
 
     assert facts.missing_features("digest") == {ReleaseFeature.SYSTEMD_CGROUPS}
     assert (cgroup_driver(facts, "digest"), cgroup_driver(facts, "not unpacked")) == ("cgroupfs", "systemd")
-
-
-def test_only_the_units_of_a_release_without_a_runtime_get_its_library_path():
-    template = pathlib.Path(playbooks.__path__[0], "roles/node/templates/hanse-bird.service.j2").read_text()
-    old, new = (
-        jinja2.Template(template, trim_blocks=True).render(hanse_release_environment=unit_environment(missing))
-        for missing in ([ReleaseFeature.RUNTIME], [])
-    )
-
-    assert old == new.replace("[Service]\n", "[Service]\nEnvironment=LD_LIBRARY_PATH=/opt/hanse/current/lib\n") != new
 
 
 @pytest.mark.parametrize(
@@ -93,13 +74,3 @@ def test_hardening_that_the_release_lacks_is_not_dropped_silently(tmp_path, prof
     report_missing_hardening(run, "digest")
 
     assert ("does not support hardening" in output.getvalue()) == warns
-
-
-def test_only_a_release_with_the_feature_imports_its_images_with_local():
-    path = pathlib.Path(playbooks.__path__[0], "roles/container_runtime/templates/hanse-images.service.j2")
-    old, new = (
-        jinja2.Template(path.read_text(), trim_blocks=True).render(hanse_host=role_variables(facts, "digest"))
-        for facts in (host_with({}, SELF_CONTAINED), host_with({"features": list(ReleaseFeature)}, SELF_CONTAINED))
-    )
-
-    assert old == new.replace("images import --local ", "images import ") != new

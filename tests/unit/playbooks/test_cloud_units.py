@@ -1,10 +1,12 @@
 """Cloud settings in the masters' units."""
 
 import pathlib
+import re
 
 import jinja2
 
 import playbooks
+from cluster.controller_manager.__main__ import parse, settings_of
 from inventory.ansible_export import cluster_variables
 from inventory.model import Provider
 from inventory.sources.cloud import MADE, TOKEN, CloudSettings, cloud_cluster
@@ -24,16 +26,21 @@ def unit(control_role: str, provider: Provider = Provider.AWS) -> str:
 def test_controller_manager_uses_the_cloud_only_with_a_role() -> None:
     asking, silent = unit(MADE).splitlines(), unit("").splitlines()
 
-    reported = ["HANSE_CLOUD=aws", "HANSE_CLOUD_CLUSTER_ID=1-2", "AWS_DEFAULT_REGION=r"]
-    assert [line for line in asking if line not in silent] == [f"Environment={variable}" for variable in reported]
+    added = ["  --cloud=aws \\", "  --cloud-cluster-id=1-2 \\", "Environment=AWS_DEFAULT_REGION=r"]
+    assert [line for line in asking if line not in silent] == added
     assert [line for line in silent if line not in asking] == []
 
 
-def test_releases_that_know_only_aws_do_not_see_hetzner() -> None:
-    rendered = unit(TOKEN, Provider.HETZNER)
+def test_controller_manager_reads_its_flags_and_the_variables_of_the_frozen_templates(monkeypatch) -> None:
+    flags = re.findall(r"--(?:cloud|addons)\S*", unit(TOKEN, Provider.HETZNER))
+    from_flags = settings_of(parse(["--kubeconfig=k", *flags, "--api-virtual-address=192.0.2.9"]))
+    assert (from_flags.cloud, from_flags.cloud_cluster_id) == ("hetzner", "1-2")
 
-    assert "\nEnvironment=HANSE_CLOUD_WITH_SECRET=hetzner\n" in rendered
-    assert "HANSE_CLOUD=" not in rendered
+    monkeypatch.setenv("HANSE_CLOUD_WITH_SECRET", "hetzner")
+    monkeypatch.setenv("HANSE_CLOUD_CLUSTER_ID", "1-2")
+    monkeypatch.setenv("HANSE_ADDONS_DIR", "/etc/kubernetes/addons")
+    monkeypatch.setenv("HANSE_API_VIRTUAL_ADDRESS", "192.0.2.9")
+    assert settings_of(parse(["--kubeconfig=k"])) == from_flags
 
 
 def test_readyz_is_anonymous_only_behind_a_load_balancer() -> None:

@@ -34,7 +34,7 @@ def command(unit: str, served: ZoneSettings, api_name: str = "", **keys: str) ->
     environment.filters["hash"] = get_hash
     text = environment.get_template(f"{unit}.service.j2").render(
         hanse_cluster=cluster_variables(spec),
-        hanse_host=host | {"etcd_guard": True},
+        hanse_host=host,
         hanse_pki=keys,
         hanse_settings={"flags": {"apiserver": [], "controller_manager": ["--emulated-version=1.37"]}},
         lookup=lambda _, path: pathlib.Path(path).read_text(),

@@ -66,7 +66,7 @@ def test_metrics_bind_to_all_addresses_only_with_monitoring(unit: str) -> None:
 
 
 def test_monitoring_only_adds_the_prometheus_url_to_the_apiserver_unit() -> None:
-    line = "Environment=HANSE_PROMETHEUS_URL=https://10.89.4.11:10252\n"
+    line = "  --prometheus-url=https://10.89.4.11:10252 \\\n"
     on, off = (rendered("control_plane", "kube-apiserver.service.j2", monitored=reported) for reported in (True, False))
     assert line in on
     assert on.replace(line, "") == off

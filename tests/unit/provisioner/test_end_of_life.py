@@ -7,9 +7,9 @@ import pytest
 from provisioner.actions.status.end_of_life import END_OF_LIFE, unsupported_components
 from provisioner.actions.status.model import ClusterStatus, HostStatus
 from provisioner.actions.status.text import status_json, status_lines
-from provisioner.ansible_runs import PLAYBOOKS
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.debian.lock import read_lock
+from provisioner.bundle.templates import PLAYBOOKS
 from provisioner.bundle.versions import minor_of, versions_in
 
 TODAY = date(2026, 12, 1)

@@ -17,7 +17,7 @@ def team(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=False) as site:
         team = run_history(site, 1, [], size=(1, 0))
         with (
-            mock.patch.object(configure_hosts, "_roles_digest", return_value="newer templates"),
+            mock.patch.object(configure_hosts, "project_files", return_value={"ansible.cfg": "newer"}),
             mock.patch.object(old_templates, "missing_features", return_value={ReleaseFeature.RUNTIME}),
         ):
             yield team

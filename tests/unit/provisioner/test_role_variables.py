@@ -7,7 +7,7 @@ import pytest
 from provisioner.bundle.versions import ReleaseVersions
 from provisioner.facts import collect_facts
 from provisioner.facts.host_facts import HostFacts
-from provisioner.facts.role_variables import cgroup_driver
+from provisioner.phases.settings.variables import cgroup_driver
 
 NODE_RECORD = "var/lib/hanse/files/node.json"
 UPSTREAMS = "run/systemd/resolve/resolv.conf"

@@ -15,8 +15,9 @@ from cluster.client.rest import ApiClient
 from inventory import ansible_export
 from inventory.model import HostSpec
 from provisioner.actions.upgrade import steps
-from provisioner.ansible_runs import PLAYBOOKS, Ansible, HostResult
+from provisioner.ansible_runs import Ansible, HostResult
 from provisioner.bundle.model import Bundle
+from provisioner.bundle.templates import PLAYBOOKS, templates_in
 from provisioner.phases import configure_hosts
 from provisioner.phases.join_nodes import label_nodes, missing_labels, wait_nodes_ready
 from provisioner.run import Run
@@ -114,7 +115,7 @@ def test_one_task_installs_the_declarations_of_all_roles() -> None:
 
 
 def test_templates_have_unique_names_because_the_lookup_searches_all_roles() -> None:
-    names = [path.name for path in PLAYBOOKS.rglob("*.j2")]
+    names = [Path(path).name for path in templates_in(PLAYBOOKS).files if path.endswith(".j2")]
 
     assert len(names) == len(set(names))
 

@@ -7,12 +7,9 @@ etcd_member_declaration:
   release: "{{ hanse_host.etcd_release }}"
   directories: "{{ etcd_member_directories + (etcd_member_offsite_directories if etcd_member_uploads else []) }}"
   files: "{{ etcd_member_files + (hanse_settings.offsite.files if etcd_member_uploads else []) }}"
-  units: >-
-    {{ etcd_member_units + (etcd_member_defragment_units if hanse_host.etcd_upkeep is defined else [])
-    + (etcd_member_guard_units if hanse_host.etcd_guard is defined else [])
-    + (etcd_member_offsite_units if etcd_member_uploads else []) }}
+  units: "{{ etcd_member_units + (etcd_member_offsite_units if etcd_member_uploads else []) }}"
 
-etcd_member_uploads: "{{ hanse_settings.offsite is defined and hanse_host.etcd_upkeep is defined }}"
+etcd_member_uploads: "{{ hanse_settings.offsite is defined }}"
 etcd_member_directories:
   - {path: "{{ etcd_member_data_dir }}", mode: "0700", owner: hanse-etcd}
   - {path: "{{ etcd_member_snapshot_dir }}", mode: "0700"}
@@ -29,14 +26,12 @@ etcd_member_units:
   - name: etcd-snapshot.timer
     content: "{{ lookup('hanse_template', 'etcd-snapshot.timer.j2') }}"
     wanted_by: etcd.service
-etcd_member_defragment_units:
   - name: etcd-defragment.service
     content: "{{ lookup('hanse_template', 'etcd-defragment.service.j2') }}"
     wanted_by: ""
   - name: etcd-defragment.timer
     content: "{{ lookup('hanse_template', 'etcd-defragment.timer.j2') }}"
     wanted_by: etcd.service
-etcd_member_guard_units:
   - name: etcd-guard.service
     content: "{{ lookup('hanse_template', 'etcd-guard.service.j2') }}"
     wanted_by: etcd.service

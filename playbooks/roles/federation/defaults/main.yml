@@ -7,11 +7,8 @@ federation_api_server: "https://127.0.0.1:{{ hanse_host.ports.api }}"
 federation_api_servers: >-
   {{ ["https://" ~ hanse_host.address ~ ":" ~ hanse_host.ports.api]
   + (hanse_cluster.api_servers | reject("eq", hanse_host.api_url) | list) }}
-# The apiserver uses only the member on its own host, so that it never reaches the store of an excluded host. Releases
-# without the guard keep the list of all members.
-federation_etcd_servers: >-
-  {{ ["https://127.0.0.1:" ~ hanse_host.ports.etcd_client] if hanse_host.etcd_guard is defined
-  else hanse_cluster.etcd | sort(attribute='name') | sort(attribute='address') | map(attribute='client_url') | list }}
+# The apiserver uses only the member on its own host, so that it never reaches the store of an excluded host.
+federation_etcd_server: "https://127.0.0.1:{{ hanse_host.ports.etcd_client }}"
 # The directory of the embedded store on a single host. Several hosts use etcd.
 federation_data_dir: /var/lib/hanse-federation
 # Audit log rotation: maximum age in days, number of files, and megabytes per file.

@@ -26,9 +26,8 @@ federation_declaration:
         {{ lookup('hanse_template', 'kubeconfig.j2',
         template_vars={'certificate': 'api-address', 'servers': [federation_api_server]}) }}
   units: >-
-    {{ federation_units
+    {{ federation_units + certificates_renewal_units
     + (federation_name_server_units if 'name_server' in hanse_host.roles else [])
-    + (certificates_renewal_units if hanse_host.renews_expired or 'name_server' in hanse_host.roles else [])
     + (federation_address_units if 'api_address' in hanse_host.roles else []) }}
 
 federation_units:

@@ -9,7 +9,7 @@ host_settings_declaration:
   mounts: "{{ hanse_settings.mounts }}"
 
 # In a container, these parameters would change the machine that runs it.
-host_settings_tunes_kernel: "{{ 'node' in hanse_host.roles and hanse_host.own_kernel is defined }}"
+host_settings_tunes_kernel: "{{ 'node' in hanse_host.roles and hanse_host.own_kernel }}"
 # The values that upstream's kubelet sets.
 host_settings_node_sysctls:
   vm.overcommit_memory: "1"

@@ -1,4 +1,4 @@
-# Written by `provision` for releases with automatic HTTPS and application backups; changes are overwritten.
+# Written by `provision`; changes are overwritten.
 groups:
   - name: https
     rules:

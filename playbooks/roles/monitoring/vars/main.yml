@@ -8,8 +8,7 @@ monitoring_declaration:
   users: "{{ [{'name': 'hanse-prometheus', 'home': '/nonexistent'}] if hanse_host.monitors or hanse_host.measured else [] }}"
   directories: "{{ monitoring_directories if hanse_host.monitors else [] }}"
   files: >-
-    {{ (monitoring_files + (monitoring_application_files if hanse_host.automatic_https is defined else [])
-        + (monitoring_offsite_files if hanse_cluster.etcd_settings.offsite else []))
+    {{ (monitoring_files + (monitoring_offsite_files if hanse_cluster.etcd_settings.offsite else []))
     if hanse_host.monitors else [] }}
   units: >-
     {{ (monitoring_units if hanse_host.monitors else [])
@@ -39,7 +38,6 @@ monitoring_files:
     content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.ingress}) }}"
   - path: /etc/kubernetes/monitoring/log_shippers.json
     content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.log_shippers}) }}"
-monitoring_application_files:
   - path: /etc/kubernetes/monitoring/application_alerts.yml
     content: "{{ lookup('ansible.builtin.file', 'roles/monitoring/files/application_alerts.yml') }}\n"
 monitoring_offsite_files:

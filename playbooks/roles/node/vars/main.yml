@@ -67,7 +67,7 @@ node_ingress_units:
   - name: ingress-haproxy.service
     content: "{{ lookup('hanse_template', 'ingress-haproxy.service.j2') }}"
     # A restart would close all connections. The restarted controller reloads HAProxy, which then runs the new program.
-    release: "{{ '' if hanse_host.tuned is defined else hanse_release }}"
+    release: ""
 node_bgp_files:
   - path: /etc/kubernetes/bird.conf
     content: "{{ lookup('hanse_template', 'bird.conf.j2') }}"
