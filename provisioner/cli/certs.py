@@ -1,16 +1,15 @@
 """The `provision certs` commands."""
 
 import dataclasses
-from functools import partial
 from typing import Any
 
 import click
 
 from cluster.clock import utc_now
 from cluster.wording import pluralize
-from provisioner.actions.certs.plan_rotate_ca import describe_rotation, plan_rotation, stage_before, stages_ahead
 from provisioner.actions.certs.rotate import read_host_certificates, renew_certificates
-from provisioner.actions.certs.rotate_ca import rotate_authorities
+from provisioner.actions.certs.rotate_ca import AuthorityRotation
+from provisioner.actions.certs.rotation_stages import describe_rotation, stage_before, stages_ahead
 from provisioner.actions.certs.schedule import schedule as schedule_renewals, unschedule
 from provisioner.actions.certs.status import SOON_EXIT_CODE, advice, invalid_authorities, lines, read_certificates
 from provisioner.cli.frame import (
@@ -22,7 +21,7 @@ from provisioner.cli.frame import (
     without_options,
     working_on,
 )
-from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
+from provisioner.cli.plans import DRY_RUN_PLAN, approval, should_execute_plan
 from provisioner.operation_record import CaRotation, Stage
 from provisioner.phases.ca_generations import read_rotation
 
@@ -104,7 +103,7 @@ def _rotate_certificates(
 ) -> None:
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = work.run()
-        should_execute = partial(should_execute_plan, digest=digest, dry_run=dry_run, as_json=as_json)
+        should_execute = approval(digest, dry_run=dry_run, as_json=as_json)
         count = work.finish(run, renew_certificates(run, only_due=due, should_execute=should_execute))
         if dry_run:
             return
@@ -164,11 +163,11 @@ def rotate_ca(
         dead = bool(invalid_authorities(pki, utc_now()))
         wanted = Stage(until) if until else None
         stages = (stage_before(rotation),) if rollback else stages_ahead(rotation, wanted, dead=dead)
-        plan = plan_rotation(run.spec, rotation, stages, dead=dead)
-        if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
+        rotating = AuthorityRotation(run, rotation, stages, back=rollback, dead=dead)
+        if not should_execute_plan(rotating.plan().plan, digest, dry_run=dry_run, as_json=as_json):
             return
         if stages:
-            work.finish(run, rotate_authorities(run, stages, back=rollback, dead=dead))
+            work.finish(run, rotating.execute())
         rotation = read_rotation(work.home)
         work.print_result(describe_rotation(rotation, work.home), stage=rotation.stage, stages=list(stages))
         if work.home.kind == FEDERATION and not as_json:

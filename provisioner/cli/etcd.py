@@ -15,10 +15,9 @@ from provisioner.actions.describe_cloud import with_successors
 from provisioner.actions.etcd import restore_on_new_hosts as moving
 from provisioner.actions.etcd.defragment import defragment_etcd
 from provisioner.actions.etcd.offsite import fetch_missing_release
-from provisioner.actions.etcd.plan_restore import plan_restore, without_hosts
-from provisioner.actions.etcd.repair import plan_etcd_repair, repair_etcd
-from provisioner.actions.etcd.replace import plan_member_replacement, replace_member
-from provisioner.actions.etcd.restore import restore_etcd, resume_or_start_restore
+from provisioner.actions.etcd.repair import repair_etcd
+from provisioner.actions.etcd.replace import replace_member
+from provisioner.actions.etcd.restore import Restoration, restore_etcd, resume_or_start_restore, without_hosts
 from provisioner.actions.etcd.restore_release import find_release
 from provisioner.actions.etcd.restored_nodes import reconcile_in_place
 from provisioner.actions.etcd.salvage import salvage
@@ -38,7 +37,7 @@ from provisioner.cli.frame import (
     without_options,
     working_on,
 )
-from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
+from provisioner.cli.plans import DRY_RUN_PLAN, approval, confirmed, should_execute_plan
 from provisioner.cli.snapshots import (
     NAME,
     S3,
@@ -53,7 +52,6 @@ from provisioner.cli.snapshots import (
 )
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.operation_record import Move, Restore, read_operation
-from provisioner.phases.encryption_keys import retired_names
 from provisioner.phases.require_dead import WITHOUT_OPTION_ADVICE, require_dead
 from provisioner.run import Run
 
@@ -187,17 +185,15 @@ def _restore_in_place(
             loss = f"{file.name}. Everything written after that snapshot is lost"
         run = dataclasses.replace(run, spec=left)
         bundle = work.finish(run, find_release(run, release)) if release else None
-        dropped = retired_names(work.home.pki)
-        plan = plan_restore(
-            left, file.name, dropped_keys=dropped, release=bundle.digest if bundle else "", without=without
-        )
+        begun = resume_or_start_restore(run, file, without=without, salvaged=survivor)
+        plan = Restoration(run, file, begun).plan(bundle).plan
         if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
             return
         work.confirm(f"This replaces all objects of {work.home.kind} {name} with {loss}.", sure=sure)
         if source is not None and not is_salvaged:
             others = [member for member in left.with_role(Role.ETCD) if member.name != survivor]
             file = work.finish(run, salvage(run, source, others)).path
-        begun = resume_or_start_restore(run, file, without=without, salvaged=survivor)
+            begun = resume_or_start_restore(run, file, without=without, salvaged=survivor)
         work.finish(run, restore_etcd(run, file, begun, bundle))
         gone_nodes = work.finish(run, reconcile_in_place(run, work.cluster.spec))
         message = f"{work.home.kind.capitalize()} {name} was restored from {file.name}."
@@ -272,7 +268,7 @@ def _restore_on_new_hosts(
             if inventory is not None:
                 new = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
                 work.finish(new, moving.check_new_hosts(new, old.spec, kept))
-        if not should_execute_plan(moving.plan_move(work.home, move, file), digest, dry_run=dry_run, as_json=as_json):
+        if not should_execute_plan(moving.plan_move(old, move, file), digest, dry_run=dry_run, as_json=as_json):
             return
         if is_new:
             work.confirm(moving.consequences(old.spec, kept, file), sure=sure)
@@ -347,16 +343,8 @@ def repair(only_defragment: bool, host: str | None, sure: bool, **options: Any) 
 def _repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
-
-        async def planned_and_done() -> bool:
-            plan = await plan_etcd_repair(run)
-            if wanted := should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
-                await repair_etcd(run, plan)
-            return wanted
-
-        if not work.finish(run, planned_and_done()):
-            return
-        work.print_result(f"etcd of {work.home.kind} {name} is writable.")
+        if work.finish(run, repair_etcd(run, approval(digest, dry_run=dry_run, as_json=as_json))):
+            work.print_result(f"etcd of {work.home.kind} {name} is writable.")
 
 
 @etcd.command(hidden=True)
@@ -376,14 +364,7 @@ def _replace(
 ) -> None:
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
         run = with_etcd(work.run())
-
-        async def planned_and_done() -> bool:
-            plan, quorum = await plan_member_replacement(run, host)
-            if wanted := should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
-                work.confirm(f"This deletes the etcd data on {host}, and copies that of the other members.", sure=sure)
-                await replace_member(run, work.cluster.record, plan, quorum, host)
-            return wanted
-
-        if not work.finish(run, planned_and_done()):
-            return
-        work.print_result(f"The etcd member on {host} is in sync with the other members.", host=host)
+        consequences = f"This deletes the etcd data on {host}, and copies that of the other members."
+        approve = confirmed(approval(digest, dry_run=dry_run, as_json=as_json), work, consequences, sure=sure)
+        if work.finish(run, replace_member(run, work.cluster.record, host, approve)):
+            work.print_result(f"The etcd member on {host} is in sync with the other members.", host=host)

@@ -4,12 +4,11 @@ import dataclasses
 
 import click
 
-from provisioner.actions.secrets.rotate_login_key import plan_rotation, rotate_login_key
+from provisioner.actions.describe import hosts_named
+from provisioner.actions.secrets.rotate_login_key import LoginKeyRotation
 from provisioner.cli.frame import JSON, ConnectionOptions, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
-from provisioner.errors import InventoryError
 from provisioner.phases.connect import connect_hosts
-from provisioner.run import Run
 
 
 @click.command("accept-key")
@@ -28,7 +27,7 @@ def accept_key(name: str, host: str, fingerprint: str, as_json: bool) -> None:
         run, pins = work.run(), work.home.known_hosts
         run = dataclasses.replace(run, access=dataclasses.replace(run.access, accepted_fingerprint=fingerprint))
         before = pins.read_bytes() if pins.exists() else b""
-        work.finish(run, _log_in(run, host))
+        work.finish(run, connect_hosts(run, hosts_named(run.spec, [host]), booting=False))
         changed = pins.read_bytes() != before
         message = (
             f"Pinned the host key of {host}." if changed else f"The host key of {host} already matches the pinned key."
@@ -48,18 +47,7 @@ def rotate_key(name: str, dry_run: bool, digest: str, as_json: bool) -> None:
     """
     with working_on(name, as_json, ConnectionOptions()) as work:
         run = work.run()
-        if should_execute_plan(plan := plan_rotation(run), digest, dry_run=dry_run, as_json=as_json):
-            work.finish(run, rotate_login_key(run, plan))
+        rotation = LoginKeyRotation(run)
+        if should_execute_plan(rotation.plan().plan, digest, dry_run=dry_run, as_json=as_json):
+            work.finish(run, rotation.execute())
             work.print_result(f"The hosts accept the new key {work.home.ssh_key}, and reject the old one.")
-
-
-async def _log_in(run: Run, name: str) -> None:
-    host = next((host for host in run.spec.hosts if host.name == name), None)
-    if host is None:
-        known = ", ".join(host.name for host in run.spec.hosts)
-        raise InventoryError(
-            f"there is no host {name} in {run.spec.name}",
-            why=f"its hosts are {known}",
-            next_step="Specify one of these.",
-        )
-    await connect_hosts(run, [host], booting=False)

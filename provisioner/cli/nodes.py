@@ -1,17 +1,17 @@
 """The `provision nodes` commands, which add, remove and replace hosts."""
 
-import functools
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
 
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
+from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_placement
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
-from provisioner.actions.nodes.add import add_nodes
+from provisioner.actions.nodes.add import Addition, add_nodes
 from provisioner.actions.nodes.begin_change import (
     change_with_fallback_placement,
     execute_change,
@@ -19,13 +19,11 @@ from provisioner.actions.nodes.begin_change import (
     resumed_change,
     without,
 )
-from provisioner.actions.nodes.change_control_plane import Plan
+from provisioner.actions.nodes.control_plane_change import ControlPlaneChange
 from provisioner.actions.nodes.first_member import as_first_member, move_store_to_etcd, plan_growth
 from provisioner.actions.nodes.new_inventory import removed_host_warnings
-from provisioner.actions.nodes.plan import check_addition, plan_addition, plan_removal
-from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange
-from provisioner.actions.nodes.remove import remove_nodes
-from provisioner.actions.nodes.resize import with_new_hosts, with_replaced_hosts
+from provisioner.actions.nodes.remove import Removal
+from provisioner.actions.nodes.resize import check_addition, with_new_hosts, with_replaced_hosts
 from provisioner.cli.frame import (
     ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS,
@@ -40,13 +38,11 @@ from provisioner.cli.frame import (
     working_on,
 )
 from provisioner.cli.host_keys import accept_key, rotate_key
-from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
-from provisioner.execution.actions import ActionPlan
+from provisioner.cli.plans import DRY_RUN_PLAN, approval, confirmed
+from provisioner.execution.actions import ActionPlan, Approval
 from provisioner.operation_record import Joining, MasterChange, end_operation, read_operation
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.require_dead import require_dead
-
-Approval = Callable[[ActionPlan], bool]
 
 NAME = click.argument("name")
 INVENTORY = click.option(
@@ -109,7 +105,7 @@ def add(
     command_line = _command_line(
         "add", name, *(("--control-plane",) if control_plane else ()), count=count, inventory=inventory
     )
-    wanted = _approval(digest, dry_run=dry_run, as_json=as_json)
+    wanted = approval(digest, dry_run=dry_run, as_json=as_json)
     with working_on(name, as_json, connection, command=command_line) as work:
         joining = read_operation(work.home, Joining)
         if pending := read_operation(work.home, MasterChange):
@@ -170,7 +166,7 @@ def remove(
                 home, spec, "nodes remove", left, (), leaving, dead=dead, command=command_line
             )
         run = work.run()
-        wanted = _confirmed(work, _approval(digest, dry_run=dry_run, as_json=as_json), names, sure=sure)
+        wanted = _confirmed(work, approval(digest, dry_run=dry_run, as_json=as_json), names, sure=sure)
         if pending or change.concerns_masters:
             if not _execute_change(
                 work,
@@ -185,11 +181,11 @@ def remove(
         else:
             if dead:
                 work.finish(run, require_dead(run, leaving))
-            data = claims_to_delete(home.path / "admin.conf", names, wanted=delete_volumes)
-            plan = plan_removal(spec, leaving, dead=dead, data=work.finish(run, data))
-            if not wanted(plan):
+            data = work.finish(run, claims_to_delete(home.path / "admin.conf", names, wanted=delete_volumes))
+            removal = Removal(run, leaving, left, dead=dead, data=data, drain_timeout=drain_timeout)
+            if not wanted(removal.builder.plan):
                 return
-            work.finish(run, remove_nodes(run, leaving, left, plan, drain_timeout=drain_timeout))
+            work.finish(run, removal.execute())
         _print_result(work, f"Removed {', '.join(names)} from {home.kind} {name}.", removed=names)
 
 
@@ -236,7 +232,7 @@ def replace(
             change, pending = first_change(
                 home, spec, "nodes replace", after, new, leaving, dead=dead, command=command_line
             )
-        wanted = _confirmed(work, _approval(digest, dry_run=dry_run, as_json=as_json), pending.going, sure=sure)
+        wanted = _confirmed(work, approval(digest, dry_run=dry_run, as_json=as_json), pending.going, sure=sure)
         if not _execute_change(
             work, change, pending, wanted, drain_timeout, delete_volumes=delete_volumes, resumed=resumed
         ):
@@ -263,21 +259,11 @@ def _command_line(verb: str, name: str, *words: str, count: int | None = None, i
     return " ".join([home_of(name).command(f"nodes {verb}"), *words, *options])
 
 
-def _approval(digest: str, *, dry_run: bool, as_json: bool) -> Approval:
-    return functools.partial(should_execute_plan, digest=digest, dry_run=dry_run, as_json=as_json)
-
-
 def _confirmed(work: CommandContext, wanted: Approval, leaving: Sequence[str], *, sure: bool) -> Approval:
     """Return an approval that also asks the operator before the hosts are removed."""
-
-    def approve(plan: ActionPlan) -> bool:
-        if not wanted(plan):
-            return False
-        hosts, kind = ", ".join(leaving), work.home.kind
-        work.confirm(f"This removes {hosts} from {kind} {work.home.name}, with the {kind}'s data there.", sure=sure)
-        return True
-
-    return approve
+    hosts, kind = ", ".join(leaving), work.home.kind
+    consequences = f"This removes {hosts} from {kind} {work.home.name}, with the {kind}'s data there."
+    return confirmed(wanted, work, consequences, sure=sure)
 
 
 def _execute_change(
@@ -297,16 +283,10 @@ def _execute_change(
     while True:
         run = work.run()
         doing = execute_change(
-            run,
-            change,
-            pending,
-            functools.partial(_is_approved, wanted),
-            drain_timeout=drain_timeout,
-            delete_volumes=delete_volumes,
-            resumed=resumed,
+            run, change, pending, wanted, drain_timeout=drain_timeout, delete_volumes=delete_volumes, resumed=resumed
         )
         try:
-            return work.finish(run, doing) is not None
+            return work.finish(run, doing)
         except BaseException as failure:
             fallback = change_with_fallback_placement(work.home, pending, failure)
             if fallback is None:
@@ -314,10 +294,6 @@ def _execute_change(
         work.progress.line(TRYING_FALLBACK)
         pending, resumed, wanted = fallback, True, _already_approved
         change = resumed_change(work.home, work.cluster.spec, change.verb, pending, dead=False)
-
-
-def _is_approved(wanted: Approval, plan: Plan) -> bool:
-    return wanted(plan.actions)
 
 
 def _already_approved(_: ActionPlan) -> bool:
@@ -352,9 +328,9 @@ def _add_new(
         current=before.record,
     )
     if has_store_file:
-        if not wanted(plan_growth(change)):
-            return []
         run = work.run()
+        if not wanted(plan_growth(run, change)):
+            return []
         work.finish(run, move_store_to_etcd(run, before))
         work.cluster, wanted = before, _already_approved
     if not change.concerns_masters:
@@ -376,10 +352,10 @@ def _add_workers(
     wanted: Approval,
 ) -> list[str]:
     names = [host.name for host in new_hosts]
-    if not wanted(plan_addition(cluster.spec, new_hosts)):
+    run = work.run(cluster)
+    if not wanted(Addition(run, new_hosts, admin_client(run)).builder.plan):
         return []
     while True:
-        run = work.run(cluster)
         try:
             work.finish(run, add_nodes(run, hosts_named(cluster.spec, names), cluster.record, command_line))
         except BaseException as failure:
@@ -387,7 +363,7 @@ def _add_workers(
             if fallback is None:
                 raise
             work.progress.line(TRYING_FALLBACK)
-            cluster = fallback
+            cluster, run = fallback, work.run(fallback)
         else:
             end_operation(work.home, Joining)
             return names

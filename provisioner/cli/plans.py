@@ -1,15 +1,16 @@
 """Plans on the command line: a dry run prints one, and --plan executes it only if it is unchanged."""
 
 import dataclasses
+import functools
 from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
 
 from cluster.wording import pluralize
-from provisioner.cli.frame import DRY_RUN, print_json
+from provisioner.cli.frame import DRY_RUN, CommandContext, print_json
 from provisioner.errors import InventoryError
-from provisioner.execution.actions import ActionPlan
+from provisioner.execution.actions import ActionPlan, Approval
 
 CommandT = TypeVar("CommandT", bound=Callable[..., Any])
 
@@ -54,3 +55,19 @@ def should_execute_plan(plan: ActionPlan, digest: str, *, dry_run: bool, as_json
             click.echo(line)
         click.echo(f"{'' if len(plan) else 'Nothing to do: '}{pluralize(len(plan), 'action')}, plan {plan.digest}")
     return False
+
+
+def approval(digest: str, *, dry_run: bool, as_json: bool) -> Approval:
+    return functools.partial(should_execute_plan, digest=digest, dry_run=dry_run, as_json=as_json)
+
+
+def confirmed(wanted: Approval, work: CommandContext, consequences: str, *, sure: bool) -> Approval:
+    """Return an approval that also asks the operator about the consequences."""
+
+    def approve(plan: ActionPlan) -> bool:
+        if not wanted(plan):
+            return False
+        work.confirm(consequences, sure=sure)
+        return True
+
+    return approve

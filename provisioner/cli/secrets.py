@@ -3,9 +3,9 @@
 import click
 
 from cluster.wording import pluralize
-from provisioner.actions.secrets.rotate_key import plan_for, read_key_usage, rotate_key as apply_rotation
+from provisioner.actions.secrets.rotate_key import read_key_usage, rotate_secret_key
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, ConnectionOptions, working_on
-from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
+from provisioner.cli.plans import DRY_RUN_PLAN, approval
 from provisioner.operations.secret_key_usage import KeyUsage
 from provisioner.phases.connect import connect_hosts
 from provisioner.phases.encryption_keys import read_keys
@@ -58,17 +58,8 @@ def rotate_key(name: str, rollback: bool, dry_run: bool, digest: str, as_json: b
     If interrupted, run the same command to resume. Older snapshots need the old key, so it is kept on this machine.
     """
     with working_on(name, as_json, ConnectionOptions.from_prompt(ask_become_pass)) as work:
-        run = work.run()
-        target = work.finish(run, _rotate(run, digest, back=rollback, dry_run=dry_run, as_json=as_json))
-        if target:
+        run, approve = work.run(), approval(digest, dry_run=dry_run, as_json=as_json)
+        if target := work.finish(run, rotate_secret_key(run, approve, back=rollback)):
             work.print_result(
                 f"Every Secret is encrypted with {target}; no other key is in use.", cluster=name, key=target
             )
-
-
-async def _rotate(run: Run, digest: str, *, back: bool, dry_run: bool, as_json: bool) -> str:
-    plan, target = await plan_for(run, back=back)
-    if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
-        return ""
-    await apply_rotation(run, plan, target)
-    return target

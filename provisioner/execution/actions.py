@@ -6,7 +6,7 @@ A plan is a function of the inventory and the observed state, so the same inputs
 
 import hashlib
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 
 
@@ -107,6 +107,10 @@ class ActionPlan:
         return [
             line for action in self.actions for line in (str(action), *(f"  {change}" for change in action.changes))
         ]
+
+
+Approval = Callable[[ActionPlan], bool]
+"""Receives a plan before any change, and returns whether to execute it."""
 
 
 def hash_inputs(*inputs: object) -> str:

@@ -1,7 +1,7 @@
 """Build a plan as a list, in which each action stands next to the step that performs it. Pure."""
 
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from provisioner.execution.actions import Action, ActionPlan
 from provisioner.execution.execute import Step
@@ -40,3 +40,8 @@ class PlanBuilder:
         if phase:
             self.phases[action.id] = phase
         return action.id
+
+    def add_chain(self, work: Iterable[tuple[Action, Step]], *, after: Sequence[str]) -> None:
+        """Append a branch, such as one host's share: the first action follows `after`, and each other the previous."""
+        for action, step in work:
+            after = [self.add(action, step, after=after)]

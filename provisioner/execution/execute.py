@@ -45,6 +45,16 @@ def run_once(do: Callable[[], Awaitable[object]], is_needed: Callable[[], object
     return Step(run, done)
 
 
+def run_and_check(do: Callable[[], Awaitable[object]], check: Callable[[], Awaitable[bool]]) -> Step:
+    """Return the step for work that must run even if its postcondition `check` holds, because that covers only part."""
+    once = run_once(do)
+
+    async def done() -> bool:
+        return await once.done() and await check()
+
+    return Step(once.do, done)
+
+
 EntryCallback = Callable[[Entry], Awaitable[None]]
 """A callback that receives each ledger entry during the run."""
 

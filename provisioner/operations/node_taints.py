@@ -1,6 +1,6 @@
 """Update the control-plane taint on existing Nodes. Kubelets set taints only when they register."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 from cluster.api import resources
@@ -51,15 +51,10 @@ def taint_actions(before: ClusterSpec, after: ClusterSpec, *, last: Sequence[str
     )
 
 
-def taint_steps(client: ApiClient, plan: Iterable[Action]) -> dict[str, Step]:
-    """Return the steps for the plan's taint actions."""
-    steps: dict[str, Step] = {}
-    for action in plan:
-        end = action.id.rpartition("/")[2]
-        if end in (FREE, RESERVE):
-            perform = partial(_set_taint, client, action.host, wanted=end == RESERVE)
-            steps[action.id] = Step(perform, partial(_has_taint, client, action.host, wanted=end == RESERVE))
-    return steps
+def taint_step(client: ApiClient, action: Action) -> Step:
+    """Return the step for one of `taint_actions`."""
+    node, wanted = action.host, action.id.endswith(f"/{RESERVE}")
+    return Step(partial(_set_taint, client, node, wanted=wanted), partial(_has_taint, client, node, wanted=wanted))
 
 
 async def _has_taint(client: ApiClient, node: str, *, wanted: bool) -> bool:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import dataclasses
+import functools
 import io
 import random
 from unittest import mock
@@ -28,17 +29,18 @@ class ScaledPool:
         self.login_seconds = (0, 0)
         record = with_requested_pool(self.home.read_record(), pool_from_options("web", {"max": 60, **pool}))
         self.home.write_record(dataclasses.replace(record, quorum_formed=True))
-        self._chance, steps = random.Random(1), add.Joining.steps
+        self._chance, execute = random.Random(1), add.execute
 
-        def machine_steps(joining):
-            name = joining._host.name
-            status = {"conditions": [{"type": "Ready", "status": "True"}]}
-            register = run_once(lambda: self._register({"metadata": {"name": name}, "status": status}))
-            kept = {f"{name}/machine": steps(joining)[f"{name}/machine"], f"{name}/ready": register}
-            return {key: run_once(mock.AsyncMock()) for key in steps(joining)} | kept
+        async def create_and_register(run, builder, *arguments, **options):
+            for action in builder.plan:
+                if action.id.endswith("/ready"):
+                    builder.steps[action.id] = run_once(functools.partial(self._register, action.host))
+                elif not action.id.endswith("/machine"):
+                    builder.steps[action.id] = run_once(mock.AsyncMock())
+            await execute(run, builder, *arguments, **options)
 
-        async def remove_nodes(run, leaving, after, *_, **__):
-            self.home.write_record(after)
+        def removal(run, leaving, after, **_):
+            return mock.Mock(execute=mock.AsyncMock(side_effect=lambda: self.home.write_record(after)))
 
         def nothing(*_):
             return contextlib.nullcontext()
@@ -47,23 +49,20 @@ class ScaledPool:
             return contextlib.nullcontext(MemoryClient(self._api))
 
         for owner, replacements in {
-            add.Joining: {"steps": machine_steps},
             add: {
                 "admin_client": client,
                 "bundle_of": mock.Mock(),
                 "connect_hosts": self._connect,
+                "execute": create_and_register,
                 "expecting_files": nothing,
                 "locked_hosts": nothing,
-                "master_taint_steps": lambda run, client, actions: {
-                    action.id: run_once(mock.AsyncMock()) for action in actions
-                },
                 "ReleaseSender": nothing,
                 "require_clock_of_a_master": mock.AsyncMock(),
             },
             pools_apply: {
                 "admin_client": client,
                 "find_data": mock.AsyncMock(return_value={}),
-                "remove_nodes": remove_nodes,
+                "Removal": removal,
                 "wait_serving": mock.AsyncMock(),
             },
             scaling_apply: {"pause_reason": lambda *_: ""},
@@ -71,9 +70,10 @@ class ScaledPool:
             for name, replacement in replacements.items():
                 monkeypatch.setattr(owner, name, replacement)
 
-    async def _register(self, node):
-        if self._api.get(resources.NODES, "", node["metadata"]["name"]) is None:
-            await self._api.create(resources.NODES, node)
+    async def _register(self, name):
+        if self._api.get(resources.NODES, "", name) is None:
+            status = {"conditions": [{"type": "Ready", "status": "True"}]}
+            await self._api.create(resources.NODES, {"metadata": {"name": name}, "status": status})
 
     async def _connect(self, run, hosts, booting):
         await asyncio.sleep(self._chance.uniform(*self.login_seconds))

@@ -15,7 +15,7 @@ from inventory import topology
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.operations import drain
 from provisioner.operations.node_reports import still_reporting
-from provisioner.operations.node_taints import taint_actions, taint_steps
+from provisioner.operations.node_taints import taint_actions, taint_step
 from provisioner.phases.settings.node_metadata import node_change
 from tests.waiting import until
 
@@ -74,7 +74,8 @@ async def test_masters_are_tainted_while_a_worker_exists(small: ControlPlane) ->
             return [taint["key"] for taint in (await client.get(resources.NODES, master))["spec"].get("taints") or ()]
 
         async def change(before: ClusterSpec, after: ClusterSpec) -> None:
-            for step in taint_steps(client, taint_actions(before, after)).values():
+            for action in taint_actions(before, after):
+                step = taint_step(client, action)
                 for _ in range(2):  # an interrupted run repeats the step
                     await step.do()
                     assert await step.done()

@@ -41,7 +41,6 @@ from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.execute import execute
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
 from provisioner.actions.kubernetes_version import stated_version
-from provisioner.actions.upgrade.steps import KEPT_SNAPSHOTS
 from provisioner.actions.write_files import with_etcd_as_it_runs, write_files
 from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.actions import Action, ActionPlan, hash_inputs
@@ -151,7 +150,7 @@ def _plan(run: Run, record: ClusterRecord, first: Stage) -> PlanBuilder:
         phase, what = _STAGES[stage]
         builder.add(Action(f"adopt/{stage}", what), run_once(partial(_run_stage, run, stage)), phase=phase)
     builder.add(Action("kubeconfig", "store the release and the kubeconfig"), run_once(partial(_store, run)))
-    snapshot = run_once(partial(take_snapshot, run, keep=KEPT_SNAPSHOTS))
+    snapshot = run_once(partial(take_snapshot, run))
     builder.add(Action("snapshot", "take a snapshot with the new snapshot key"), snapshot, phase="Take a snapshot")
     builder.inputs = hash_inputs(
         dataclasses.asdict(dataclasses.replace(record, inventory_name="")),

@@ -7,19 +7,20 @@ certificate is due, even if the hosts have drifted in other ways.
 
 import asyncio
 import hashlib
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from cluster.clock import utc_now
 from cluster.pki.catalogue import CertificateEntry
-from inventory.model import ClusterSpec, HostSpec
-from provisioner.actions.action_log import run_plan
+from inventory.model import HostSpec
 from provisioner.actions.certs.status import require_valid_authorities
+from provisioner.actions.execute import execute
 from provisioner.actions.kubeconfig_files import refresh_kubeconfig
 from provisioner.actions.write_files import files_step
 from provisioner.errors import HostUnreachableError, ProvisionError
-from provisioner.execution.actions import Action, ActionPlan, Difference, chain
-from provisioner.execution.execute import run_once
+from provisioner.execution.actions import Action, ActionPlan, Approval, Difference
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.execute import Step, run_and_check
 from provisioner.execution.fan_out import failures_in, raise_together
 from provisioner.execution.ledger import read_entries
 from provisioner.facts.ownership import raise_if_foreign
@@ -56,9 +57,7 @@ async def read_host_certificates(run: Run) -> list[ProvisionError]:
     return failures
 
 
-async def renew_certificates(
-    run: Run, *, only_due: bool, should_execute: Callable[[ActionPlan], bool] = lambda plan: True
-) -> int:
+async def renew_certificates(run: Run, *, only_due: bool, should_execute: Approval = lambda plan: True) -> int:
     """
     Renew certificates, install them, and return their number. The caller holds the cluster lock.
 
@@ -87,9 +86,6 @@ async def renew_certificates(
     fresh = hosts_with_certificates(served.spec, pki, now) if only_due and not resumes else set()
     outdated = [host for host in served.spec.hosts if host.name not in fresh and run.facts_of(host).release]
     leaves = due_leaves(served.spec, pki, now) if only_due else leaf_files(served.spec, pki)
-    plan = _plan(run.spec, leaves, outdated)
-    if not should_execute(plan):
-        return 0
     issued = 0
 
     async def issue() -> None:
@@ -97,29 +93,33 @@ async def renew_certificates(
         issued = await asyncio.to_thread(issue_certificates, served.spec, pki, now, renew_all=not only_due)
         refresh_kubeconfig(run)
 
-    steps = {"issue": run_once(issue), "files": files_step(run, outdated)}
+    async def is_issued() -> bool:
+        return not due_leaves(served.spec, pki, now)
+
+    builder = _plan(run, leaves, run_and_check(issue, is_issued), outdated)
+    if not should_execute(builder.plan):
+        return 0
     async with locked_hosts(served, any_clock=True):  # their clocks were read above
-        await run_plan(run, plan, steps, phase="Renew certificates", description="renew certificates")
+        await execute(run, builder, "renew certificates", phase="Renew certificates")
     if failures and pending_certificates(run.spec, pki, now):
         raise_together(failures, len(run.spec.hosts))
     return issued
 
 
 def _plan(
-    spec: ClusterSpec, leaves: Sequence[tuple[CertificateEntry, str, Path]], hosts: Sequence[HostSpec]
-) -> ActionPlan:
+    run: Run, leaves: Sequence[tuple[CertificateEntry, str, Path]], issue: Step, hosts: Sequence[HostSpec]
+) -> PlanBuilder:
     """The digest does not depend on the time, but changes when one of the certificates is issued again."""
     names: dict[str, list[str]] = {}
     for entry, host, _ in leaves:
         names.setdefault(host or "the operator", []).append(entry.name)
     issued = tuple(Difference(f"new for {holder}", "", ", ".join(own)) for holder, own in names.items())
     installed = (Difference("hosts", "", ", ".join(host.name for host in hosts)),) if hosts else ()
-    actions = [
-        Action("issue", "issue certificates", changes=issued),
-        Action("files", "install the certificates", changes=installed),
-    ]
     stored = hashlib.sha256(b"".join(path.read_bytes() for _, _, path in leaves if path.exists()))
-    return ActionPlan(VERB, spec.name, chain(actions), stored.hexdigest())
+    builder = PlanBuilder(VERB, run.spec.name, stored.hexdigest())
+    builder.add(Action("issue", "issue certificates", changes=issued), issue)
+    builder.add(Action("files", "install the certificates", changes=installed), files_step(run, hosts))
+    return builder
 
 
 def _reachable_hosts(run: Run) -> Sequence[HostSpec]:

@@ -1,26 +1,28 @@
 """
 `provision certs rotate-ca`: replace all CAs and the ServiceAccount signing key in stages.
 
-See `plan_rotate_ca` for the plan and decision 0005 for the guarantees of each stage. Each stage is installed on all
-hosts and then waits at a gate until every component has picked it up, so no component presents a certificate that its
-peer does not trust yet. Services reload the files themselves; only etcd restarts, one member at a time.
+Decision 0005 has the guarantees of each stage. Each stage is installed on all hosts and then waits at a gate until
+every component has picked it up, so no component presents a certificate that its peer does not trust yet. Services
+reload the files themselves; only etcd restarts, one member at a time.
 """
 
 import asyncio
 import contextlib
+import itertools
 from functools import partial
 
 from cluster.clock import utc_now
 from cluster.pki.service_account_key import PUBLIC_FILE, key_ids
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import run_plan
-from provisioner.actions.certs.plan_rotate_ca import plan_rotation, starts_new_rotation
 from provisioner.actions.certs.rotation_gates import running_pods, wait_settled
+from provisioner.actions.certs.rotation_stages import restarts_etcd, starts_new_rotation
+from provisioner.actions.execute import execute
 from provisioner.actions.kubeconfig_files import refresh_kubeconfig
 from provisioner.actions.write_files import files_step
 from provisioner.errors import ProvisionError
-from provisioner.execution.actions import ActionPlan
+from provisioner.execution.actions import Action, Difference
+from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import ETCD_UNIT
@@ -46,56 +48,58 @@ RESTART_TIMEOUT = 30.0
 """Seconds to wait until every member runs with its new files."""
 
 
-async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool, dead: bool) -> ActionPlan:
-    """
-    Run the given stages. The caller holds the cluster lock. The same command resumes an interrupted run.
+class AuthorityRotation:
+    def __init__(self, run: Run, progress: CaRotation, stages: tuple[Stage, ...], *, back: bool, dead: bool) -> None:
+        """
+        Args:
+            progress: The current state of the rotation.
+            stages: The stages to run, from `stages_ahead` or `stage_before`.
+            back: Whether this is a rollback.
+            dead: Whether a CA has expired or is not yet valid. TLS then fails until new certificates are signed, so
+                earlier stages have no gate and all etcd members restart together.
+        """
+        self._run, self._pki = run, run.home.pki
+        self._progress, self._stages = progress, stages
+        self._back, self._dead = back, dead
 
-    Args:
-        run: A run on the existing cluster.
-        stages: From `stages_ahead` or `stage_before`.
-        back: Whether this is a rollback.
-        dead: Whether a CA has expired or is not yet valid, in which case all TLS connections fail.
+    def plan(self) -> PlanBuilder:
+        run, builder = self._run, PlanBuilder("rotate-ca", self._run.spec.name)
+        for now, stage in itertools.pairwise((self._progress.stage, *self._stages)):
+            blind = self._dead and stage is Stage.TRUST
+            if stage is Stage.RETIRE:
+                tokens = Action(f"{stage}/tokens", "check that no Pod still has a token signed with the old key")
+                builder.add(tokens, run_once(self._check_tokens))
+            changes = (Difference("CAs", now.effect, stage.effect),) if now is not stage else ()
+            issue = Action(f"{stage}/authorities", f"issue the certificates for stage {stage}", changes=changes)
+            builder.add(issue, step_for(self._issue, self._is_issued, stage))
+            builder.add(Action(f"{stage}/files", "write certificates on every host"), files_step(run, run.spec.hosts))
+            members = run.spec.with_role(Role.ETCD) if restarts_etcd(now, stage) else ()
+            if members and blind:
+                restart = Action(f"{stage}/etcd", "restart every etcd member")
+                builder.add(restart, Step(self._restart_all, self._all_restarted))
+            for host in () if blind else members:
+                restart = Action(f"{stage}/etcd {host.name}", "restart the etcd member", host.name)
+                builder.add(restart, step_for(partial(restart_member, run), self._is_restarted, host))
+            what = "record the progress" if blind else f"wait until all components reach stage {stage}"
+            builder.add(Action(f"{stage}/gate", what), run_once(partial(self._gate, stage)))
+        return builder
 
-    Raises:
-        ProvisionError: A gate failed. The cluster stays at that stage and can continue or roll back.
-    """
-    progress = read_rotation(run.home)
-    plan = plan_rotation(run.spec, progress, stages, dead=dead)
-    await connect_hosts(run, run.spec.hosts, booting=False)
-    async with locked_hosts(run):
-        await gather_facts(run, run.spec.hosts)
-        if not dead:
-            await require_no_alarm(run)
-        new_rotation = not back and starts_new_rotation(progress, stages)
-        await asyncio.to_thread(begin, run.spec, run.home, utc_now(), new_rotation=new_rotation)
-        work = _CaRotationSteps(run, back=back, dead=dead)
-        description = f"rotate to stage {stages[-1]}" if stages else ""
-        await run_plan(run, plan, work.steps(stages), phase="Rotate the CAs", description=description)
-    return plan
+    async def execute(self) -> None:
+        """
+        Run the stages. The caller holds the cluster lock. The same command resumes an interrupted run.
 
-
-class _CaRotationSteps:
-    """Implements each action and its postcondition."""
-
-    def __init__(self, run: Run, *, back: bool, dead: bool) -> None:
-        self._run = run
-        self._pki = run.home.pki
-        self._back = back
-        self._dead = dead
-
-    def steps(self, stages: tuple[Stage, ...]) -> dict[str, Step]:
-        steps: dict[str, Step] = {}
-        for stage in stages:
-            steps |= {
-                f"{stage}/tokens": run_once(self._check_tokens),
-                f"{stage}/authorities": step_for(self._issue, self._is_issued, stage),
-                f"{stage}/files": files_step(self._run, self._run.spec.hosts),
-                f"{stage}/etcd": Step(self._restart_all, self._all_restarted),
-                f"{stage}/gate": run_once(partial(self._gate, stage)),
-            }
-            for host in self._run.spec.with_role(Role.ETCD):
-                steps[f"{stage}/etcd {host.name}"] = step_for(self._restart, self._is_restarted, host)
-        return steps
+        Raises:
+            ProvisionError: A gate failed. The cluster stays at that stage and can continue or roll back.
+        """
+        run = self._run
+        await connect_hosts(run, run.spec.hosts, booting=False)
+        async with locked_hosts(run):
+            await gather_facts(run, run.spec.hosts)
+            if not self._dead:
+                await require_no_alarm(run)
+            new_rotation = not self._back and starts_new_rotation(self._progress, self._stages)
+            await asyncio.to_thread(begin, run.spec, run.home, utc_now(), new_rotation=new_rotation)
+            await execute(run, self.plan(), f"rotate to stage {self._stages[-1]}", phase="Rotate the CAs")
 
     async def _check_tokens(self) -> None:
         """Raise ProvisionError if running Pods have tokens signed with the old key."""
@@ -126,9 +130,6 @@ class _CaRotationSteps:
             return False
         blind = self._dead and stage in (Stage.START, Stage.TRUST)
         return blind or not pending_certificates(self._run.spec, self._pki, utc_now())
-
-    async def _restart(self, host: HostSpec) -> None:
-        await restart_member(self._run, host)
 
     async def _is_restarted(self, host: HostSpec) -> bool:
         await gather_facts(self._run, [host])

@@ -1,6 +1,6 @@
 """`provision etcd repair --defragment`: defragment members one at a time, each only while all others are healthy."""
 
-from inventory.model import Role
+from inventory.model import HostSpec, Role
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.operations import etcd
@@ -32,11 +32,16 @@ async def defragment_etcd(run: Run) -> int:
                         next_step="Restore that member first (see `provision etcd status`), then run again.",
                         host=host.name,
                     )
-                before = await etcd.state(run.transport(host))
-                await etcd.defragment(run.transport(host))
-                after = await etcd.state(run.transport(host))
-                shrunk = before.db_bytes - after.db_bytes if before and after else 0
-                freed += max(0, shrunk)
-                run.progress.line(f"freed {shrunk / 1e6:.1f} MB", host.name)
+                freed += await defragment_member(run, host)
             await etcd.disarm(run.transport(members[0]))
     return freed
+
+
+async def defragment_member(run: Run, host: HostSpec) -> int:
+    """Report and return the number of bytes freed. The member is unavailable meanwhile."""
+    before = await etcd.state(run.transport(host))
+    await etcd.defragment(run.transport(host))
+    after = await etcd.state(run.transport(host))
+    shrunk = before.db_bytes - after.db_bytes if before and after else 0
+    run.progress.line(f"freed {shrunk / 1e6:.1f} MB", host.name)
+    return max(0, shrunk)

@@ -1,4 +1,9 @@
-"""`provision etcd repair`: make etcd writable again. `plan_repair` decides the steps."""
+"""
+`provision etcd repair`: make etcd writable again.
+
+A NOSPACE alarm makes all members reject writes that add data until it is disarmed. Space must be freed first: old
+revisions are compacted, then the members are defragmented one at a time, the leader last.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -7,11 +12,13 @@ from functools import partial
 from cluster.snapshots.guard.layout import WAITING
 from cluster.wording import are
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import run_plan
-from provisioner.actions.etcd.plan_repair import NOSPACE, MemberSpace, plan_repair, require_free_space
+from provisioner.actions.etcd.defragment import defragment_member
 from provisioner.actions.etcd.restore import restored_revision
+from provisioner.actions.etcd.space import MemberSpace, require_free_space, require_repairable, short_of_disk
+from provisioner.actions.execute import execute
 from provisioner.errors import InventoryError, ProvisionError
-from provisioner.execution.actions import ActionPlan
+from provisioner.execution.actions import Action, Approval, Difference
+from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.facts.ownership import ForeignHostError
 from provisioner.operations import etcd, etcd_guard
@@ -29,26 +36,19 @@ systemctl show etcd --property=ExecStart | sed -n 's/.*--quota-backend-bytes=\\(
 """
 
 
-async def read_member_spaces(run: Run) -> list[MemberSpace]:
-    """Read each member's storage status, in inventory order. An unreachable host counts as an unresponsive member."""
-    return list(await asyncio.gather(*(_member_space(run, host) for host in run.spec.with_role(Role.ETCD))))
-
-
-async def plan_etcd_repair(run: Run) -> ActionPlan:
-    """Return the repair plan. Raises ProvisionError if a repair cannot fix the problem."""
-    return plan_repair(run.spec.name, await read_member_spaces(run))
-
-
-async def repair_etcd(run: Run, plan: ActionPlan) -> None:
-    """Execute a plan that was made with the same run. The caller holds the cluster lock."""
-    reached = connected_members(run.spec, run.transports)
-    has_nospace_alarm = any(action.id == "etcd/disarm" for action in plan)
-    steps = _RepairSteps(run, reached, has_nospace_alarm=has_nospace_alarm).steps()
-    async with locked_hosts(run, reached):
-        await run_plan(run, plan, steps, phase="Repair etcd", description="repair etcd")
+async def repair_etcd(run: Run, approve: Approval) -> bool:
+    """Repair etcd, and return whether the plan was approved. The caller holds the cluster lock."""
+    spaces = await asyncio.gather(*(_member_space(run, host) for host in run.spec.with_role(Role.ETCD)))
+    builder = Repair(run, spaces).plan()
+    if not approve(builder.plan):
+        return False
+    async with locked_hosts(run, connected_members(run.spec, run.transports)):
+        await execute(run, builder, "repair etcd", phase="Repair etcd")
+    return True
 
 
 async def _member_space(run: Run, host: HostSpec) -> MemberSpace:
+    """Read a member's storage status. An unreachable host counts as an unresponsive member."""
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT):
             await connect_hosts(run, [host], booting=False)
@@ -84,24 +84,43 @@ def _sizes(reported: str) -> tuple[int, int, int]:
     return free, left_over, quota
 
 
-class _RepairSteps:
-    """Implements each action and its postcondition."""
-
-    def __init__(self, run: Run, members: Sequence[HostSpec], *, has_nospace_alarm: bool) -> None:
+class Repair:
+    def __init__(self, run: Run, spaces: Sequence[MemberSpace]) -> None:
+        """`spaces` has the status of each member, in inventory order."""
         self._run = run
-        self._members = members
-        self._has_nospace_alarm = has_nospace_alarm
+        self._spaces = spaces
+        self._members = connected_members(run.spec, run.transports)
+        self._alarmed = sorted(space.host for space in spaces if etcd.NOSPACE in space.alarms)
 
-    def steps(self) -> dict[str, Step]:
-        steps = {
-            "etcd/compact": run_once(self._compact),
-            "etcd/disarm": Step(self._disarm, self._is_disarmed),
-        }
-        for host in self._members:
-            steps[f"{host.name}/clear"] = step_for(self._clear, self._is_clear, host)
-            steps[f"{host.name}/serve"] = run_once(partial(self._serve, host))
-            steps[f"{host.name}/defragment"] = run_once(partial(self._defragment, host))
-        return steps
+    def plan(self) -> PlanBuilder:
+        """The plan is empty if there is nothing to do. Raises ProvisionError if a repair cannot fix the problem."""
+        require_repairable(self._run.spec.name, self._spaces)
+        hosts = {host.name: host for host in self._run.spec.hosts}
+        builder, cleared = PlanBuilder("etcd repair", self._run.spec.name), {}
+        for space in self._spaces:
+            if space.left_over and short_of_disk(space):
+                name, size = space.host, Difference("bytes left over", str(space.left_over), "0")
+                clear = Action(f"{name}/clear", "remove files left by an earlier restore", name, changes=(size,))
+                cleared[name] = [builder.add(clear, step_for(self._clear, self._is_clear, hosts[name]), after=())]
+        if self._alarmed or any(space.full for space in self._spaces):
+            compact = Action("etcd/compact", "compact old revisions to free space inside the databases")
+            last = builder.add(compact, run_once(self._compact), after=())
+            for space in sorted((space for space in self._spaces if space.answers), key=lambda space: space.leads):
+                name = space.host
+                size = Difference("database", f"{space.db_bytes} bytes", f"about {space.db_in_use} of {space.quota}")
+                last = builder.add(
+                    Action(f"{name}/defragment", "defragment the database to free disk space", name, changes=(size,)),
+                    run_once(partial(self._defragment, hosts[name])),
+                    after=[last, *cleared.get(name, ())],
+                )
+            if self._alarmed:
+                alarm = Difference("alarm", f"{etcd.NOSPACE} ({', '.join(self._alarmed)})", "")
+                disarm = Action("etcd/disarm", "disarm the alarm so that etcd accepts writes", changes=(alarm,))
+                builder.add(disarm, Step(self._disarm, self._is_disarmed), after=[last])
+        for name in (space.host for space in self._spaces if space.waits):
+            serve = Action(f"{name}/serve", "serve without waiting for the other members", name)
+            builder.add(serve, run_once(partial(self._serve, hosts[name])), after=())
+        return builder
 
     async def _serve(self, host: HostSpec) -> None:
         await etcd_guard.confirm(self._run.transport(host))
@@ -132,7 +151,7 @@ class _RepairSteps:
         all_members = self._run.spec.with_role(Role.ETCD)
         others = [other for other in self._members if other is not host]
         responses = await asyncio.gather(*(etcd.is_in_quorum(self._run.transport(other)) for other in others))
-        if not self._has_nospace_alarm and len(all_members) > 1 and sum(responses) <= len(all_members) // 2:
+        if not self._alarmed and len(all_members) > 1 and sum(responses) <= len(all_members) // 2:
             raise ProvisionError(
                 "cannot defragment etcd",
                 host=host.name,
@@ -140,11 +159,7 @@ class _RepairSteps:
                 f"{len(all_members) // 2 + 1} while this one is unavailable",
                 next_step="Restore the other members (see `provision etcd status`), then run this again.",
             )
-        before = await etcd.state(self._run.transport(host))
-        await etcd.defragment(self._run.transport(host))
-        after = await etcd.state(self._run.transport(host))
-        if before and after:
-            self._run.progress.line(f"freed {(before.db_bytes - after.db_bytes) / 1e6:.1f} MB", host.name)
+        await defragment_member(self._run, host)
 
     async def _disarm(self) -> None:
         spaces = await asyncio.gather(*(_member_space(self._run, host) for host in self._members))
@@ -154,4 +169,4 @@ class _RepairSteps:
 
     async def _is_disarmed(self) -> bool:
         states = await asyncio.gather(*(etcd.state(self._run.transport(host)) for host in self._members))
-        return not any(NOSPACE in state.alarms for state in states if state is not None)
+        return not any(etcd.NOSPACE in state.alarms for state in states if state is not None)

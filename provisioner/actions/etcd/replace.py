@@ -8,70 +8,35 @@ member that lost its voting history must not rejoin under the same ID.
 import dataclasses
 
 from inventory.model import ClusterSpec, HostSpec, Role
-from provisioner.actions.action_log import run_plan
 from provisioner.actions.describe import hosts_named
-from provisioner.actions.etcd.snapshot import take_snapshot
+from provisioner.actions.etcd.member_actions import is_member_running, member_start, membership_action
+from provisioner.actions.etcd.snapshot import SNAPSHOT, take_snapshot
+from provisioner.actions.execute import execute
 from provisioner.errors import InventoryError
-from provisioner.execution.actions import Action, ActionPlan, Difference, chain
-from provisioner.execution.execute import Step, run_once
+from provisioner.execution.actions import Action, Approval, Difference
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.execute import Step, run_and_check, run_once
 from provisioner.facts.host_facts import ETCD_UNIT, NAME_SERVER_UNIT, SERVING_UNITS, units_of
 from provisioner.operations import etcd, etcd_guard, etcd_members
 from provisioner.operations.etcd_members import Quorum
 from provisioner.operations.membership import Member, MembershipStep, StepKind, after, require_safe
 from provisioner.operations.units import start_units, stop_units
-from provisioner.phases.configure_hosts import configure_hosts
+from provisioner.phases.configure_hosts import configure_hosts, hosts_with_files
 from provisioner.phases.connect import connect_hosts, connect_reachable_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
-from provisioner.state import ClusterRecord, command_line
+from provisioner.state import ClusterRecord
 from provisioner.transports.base import Transport
 
-KEPT_SNAPSHOTS = 48
 _DATA = "/var/lib/etcd/member"
 
 
-def plan_replacement(spec: ClusterSpec, members: tuple[Member, ...], name: str) -> ActionPlan:
+async def replace_member(run: Run, record: ClusterRecord, name: str, approve: Approval) -> bool:
     """
-    Plan the replacement, omitting steps that an earlier run completed. Pure.
+    Replace the member, and return whether the plan was approved. The caller holds the cluster lock.
 
-    Raises:
-        InventoryError: There is no other member to sync from.
-        QuorumRefusalError: The other members would not have quorum.
+    The same command resumes an interrupted run. Raises like `Replacement.plan`, or ProvisionError without a quorum.
     """
-    existing = next((member for member in members if member.name == name), None)
-    if not any(member.voter and member.name != name for member in members):
-        raise InventoryError(
-            f"{name} cannot be replaced",
-            why="it is the only member, so there is no other member to sync from",
-            next_step=f"Restore a snapshot: `{command_line(spec.kind, spec.name, 'etcd restore')}`.",
-        )
-    actions: list[Action] = [Action("snapshot", "take a snapshot of etcd")]
-    if existing is not None and existing.voter:
-        leaving = MembershipStep(StepKind.REMOVE, name)
-        require_safe(members, leaving)
-        members = after(members, leaving)
-        change = Difference("etcd member", name, "")
-        actions.append(Action(f"{name}/stop", "stop the etcd member", name))
-        actions.append(Action(f"etcd/remove {name}", f"remove {name}", "", (), (change,)))
-    if existing is None or existing.voter:
-        addition = MembershipStep(StepKind.ADD, name)
-        require_safe(members, addition)
-        data = Difference("data", _DATA, "")
-        actions.append(Action(f"{name}/wipe", "delete the member's data", name, (), (data,)))
-        change = Difference("etcd member", "", f"{name} (learner)")
-        actions.append(Action(f"etcd/add {name}", f"add {name} as a learner", "", (), (change,)))
-    change = Difference("etcd member", f"{name} (learner)", name)
-    actions += [
-        Action(f"{name}/files", "write the configuration for joining the other members", name),
-        Action(f"{name}/etcd", "start the etcd member", name),
-        Action(f"etcd/promote {name}", f"promote {name} to a voting member once it has caught up", "", (), (change,)),
-        Action(f"{name}/services", "start the services that are stopped", name),
-    ]
-    return ActionPlan("etcd replace", spec.name, chain(actions))
-
-
-async def plan_member_replacement(run: Run, name: str) -> tuple[ActionPlan, Quorum]:
-    """Query the other members and plan. Raises like `plan_replacement`, or ProvisionError if there is no quorum."""
     host = _member_host(run.spec, name)
     others = [other for other in run.spec.with_role(Role.ETCD) if other is not host]
     await connect_hosts(run, [host], booting=False)
@@ -85,19 +50,15 @@ async def plan_member_replacement(run: Run, name: str) -> tuple[ActionPlan, Quor
             next_step="Replace those members instead.",
         )
     quorum, _ = await etcd_members.find_quorum(requested, members)
-    return plan_replacement(run.spec, quorum.members, name), quorum
-
-
-async def replace_member(run: Run, record: ClusterRecord, plan: ActionPlan, quorum: Quorum, name: str) -> None:
-    """Execute the plan. The caller holds the cluster lock. The same command resumes an interrupted run."""
-    host = _member_host(run.spec, name)
     run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
-    reached = etcd_members.connected_members(run.spec, run.transports)
-    steps = _ReplaceSteps(run, host, quorum.ids.get(name, "")).steps()
-    async with locked_hosts(run, reached):
+    builder = Replacement(run, host, quorum.ids.get(name, "")).plan(quorum.members)
+    if not approve(builder.plan):
+        return False
+    async with locked_hosts(run, etcd_members.connected_members(run.spec, run.transports)):
         # From now on, a member that starts without data joins the existing cluster.
         run.home.write_record(dataclasses.replace(record, quorum_formed=True))
-        await run_plan(run, plan, steps, phase="Replace an etcd member", description=f"replace {name}")
+        await execute(run, builder, f"replace {name}", phase="Replace an etcd member")
+    return True
 
 
 def _member_host(spec: ClusterSpec, name: str) -> HostSpec:
@@ -117,8 +78,8 @@ def _query_targets(run: Run, name: str) -> tuple[list[Transport], list[HostSpec]
     return [run.transports[host.name] for host in hosts if host.name != name and host.name in run.transports], hosts
 
 
-class _ReplaceSteps:
-    """Implements each action and its postcondition."""
+class Replacement:
+    """The replacement of one member. `old_id` is empty if it is not a member now."""
 
     def __init__(self, run: Run, host: HostSpec, old_id: str) -> None:
         self._run = run
@@ -128,19 +89,43 @@ class _ReplaceSteps:
         self._services = [unit for unit in units_of(host) if unit in (*SERVING_UNITS, NAME_SERVER_UNIT)]
         self._earlier_store_users = [] if old_id else self._services
 
-    def steps(self) -> dict[str, Step]:
-        name = self._host.name
-        return {
-            "snapshot": run_once(self._take_snapshot),
-            f"{name}/stop": Step(self._stop, self._is_stopped),
-            f"etcd/remove {name}": Step(self._remove, self._is_removed),
-            f"{name}/wipe": run_once(self._wipe),
-            f"etcd/add {name}": Step(self._add, self._is_added),
-            f"{name}/files": run_once(self._install_files),
-            f"{name}/etcd": Step(self._start, self._is_running),
-            f"etcd/promote {name}": Step(self._promote, self._is_voting_member),
-            f"{name}/services": run_once(self._start_services),
-        }
+    def plan(self, members: tuple[Member, ...]) -> PlanBuilder:
+        """
+        Plan the replacement, omitting steps that an earlier run completed.
+
+        Raises:
+            InventoryError: There is no other member to sync from.
+            QuorumRefusalError: The other members would not have quorum.
+        """
+        name, builder = self._host.name, PlanBuilder("etcd replace", self._run.spec.name)
+        existing = next((member for member in members if member.name == name), None)
+        if not any(member.voter and member.name != name for member in members):
+            raise InventoryError(
+                f"{name} cannot be replaced",
+                why="it is the only member, so there is no other member to sync from",
+                next_step=f"Restore a snapshot: `{self._run.home.command('etcd restore')}`.",
+            )
+        builder.add(SNAPSHOT, run_once(self._take_snapshot))
+        if existing is not None and existing.voter:
+            leaving = MembershipStep(StepKind.REMOVE, name)
+            require_safe(members, leaving)
+            members = after(members, leaving)
+            builder.add(Action(f"{name}/stop", "stop the etcd member", name), Step(self._stop, self._is_stopped))
+            builder.add(membership_action(leaving), Step(self._remove, self._is_removed))
+        if existing is None or existing.voter:
+            addition = MembershipStep(StepKind.ADD, name)
+            require_safe(members, addition)
+            data = Difference("data", _DATA, "")
+            builder.add(Action(f"{name}/wipe", "delete the member's data", name, changes=(data,)), run_once(self._wipe))
+            builder.add(membership_action(addition), Step(self._add, self._is_added))
+        files = Action(f"{name}/files", "write the configuration for joining the other members", name)
+        builder.add(files, run_and_check(self._install_files, self._has_files))
+        builder.add(*member_start(self._run, self._host))
+        promotion = MembershipStep(StepKind.PROMOTE, name)
+        builder.add(membership_action(promotion), Step(self._promote, self._is_voting_member))
+        services = Action(f"{name}/services", "start the services that are stopped", name)
+        builder.add(services, run_once(self._start_services))
+        return builder
 
     async def _quorum(self, *, health: bool = False) -> tuple[Quorum, Transport]:
         return await etcd_members.find_quorum(*_query_targets(self._run, self._host.name), health=health)
@@ -150,13 +135,13 @@ class _ReplaceSteps:
         others = [
             other for other in self._run.spec.hosts if other is not self._host and other.name in self._run.transports
         ]
-        await take_snapshot(self._run.narrowed(others), keep=KEPT_SNAPSHOTS, despite_alarm=True)
+        await take_snapshot(self._run.narrowed(others), despite_alarm=True)
 
     async def _stop(self) -> None:
         await stop_units(self._transport, (ETCD_UNIT,))
 
     async def _is_stopped(self) -> bool:
-        return not await self._is_running()
+        return not await is_member_running(self._run, self._host)
 
     async def _remove(self) -> None:
         quorum, transport = await self._quorum(health=True)
@@ -190,17 +175,14 @@ class _ReplaceSteps:
         listed = ",".join(f"{member.name}={member.etcd_peer_url}" for member in members)
         await etcd.set_for_next_start(self._transport, f"ETCD_INITIAL_CLUSTER={listed}")
 
+    async def _has_files(self) -> bool:
+        await gather_facts(self._run, [self._host])
+        return bool(hosts_with_files(self._run, [self._host], self._run.facts_of(self._host).release))
+
     async def _start_services(self) -> None:
         await etcd_guard.give_up(self._transport, self._host.name, is_deleted=True)
         if self._services:
             await start_units(self._transport, self._services)
-
-    async def _start(self) -> None:
-        await start_units(self._transport, (ETCD_UNIT,))
-
-    async def _is_running(self) -> bool:
-        await gather_facts(self._run, [self._host])
-        return self._run.facts_of(self._host).unit(ETCD_UNIT).active
 
     async def _promote(self) -> None:
         quorum, transport = await self._quorum()

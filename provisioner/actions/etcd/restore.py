@@ -9,22 +9,23 @@ of the flags: etcd 3.5, `etcdutl snapshot restore --bump-revision --mark-compact
 import asyncio
 import dataclasses
 import hashlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from cluster.clock import utc_now
 from cluster.process.atomic_file import write_atomically
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.seal import opened
-from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import run_plan
+from cluster.wording import pluralize
+from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.describe import describe_record
-from provisioner.actions.etcd.plan_restore import plan_restore
 from provisioner.actions.etcd.restore_release import Releasing
+from provisioner.actions.execute import execute
 from provisioner.actions.write_files import are_written, record_missed_change, write_files
 from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError
-from provisioner.execution.actions import ActionPlan
+from provisioner.execution.actions import Action, Difference
+from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, FEDERATION_LATE_UNITS, FEDERATION_UNITS
@@ -42,7 +43,7 @@ from provisioner.releases import keep_release
 from provisioner.run import Run
 from provisioner.snapshots.check import check_snapshot
 from provisioner.snapshots.keys import private_key
-from provisioner.state import ClusterHome
+from provisioner.state import ClusterHome, command_line
 
 BUMP = 1_000_000_000
 """Revisions added on restore; more than a cluster produces between two snapshots."""
@@ -68,6 +69,25 @@ def bump(snapshot_revision: int, floor: int) -> int:
     BUMP alone would go backwards when the same snapshot is restored twice.
     """
     return max(BUMP, floor - snapshot_revision + BUMP)
+
+
+def without_hosts(spec: ClusterSpec, names: Sequence[str]) -> ClusterSpec:
+    """Return the spec without the named hosts. Raises InventoryError if a name is unknown or no master remains."""
+    if unknown := sorted(set(names) - {host.name for host in spec.hosts}):
+        known = ", ".join(host.name for host in spec.hosts)
+        raise InventoryError(
+            f"{unknown[0]} is not a host of {spec.kind} {spec.name}",
+            why=f"its hosts are {known}",
+            next_step="Pass one of them to --without.",
+        )
+    left = dataclasses.replace(spec, hosts=tuple(host for host in spec.hosts if host.name not in names))
+    if not left.with_role(Role.ETCD) or not left.masters:
+        raise InventoryError(
+            "no control plane would remain",
+            why=f"without {', '.join(names)} there is no master with an etcd member",
+            next_step=f"Restore on new hosts: `{command_line(spec.kind, spec.name, 'etcd restore')} --on-new-hosts`.",
+        )
+    return left
 
 
 def resume_or_start_restore(run: Run, snapshot: Path, *, without: Sequence[str] = (), salvaged: str = "") -> Restore:
@@ -102,7 +122,7 @@ def highest_revision_file(home: ClusterHome) -> Path:
     return home.path / "highest-revision"
 
 
-async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bundle | None = None) -> ActionPlan:
+async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bundle | None = None) -> None:
     """
     Restore the snapshot. The caller holds the cluster lock. The same command resumes an interrupted run.
 
@@ -112,26 +132,17 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
         restore: From `resume_or_start_restore`.
         release: A release to install at the same time, if any.
     """
-    plan = plan_restore(
-        run.spec,
-        snapshot.name,
-        dropped_keys=retired_names(run.home.pki),
-        release=release.digest if release else "",
-        without=restore.without,
-    )
     await asyncio.to_thread(check_snapshot, run.home, snapshot)
-    key = private_key(run.home.pki)
     hosts = [host for host in run.spec.hosts if release or host.has(Role.ETCD) or host.serves_api]
     await connect_hosts(run, hosts, booting=False)
     restore = await _with_live_revision_floor(run, restore)
-    steps = _RestoreSteps(run, snapshot, key, restore).steps() | (Releasing(run, release).steps() if release else {})
+    builder = Restoration(run, snapshot, restore).plan(release)
     async with locked_hosts(run, hosts):
         record_operation(run.home, restore)
-        await run_plan(run, plan, steps, phase="Restore etcd", description=f"restore {snapshot.name}")
+        await execute(run, builder, f"restore {snapshot.name}", phase="Restore etcd")
     if release:
         await asyncio.to_thread(keep_release, run.home, release)
     end_operation(run.home, Restore)
-    return plan
 
 
 async def _with_live_revision_floor(run: Run, restore: Restore) -> Restore:
@@ -143,13 +154,12 @@ async def _with_live_revision_floor(run: Run, restore: Restore) -> Restore:
     return dataclasses.replace(restore, floor=max([restore.floor, *known]))
 
 
-class _RestoreSteps:
-    """Implements each action and its postcondition."""
+class Restoration:
+    """The restore of one snapshot. The run's spec omits the excluded hosts (`without_hosts`)."""
 
-    def __init__(self, run: Run, snapshot: Path, key: bytes, restore: Restore) -> None:
+    def __init__(self, run: Run, snapshot: Path, restore: Restore) -> None:
         self._run = run
         self._snapshot = snapshot
-        self._key = key
         self._operation = restore
         self._id = restore.id
         self._sent: set[str] = set()
@@ -157,22 +167,45 @@ class _RestoreSteps:
         self._masters = run.spec.masters
         self._serving = FEDERATION_UNITS if run.spec.federation else CONTROL_PLANE_UNITS
 
-    def steps(self) -> dict[str, Step]:
-        steps = {
-            "control-plane/stop": Step(self._stop_masters, self._masters_stopped),
-            "etcd/stop": Step(self._stop_members, self._members_stopped),
-            "etcd/start": Step(self._start_members, self._members_healthy),
-            "etcd/exclude": run_once(self._exclude),
-            "control-plane/keys": Step(self._add_retired_keys, self._have_keys),
-            "control-plane/start": Step(self._start_masters, self._masters_serve),
-        }
+    def plan(self, release: Bundle | None = None) -> PlanBuilder:
+        """`release` is installed at the same time."""
+        builder, releasing = PlanBuilder("etcd restore", self._run.spec.name), release and Releasing(self._run, release)
+        if releasing:
+            builder.add(*releasing.push())
         for host in self._members:
-            steps |= {
-                f"{host.name}/send": step_for(self._send, self._has_snapshot, host),
-                f"{host.name}/restore": step_for(self._restore, self._is_restored, host),
-                f"{host.name}/tidy": step_for(self._remove_snapshot_copy, self._is_snapshot_copy_removed, host),
-            }
-        return steps
+            send = Action(f"{host.name}/send", "upload and verify the snapshot", host.name)
+            builder.add(send, step_for(self._send, self._has_snapshot, host), after=())
+        masters_stopped = builder.add(
+            Action("control-plane/stop", f"stop the control plane on {pluralize(len(self._masters), 'master')}"),
+            Step(self._stop_masters, self._masters_stopped),
+        )
+        stop = Action("etcd/stop", f"stop {pluralize(len(self._members), 'etcd member')}")
+        builder.add(stop, Step(self._stop_members, self._members_stopped))
+        data = (Difference("etcd", "current data", self._snapshot.name),)
+        for host in self._members:
+            swap = Action(
+                f"{host.name}/restore", "replace the member's data with the snapshot", host.name, changes=data
+            )
+            builder.add(swap, step_for(self._restore, self._is_restored, host), after=[stop.id])
+        restored = builder.last
+        installed = [builder.add(*releasing.files())] if releasing else []
+        start = Action("etcd/start", "start all etcd members together")
+        ready = [builder.add(start, Step(self._start_members, self._members_healthy), after=[*restored, *installed])]
+        if retired := retired_names(self._run.home.pki):  # Secrets in the snapshot may still use them
+            keys = Action("control-plane/keys", f"give the masters the retired encryption keys {', '.join(retired)}")
+            builder.add(keys, Step(self._add_retired_keys, self._have_keys), after=[masters_stopped, *installed])
+            ready.insert(0, keys.id)
+        if without := self._operation.without:
+            exclude = Action("etcd/exclude", f"lock out {', '.join(without)}, which may rejoin without data")
+            ready.append(builder.add(exclude, run_once(self._exclude)))
+        serve = Action("control-plane/start", "start the control plane")
+        builder.add(serve, Step(self._start_masters, self._masters_serve), after=ready)
+        if releasing:
+            builder.add(*releasing.services())
+        for host in self._members:
+            tidy = Action(f"{host.name}/tidy", "remove the uploaded snapshot", host.name)
+            builder.add(tidy, step_for(self._remove_copy, self._is_copy_removed, host), after=[serve.id])
+        return builder
 
     async def _all_restored(self) -> bool:
         """
@@ -182,11 +215,9 @@ class _RestoreSteps:
 
     async def _send(self, host: HostSpec) -> None:
         await etcdutl_on(self._run, self._run.transport(host))  # locate or upload etcdutl before anything stops
-        await etcd.receive_snapshot(self._run.transport(host), ON_HOST, self._snapshot_chunks())
+        chunks = opened(self._snapshot, private_key(self._run.home.pki))
+        await etcd.receive_snapshot(self._run.transport(host), ON_HOST, chunks)
         self._sent.add(host.name)
-
-    def _snapshot_chunks(self) -> Iterator[bytes]:
-        return opened(self._snapshot, self._key)
 
     async def _has_snapshot(self, host: HostSpec) -> bool:
         """A file that an earlier run left on the host does not count, because it may be another snapshot."""
@@ -307,10 +338,10 @@ class _RestoreSteps:
         await gather_facts(self._run, hosts)
         return any(units_to_start(host, self._run.facts_of(host), units) for host in hosts)
 
-    async def _remove_snapshot_copy(self, host: HostSpec) -> None:
+    async def _remove_copy(self, host: HostSpec) -> None:
         await etcd.run_checked(
             self._run.transport(host), ["rm", "-f", ON_HOST, SENT_ETCDUTL], "remove the uploaded snapshot"
         )
 
-    async def _is_snapshot_copy_removed(self, host: HostSpec) -> bool:
+    async def _is_copy_removed(self, host: HostSpec) -> bool:
         return (await self._run.transport(host).run(["test", "-e", ON_HOST])).exit_code != 0

@@ -19,8 +19,7 @@ from provisioner.actions.cluster.apply import apply_cluster, check_hosts, instal
 from provisioner.actions.cluster.cloud import next_placement_record, record_with_endpoints
 from provisioner.actions.describe import DescribedCluster, describe_record, free_subnet, with_inventory
 from provisioner.actions.describe_cloud import NO_CLOUD, with_successors
-from provisioner.actions.etcd.plan_restore import plan_restore
-from provisioner.actions.etcd.restore import restore_etcd, resume_or_start_restore
+from provisioner.actions.etcd.restore import Restoration, restore_etcd, resume_or_start_restore
 from provisioner.actions.etcd.restored_nodes import reconcile_on_new_hosts
 from provisioner.actions.immutable_fields import reject_immutable_changes
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
@@ -35,7 +34,6 @@ from provisioner.operation_record import MasterChange, Move, end_operation, read
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.units import restart_units
 from provisioner.phases.clean_hosts import forget_hosts
-from provisioner.phases.encryption_keys import retired_names
 from provisioner.phases.gather_facts import find_releases
 from provisioner.phases.offsite.state import start_series
 from provisioner.phases.operator_files import store_new_files
@@ -95,8 +93,9 @@ def planned_move(
     return Move(record, after, snapshot.name, wanted)
 
 
-def plan_move(home: ClusterHome, move: Move, snapshot: Path) -> ActionPlan:
+def plan_move(run: Run, move: Move, snapshot: Path) -> ActionPlan:
     """Return what remains of the move. The addresses of new machines are left out, because each run chooses its own."""
+    home = run.home
     before, after = describe_record(home, move.before), describe_record(home, move.after)
     kept, releases, actions = kept_workers(home, move), read_release_state(home), []
     makes_machines = before.provider.makes_machines
@@ -109,7 +108,8 @@ def plan_move(home: ClusterHome, move: Move, snapshot: Path) -> ActionPlan:
         install = "create a machine and install Hanse" if makes_machines else "install Hanse"
         actions += [Action(f"{host.name}/install", install, host.name) for host in _without(after, kept)]
         actions += [Action(f"{host.name}/keep", "connect the worker to the new masters", host.name) for host in kept]
-        actions += plan_restore(after, snapshot.name, dropped_keys=retired_names(home.pki))
+        restore = resume_or_start_restore(run, snapshot)
+        actions += Restoration(dataclasses.replace(run, spec=after), snapshot, restore).plan().plan
         actions.append(Action("nodes", "delete the Nodes of hosts that are no longer part of the cluster"))
     actions.append(Action("reconcile", "start the remaining services and wait for the Nodes"))
     release = releases and releases.current.digest

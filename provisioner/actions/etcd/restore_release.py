@@ -6,7 +6,7 @@ across a minor version of etcd.
 """
 
 from cluster.wording import pluralize
-from inventory.model import ClusterSpec, Role
+from inventory.model import Role
 from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import Action, Difference
 from provisioner.execution.execute import Step
@@ -25,8 +25,6 @@ from provisioner.plan import units_to_restart, units_to_start
 from provisioner.releases import begin_upgrade, find_bundle, store_kubernetes_version
 from provisioner.run import Run
 
-PUSH, FILES, SERVICES = "release/push", "release/files", "release/services"
-
 
 async def find_release(run: Run, digest: str) -> Bundle:
     """
@@ -36,38 +34,26 @@ async def find_release(run: Run, digest: str) -> Bundle:
     return find_bundle(run.home, digest, releases_on_all_hosts(run), run.spec.components)
 
 
-def release_actions(spec: ClusterSpec, release: str, *, stopped: tuple[str, ...], serving: str) -> tuple[Action, ...]:
-    """
-    Return the actions to run before the stop, between stop and start, and after the start. Pure.
-
-    Args:
-        spec: The cluster.
-        release: The release digest.
-        stopped: IDs of the actions after which nothing reads the stored data.
-        serving: ID of the action after which the API serves again.
-    """
-    change = (Difference("release", "current", release),)
-    everywhere = f"on {pluralize(len(spec.hosts), 'host')}"
-    return (
-        Action(PUSH, f"unpack release {release} {everywhere}"),
-        Action(FILES, f"install the release's files {everywhere}", after=stopped, changes=change),
-        Action(SERVICES, "restart services that still run the previous release", after=(serving,)),
-    )
-
-
 class Releasing:
-    """Implements the release actions and their postconditions."""
+    """The release's actions in a restore: `push` before the stop, `files` while nothing runs, `services` afterwards."""
 
     def __init__(self, run: Run, bundle: Bundle) -> None:
         self._run = run
         self._bundle = bundle
+        self._everywhere = f"on {pluralize(len(run.spec.hosts), 'host')}"
 
-    def steps(self) -> dict[str, Step]:
-        return {
-            PUSH: Step(self._push, self._is_pushed),
-            FILES: Step(self._install_files, self._files_installed),
-            SERVICES: Step(self._restart, self._is_running),
-        }
+    def push(self) -> tuple[Action, Step]:
+        action = Action("release/push", f"unpack release {self._bundle.digest} {self._everywhere}")
+        return action, Step(self._push, self._is_pushed)
+
+    def files(self) -> tuple[Action, Step]:
+        change = Difference("release", "current", self._bundle.digest)
+        action = Action("release/files", f"install the release's files {self._everywhere}", changes=(change,))
+        return action, Step(self._install_files, self._files_installed)
+
+    def services(self) -> tuple[Action, Step]:
+        action = Action("release/services", "restart services that still run the previous release")
+        return action, Step(self._restart, self._is_running)
 
     async def _push(self) -> None:
         await push_bundle(self._run, self._bundle, self._run.spec.hosts)

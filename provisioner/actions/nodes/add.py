@@ -3,24 +3,28 @@
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec
+from inventory.topology import with_changes
 from provisioner import operation_record
-from provisioner.actions.action_log import admin_client, run_plan
+from provisioner.actions.action_log import admin_client
 from provisioner.actions.autoscaler.location import is_on_master
+from provisioner.actions.execute import execute
 from provisioner.actions.hooks import with_hooks
-from provisioner.actions.nodes.master_taints import master_taint_steps
-from provisioner.actions.nodes.plan import plan_addition
-from provisioner.bundle.model import Bundle
-from provisioner.execution.actions import ActionPlan
+from provisioner.actions.nodes.master_taints import master_taint_step
+from provisioner.bundle.model import UNBUILT, Bundle
+from provisioner.execution.actions import Action, Difference
+from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once
 from provisioner.execution.fan_out import raise_together
 from provisioner.facts.host_facts import RUNTIME_UNITS, units_of
 from provisioner.machines.cloud.machines import CloudMachines
+from provisioner.operations.node_taints import taint_actions
 from provisioner.phases.configure_hosts import BatchedFiles, expecting_files
 from provisioner.phases.connect import connect_hosts, connect_reachable_hosts, locked_hosts, require_matching_clocks
 from provisioner.phases.gather_facts import gather_facts
@@ -47,9 +51,9 @@ from provisioner.state import ClusterRecord
 
 async def add_nodes(
     run: Run, new: Sequence[HostSpec], record: ClusterRecord, command: str = "", *, needs_all: bool = True
-) -> ActionPlan:
+) -> None:
     """
-    Add the hosts and return the plan. Completed actions are skipped. The caller holds the cluster lock.
+    Add the hosts. Completed actions are skipped. The caller holds the cluster lock.
 
     Args:
         run: A run whose spec includes the new hosts.
@@ -58,7 +62,6 @@ async def add_nodes(
         command: The command line that resumes the addition; empty for a pool, which has its own record.
         needs_all: Whether to add no host unless the cloud's quotas allow all of them.
     """
-    plan = plan_addition(run.spec, new)
     if isinstance(run.provider, CloudMachines):
         await asyncio.to_thread(run.provider.require_quota, run.spec.hosts, for_all=needs_all)
     if run.spec.provider.makes_machines:
@@ -66,7 +69,7 @@ async def add_nodes(
     else:
         await connect_hosts(run, new, booting=False)
         await check_existing_hosts(run, new)
-    async with expecting_files(run), admin_client(run) as client, contextlib.AsyncExitStack() as locks:
+    async with expecting_files(run), admin_client(run) as client:
         with contextlib.suppress(NotFound):  # no host can join unless the API responds
             await client.get(resources.NODES, new[0].name)
         bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
@@ -76,14 +79,31 @@ async def add_nodes(
                 run.home, operation_record.Joining(command, tuple(host.name for host in new))
             )
         run.home.write_record(record)
-        steps = master_taint_steps(run, client, plan.actions)
-        files, sender = BatchedFiles(lambda: run, bundle.digest), ReleaseSender(run, bundle, new)
+        await Addition(run, new, client, bundle).execute()
+
+
+class Addition:
+    """The addition of the workers `new`, which the run's spec already includes. `builder` has its plan."""
+
+    def __init__(self, run: Run, new: Sequence[HostSpec], client: ApiClient, bundle: Bundle = UNBUILT) -> None:
+        """A dry run needs no `bundle`."""
+        self._run, self._names = run, [host.name for host in new]
+        self._locks, self._sender = contextlib.AsyncExitStack(), ReleaseSender(run, bundle, new)
+        self.builder = builder = PlanBuilder("nodes add", run.spec.name)
+        batched_files = BatchedFiles(lambda: run, bundle.digest)
         for host in new:
-            steps |= Joining(run, bundle, host, client, locks, files=files, sender=sender).steps()
-        names = ", ".join(host.name for host in new)
-        async with sender:
-            await run_plan(run, plan, steps, phase="Add nodes", description=f"add {names}")
-    return plan
+            joining = Joining(run, bundle, host, client, self._locks, files=batched_files, sender=self._sender)
+            files = joining.add_installation(builder)
+            runtime = builder.add(*joining.runtime(), after=[files])
+            # The kubelet waits for the runtime itself, and the other services do not need it.
+            services = builder.add(*joining.services(), after=[files])
+            builder.add(*joining.readiness(), after=[runtime, services])
+        for action in taint_actions(with_changes(run.spec, self._names, {}), run.spec, last=builder.last):
+            builder.add(action, master_taint_step(run, client, action), after=action.after)
+
+    async def execute(self) -> None:
+        async with self._locks, self._sender:
+            await execute(self._run, self.builder, f"add {', '.join(self._names)}", phase="Add nodes")
 
 
 async def require_clock_of_a_master(run: Run) -> None:
@@ -108,7 +128,7 @@ async def check_existing_hosts(run: Run, new: Sequence[HostSpec]) -> None:
 
 
 class Joining:
-    """The steps that join one host. The host is locked, so its facts stay valid until a step changes it."""
+    """The actions that join one host. The host is locked, so its facts stay valid until a step changes it."""
 
     def __init__(
         self,
@@ -117,21 +137,20 @@ class Joining:
         host: HostSpec,
         client: ApiClient,
         locks: contextlib.AsyncExitStack,
-        install_run: Run | None = None,
         *,
-        files: BatchedFiles | None = None,
+        files: BatchedFiles,
         sender: ReleaseSender | None = None,
     ) -> None:
         """
         Args:
             bundle: The release to install.
-            install_run: The run whose spec the host's first files are generated from, if it differs from `run`.
-            files, sender: Shared by hosts that join together.
+            files: Generates the host's first files.
+            sender: Shared by hosts that join together.
         """
         self._run = run
         self._bundle = bundle
         self._host = host
-        self._files = files or BatchedFiles(lambda: install_run or run, bundle.digest)
+        self._files = files
         self._sender = sender
         self._only = run.narrowed([host])
         self._client = client
@@ -142,33 +161,48 @@ class Joining:
         self._seen = -1
         """The value of `_done` when the facts were gathered."""
 
-    def steps(self) -> dict[str, Step]:
-        table: dict[str, tuple[Callable[[], Awaitable[None]], Callable[[], Awaitable[bool]]]] = {
-            "machine": (self._create_machine, self._is_reachable),
-            "certificates": (self._issue, self._has_certificates),
-            "release": (self._push, self._has_release),
-            "files": (self._install_files, self._has_files),
-            "runtime": (lambda: start_runtime(self._only), lambda: self._runs(RUNTIME_UNITS)),
-            "services": (lambda: start_node_services(self._only), lambda: self._runs(SERVICES)),
-            "ready": (self._wait_ready, self._is_ready),
-        }
-        read_only = ("certificates", "ready")
-        steps = {
-            name: Step(perform if name in read_only else self._counted(perform), done)
-            for name, (perform, done) in table.items()
-        }
-        steps["fit"] = with_hooks(self._run, self._host, run_once(self._check), before="before_provision")
-        steps["ready"] = with_hooks(self._run, self._host, steps["ready"], after="after_provision")
-        return {f"{self._host.name}/{name}": step for name, step in steps.items()}
+    def add_installation(self, builder: PlanBuilder) -> str:
+        """Add the actions that prepare any new host, and return the ID of the last one, which writes its files."""
+        host = self._host
+        changes = Difference("roles", "", ", ".join(sorted(host.roles))), Difference("address", "", host.address)
+        create = self._action("machine", "create the machine or connect to the host", *changes)
+        builder.add(create, self._changing(self._create_machine, self._is_reachable), after=())
+        fit = self._action("fit", "run the preflight checks")
+        builder.add(
+            fit, with_hooks(self._run, host, run_once(self._check), before="before_provision"), after=[create.id]
+        )
+        issue = self._action("certificates", "issue its certificates")
+        builder.add(issue, Step(self._issue, self._has_certificates), after=())
+        unpack = self._action("release", "unpack the release")
+        builder.add(unpack, self._changing(self._push, self._has_release), after=[fit.id])
+        install = self._changing(partial(self._files.install, host), self._has_files)
+        return builder.add(self._action("files", "write its files"), install, after=[issue.id, unpack.id])
 
-    def _counted(self, perform: Callable[[], Awaitable[None]]) -> Callable[[], Awaitable[None]]:
+    def runtime(self) -> tuple[Action, Step]:
+        step = self._changing(partial(start_runtime, self._only), partial(self._runs, RUNTIME_UNITS))
+        return self._action("runtime", "start the container runtime"), step
+
+    def services(self) -> tuple[Action, Step]:
+        step = self._changing(partial(start_node_services, self._only), partial(self._runs, SERVICES))
+        return self._action("services", "start kubelet, kube-proxy and cluster DNS"), step
+
+    def readiness(self) -> tuple[Action, Step]:
+        step = with_hooks(self._run, self._host, Step(self._wait_ready, self._is_ready), after="after_provision")
+        return self._action("ready", "wait until its Node is Ready"), step
+
+    def _action(self, name: str, what: str, *changes: Difference) -> Action:
+        return Action(f"{self._host.name}/{name}", what, self._host.name, changes=changes)
+
+    def _changing(self, do: Callable[[], Awaitable[None]], done: Callable[[], Awaitable[bool]]) -> Step:
+        """Return a step after which the host's facts are gathered again."""
+
         async def counted() -> None:
             try:
-                await perform()
+                await do()
             finally:
                 self._done += 1
 
-        return counted
+        return Step(counted, done)
 
     async def _create_machine(self) -> None:
         await self._run.provider.create([self._host], self._run.progress.line)
@@ -207,9 +241,6 @@ class Joining:
     async def _has_release(self) -> bool:
         await self._facts()
         return self._bundle.digest in self._run.facts_of(self._host).releases
-
-    async def _install_files(self) -> None:
-        await self._files.install(self._host)
 
     async def _has_files(self) -> bool:
         await self._facts()

@@ -2,7 +2,7 @@
 
 import asyncio
 import dataclasses
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from cluster.clock import utc_now
 from inventory.model import ClusterSpec, HostSpec, Role
@@ -11,12 +11,14 @@ from provisioner.actions.cluster.cloud import next_placement_record, record_with
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named, machine_provider
 from provisioner.actions.kubeconfig_files import write_kubeconfig
 from provisioner.actions.nodes.add import check_existing_hosts
-from provisioner.actions.nodes.change_control_plane import Plan, change_control_plane, plan_control_plane
+from provisioner.actions.nodes.change_control_plane import ControlPlaneSteps, with_membership
+from provisioner.actions.nodes.control_plane_change import ControlPlaneChange, check_change
 from provisioner.actions.nodes.new_inventory import require_same_settings
-from provisioner.actions.nodes.plan import roles_of
-from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, check_change
+from provisioner.actions.nodes.plan_control_plane import ControlPlanePlan
 from provisioner.actions.nodes.publish_servers import publish_servers
+from provisioner.actions.nodes.resize import roles_of
 from provisioner.actions.write_files import record_missed_change
+from provisioner.execution.actions import Approval
 from provisioner.operation_record import MasterChange, end_operation, read_operation, record_operation
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.choose_bastion import with_reachable_bastion
@@ -26,6 +28,7 @@ from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.phases.operator_files import store_new_files
 from provisioner.phases.require_dead import require_dead
 from provisioner.pools.record import without_hosts
+from provisioner.releases import bundle_of
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
 
@@ -109,14 +112,14 @@ async def execute_change(
     run: Run,
     change: ControlPlaneChange,
     pending: MasterChange,
-    wanted: Callable[[Plan], bool],
+    wanted: Approval,
     *,
     drain_timeout: float,
     delete_volumes: bool,
     resumed: bool,
-) -> Plan | None:
+) -> bool:
     """
-    Plan the change and, if approved, execute and record it. Returns None if it is not approved.
+    Plan the change and, if approved, execute and record it. Returns whether it was approved.
 
     Args:
         run: A run on the current cluster.
@@ -137,9 +140,9 @@ async def execute_change(
         data = await claims_to_delete(run.home.path / "admin.conf", leaving, wanted=delete_volumes)
         change = dataclasses.replace(change, data=data)
     undone = None if resumed else read_operation(run.home, MasterChange)
-    plan = await plan_control_plane(run, change, resumed=resumed or undone is not None)
-    if not wanted(plan):
-        return None
+    change = await with_membership(run, change, resumed=resumed or undone is not None)
+    if not wanted(ControlPlanePlan(ControlPlaneSteps(run, change)).builder.plan):
+        return False
     if change.coming and not resumed and not run.spec.provider.makes_machines:
         await connect_hosts(run, change.coming, booting=False)
         await check_existing_hosts(dataclasses.replace(run, spec=change.after), change.coming)
@@ -152,8 +155,10 @@ async def execute_change(
         run.home.write_record(undone.after)
     pending = dataclasses.replace(pending, dead=tuple(sorted(change.dead)))
     record_operation(run.home, pending)
-    plan, pending, next_run = await _with_endpoints(run, plan, pending)
-    await change_control_plane(run, next_run, plan, drain_timeout=drain_timeout)
+    change, pending, next_run = await _with_endpoints(run, change, pending)
+    bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
+    steps = ControlPlaneSteps(run, change, next_run, bundle, drain_timeout)
+    await steps.execute(ControlPlanePlan(steps).builder)
     if change.concerns_masters:
         record_missed_change(run.home, [host for host in change.staying if host.name not in run.transports])
     run.home.write_record(pending.after)
@@ -162,24 +167,26 @@ async def execute_change(
     if change.after.federation:
         await publish_servers(next_run)
     end_operation(run.home, MasterChange)
-    return plan
+    return True
 
 
-async def _with_endpoints(run: Run, plan: Plan, pending: MasterChange) -> tuple[Plan, MasterChange, Run]:
-    """Create the cloud endpoints of new masters, and return the updated plan, pending change and target run."""
+async def _with_endpoints(
+    run: Run, change: ControlPlaneChange, pending: MasterChange
+) -> tuple[ControlPlaneChange, MasterChange, Run]:
+    """Create the cloud endpoints of new masters, and return the updated change, its record and the target run."""
     before = pending.after
     after = await record_with_endpoints(run.home, before, run.progress)
-    change = plan.change
     if after != before:
         pending = dataclasses.replace(pending, after=after)
         record_operation(run.home, pending)
-        change = dataclasses.replace(_change(run.home, run.spec, change.verb, pending), data=change.data)
+        updated = _change(run.home, run.spec, change.verb, pending)
+        change = dataclasses.replace(updated, data=change.data, members=change.members, membership=change.membership)
     if after != before or change.after.control_plane != run.spec.control_plane:
         # The remaining masters may now share a DNS name or a virtual address with the new ones.
         await asyncio.to_thread(issue_certificates, change.after, run.home.pki, utc_now())
     provider = machine_provider(run.home, after) if after.cloud else run.provider
     next_run = dataclasses.replace(run, spec=change.after, provider=provider)
-    return dataclasses.replace(plan, change=change), pending, next_run
+    return change, pending, next_run
 
 
 async def update_kubeconfigs(run: Run) -> None:

@@ -23,7 +23,9 @@ from provisioner.actions.describe import DescribedCluster, describe_record
 from provisioner.actions.etcd.federation_store import back_up_store, download_store
 from provisioner.actions.etcd.restore import BUMP, highest_revision_file
 from provisioner.actions.nodes import fill_etcd
-from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, plan_change
+from provisioner.actions.nodes.change_control_plane import ControlPlaneSteps
+from provisioner.actions.nodes.control_plane_change import ControlPlaneChange
+from provisioner.actions.nodes.plan_control_plane import ControlPlanePlan
 from provisioner.errors import HostUnfitError, InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference
 from provisioner.facts.host_facts import FEDERATION_UNITS
@@ -47,10 +49,11 @@ def as_first_member(home: ClusterHome, cluster: DescribedCluster) -> DescribedCl
     return DescribedCluster(describe_record(home, record), record)
 
 
-def plan_growth(change: ControlPlaneChange) -> ActionPlan:
-    """Return the plan of the change, preceded by the move of the store. Pure."""
+def plan_growth(run: Run, change: ControlPlaneChange) -> ActionPlan:
+    """Return the plan of the change, preceded by the move of the store."""
     [host] = change.before.hosts
-    plan = plan_change(change, plan_membership([Member(host.name)], change.new_members, ()))
+    change = dataclasses.replace(change, membership=plan_membership([Member(host.name)], change.new_members, ()))
+    plan = ControlPlanePlan(ControlPlaneSteps(run, change)).builder.plan
     what = "back up the store, stop the API and copy the store into etcd"
     move = Action(f"{host.name}/store", what, host.name, (), (Difference("store", "a file", "etcd"),))
     return dataclasses.replace(plan, actions=(move, *plan.actions))

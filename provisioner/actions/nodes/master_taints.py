@@ -1,38 +1,28 @@
 """Change the masters' control-plane taint when the first worker joins or the last one leaves."""
 
-from collections.abc import Collection
-from functools import partial
-
 from cluster.client.rest import ApiClient
 from inventory.model import HostSpec
+from provisioner.actions.describe import hosts_named
 from provisioner.actions.write_files import are_written, record_missed_change, write_files
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action
-from provisioner.execution.execute import Step, run_once
-from provisioner.operations.node_taints import taint_steps
+from provisioner.execution.execute import Step, run_and_check
+from provisioner.operations.node_taints import taint_step
 from provisioner.operations.units import restart_units
 from provisioner.phases.connect import connect_hosts, disconnect, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
 
 
-def master_taint_steps(run: Run, client: ApiClient, actions: Collection[Action]) -> dict[str, Step]:
-    """Return the steps of the taint actions. `run` has the resulting cluster, and has not locked its masters."""
-    on_nodes, masters = taint_steps(client, actions), {host.name: host for host in run.spec.masters}
+def master_taint_step(run: Run, client: ApiClient, action: Action) -> Step:
+    """Return the step of a taint action. `run` has the resulting cluster, and has not locked its masters."""
+    on_node = taint_step(client, action)
 
-    async def change(action: Action) -> None:
-        await on_nodes[action.id].do()
-        await _update_kubelet(run, masters[action.host])
+    async def change() -> None:
+        await on_node.do()
+        await _update_kubelet(run, *hosts_named(run.spec, [action.host]))
 
-    def step(action: Action) -> Step:
-        once = run_once(partial(change, action))
-
-        async def done() -> bool:
-            return await once.done() and await on_nodes[action.id].done()
-
-        return Step(once.do, done)
-
-    return {action.id: step(action) for action in actions if action.id in on_nodes}
+    return run_and_check(change, on_node.done)
 
 
 async def _update_kubelet(run: Run, master: HostSpec) -> None:

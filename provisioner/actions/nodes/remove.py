@@ -3,70 +3,89 @@
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.node_autoscaler.local_data import DataHolder
-from inventory.model import HostSpec
-from provisioner.actions.action_log import admin_client, run_plan
+from inventory.model import HostSpec, Role
+from inventory.topology import with_changes
+from provisioner.actions.action_log import admin_client
 from provisioner.actions.describe import describe_record
+from provisioner.actions.execute import execute
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
-from provisioner.actions.nodes.master_taints import master_taint_steps
+from provisioner.actions.nodes.master_taints import master_taint_step
 from provisioner.errors import ProvisionError
-from provisioner.execution.actions import ActionPlan
+from provisioner.execution.actions import Action, Difference
+from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step
 from provisioner.machines.base import MachineState
 from provisioner.operations import drain, node_traffic, node_volumes
+from provisioner.operations.node_taints import taint_actions
 from provisioner.phases.clean_hosts import clean_hosts, forget_hosts
+from provisioner.phases.connect import disconnect
 from provisioner.phases.join_nodes import not_ready
 from provisioner.run import Run
 from provisioner.state import ClusterRecord
 
 
-async def remove_nodes(
-    run: Run, leaving: Sequence[HostSpec], record: ClusterRecord, plan: ActionPlan, *, drain_timeout: float
-) -> None:
-    """
-    Remove the hosts. The caller holds the cluster lock.
-
-    Args:
-        run: A run whose spec still includes the hosts.
-        leaving: The hosts to remove.
-        record: The record to store afterwards.
-        plan: The result of `plan_removal`.
-        drain_timeout: Seconds to wait for Pods to be evicted.
-
-    Raises:
-        ProvisionError: Disruption budgets block eviction, or a host cannot be cleaned. The same command resumes.
-    """
-    async with admin_client(run) as client:
-        remaining = dataclasses.replace(run, spec=describe_record(run.home, record))
-        steps = master_taint_steps(remaining, client, plan.actions)
-        names = {host.name for host in leaving}
-        for host in leaving:
-            keeps_data = all(action.id != f"{host.name}/volumes" for action in plan)
-            steps |= Leaving(run, host, names, client, drain_timeout, keeps_data=keeps_data).steps()
-        await run_plan(
-            run, plan, steps, phase="Remove nodes", description=f"remove {', '.join(host.name for host in leaving)}"
-        )
-    run.home.write_record(record)
-    await forget_hosts(run, names)
-
-
-class Leaving:
-    """The steps that remove one host."""
+class Removal:
+    """The removal of workers. `builder` has its plan."""
 
     def __init__(
         self,
         run: Run,
-        host: HostSpec,
-        leaving: Collection[str],
-        client: ApiClient,
-        drain_timeout: float,
+        leaving: Sequence[HostSpec],
+        record: ClusterRecord,
         *,
-        keeps_data: bool = False,
+        dead: bool,
+        data: Mapping[str, Sequence[str]],
+        drain_timeout: float,
+    ) -> None:
+        """
+        Args:
+            run: A run whose spec still includes the hosts.
+            record: The record to store afterwards.
+            dead: Whether the hosts are down. They are then not contacted, and their Pods are force-deleted.
+            data: Host name -> the claims whose data is lost with it.
+            drain_timeout: Seconds to wait for Pods to be evicted.
+        """
+        self._run, self._record, self._client = run, record, admin_client(run)
+        self._names = [host.name for host in leaving]
+        self.builder = PlanBuilder("nodes remove", run.spec.name)
+        remaining = dataclasses.replace(run, spec=describe_record(run.home, record))
+        for action in taint_actions(run.spec, with_changes(run.spec, self._names, {})):
+            self.builder.add(action, master_taint_step(remaining, self._client, action), after=())
+        freed = self.builder.last
+        for host in leaving:
+            claims = data.get(host.name, ())
+            work = Leaving(run, host, self._names, self._client, dead=dead, keeps_data=not claims)
+            self.builder.add_chain([work.cordon(), *work.evacuation(claims, drain_timeout), *work.end()], after=freed)
+
+    async def execute(self) -> None:
+        """
+        The caller holds the cluster lock.
+
+        Raises:
+            ProvisionError: Disruption budgets block eviction, or a host cannot be cleaned. The same command resumes.
+        """
+        async with self._client:
+            await execute(self._run, self.builder, f"remove {', '.join(self._names)}", phase="Remove nodes")
+        self._run.home.write_record(self._record)
+        await forget_hosts(self._run, self._names)
+
+
+def lost_claims(names: Sequence[str]) -> Difference:
+    return Difference("claims", ", ".join(sorted(names)), "")
+
+
+class Leaving:
+    """The actions that remove one host."""
+
+    def __init__(
+        self, run: Run, host: HostSpec, leaving: Collection[str], client: ApiClient, *, dead: bool, keeps_data: bool
     ) -> None:
         """
         Args:
@@ -77,25 +96,44 @@ class Leaving:
         self._host = host
         self._going = leaving
         self._client = client
-        self._drain_timeout = drain_timeout
+        self._dead = dead
         self._keeps_data = keeps_data
         self._cleaned = False
 
-    def steps(self) -> dict[str, Step]:
-        table: dict[str, tuple[Callable[[], Awaitable[None]], Callable[[], Awaitable[bool]]]] = {
-            "cordon": (self._cordon, lambda: node_traffic.is_out_of_service(self._client, self._host.name)),
-            "volumes": (self._give_up_data, self._has_no_data),
-            "drain": (self._drain, self._is_empty),
-            "pods": (self._give_up_pods, self._has_given_up_pods),
-            "clean": (self._clean, self._is_clean),
-            "node": (self._delete_node, self._has_no_node),
-        }
-        steps = {name: Step(perform, done) for name, (perform, done) in table.items()}
-        steps["drain"] = with_hooks(self._run, self._host, steps["drain"], **AROUND_DRAIN, unless=self._has_no_node)
-        return {f"{self._host.name}/{name}": step for name, step in steps.items()}
+    def cordon(self) -> tuple[Action, Step]:
+        node = (self._client, self._host.name)
+        step = Step(partial(node_traffic.take_out_of_service, *node), partial(node_traffic.is_out_of_service, *node))
+        return self._action("cordon", "cordon the Node", Difference("unschedulable", "false", "true")), step
 
-    async def _cordon(self) -> None:
-        await node_traffic.take_out_of_service(self._client, self._host.name)
+    def evacuation(self, claims: Sequence[str], drain_timeout: float) -> Iterator[tuple[Action, Step]]:
+        """Yield the actions that empty the cordoned Node. The data of `claims` is lost with the host."""
+        node = (self._client, self._host.name)
+        if claims:
+            what = "delete the claims whose data exists only on this host"
+            yield self._action("volumes", what, lost_claims(claims)), Step(self._give_up_data, self._has_no_data)
+        if self._dead:
+            step = Step(partial(drain.force_delete_pods, *node), self._has_given_up_pods)
+            yield self._action("pods", "force-delete its Pods", Difference("pods", "on a dead host", "")), step
+        else:
+            step = Step(partial(drain.drain, *node, drain_timeout), self._is_empty)
+            step = with_hooks(self._run, self._host, step, **AROUND_DRAIN, unless=self._has_no_node)
+            what = "drain the Node, respecting disruption budgets"
+            yield self._action("drain", what, Difference("pods", "running", "elsewhere")), step
+
+    def end(self) -> Iterator[tuple[Action, Step]]:
+        """Yield the last actions. The Node is deleted last, because a running kubelet would register it again."""
+        host, clean = self._host, Step(self._clean, self._is_clean)
+        if self._run.spec.provider.makes_machines:
+            yield self._action("clean", "remove the machine", Difference("machine", host.address, "")), clean
+        elif not self._dead:
+            what = "stop all services and uninstall Hanse"
+            yield self._action("clean", what, Difference("files", "installed", "")), clean
+        if host.has(Role.NODE):
+            delete = self._action("node", "delete its Node", Difference("node", host.name, ""))
+            yield delete, Step(self._delete_node, self._has_no_node)
+
+    def _action(self, name: str, what: str, change: Difference) -> Action:
+        return Action(f"{self._host.name}/{name}", what, self._host.name, changes=(change,))
 
     async def _data(self) -> Sequence[DataHolder]:
         return (await node_volumes.find_data(self._client, self._going)).get(self._host.name, ())
@@ -110,14 +148,8 @@ class Leaving:
     async def _has_no_data(self) -> bool:
         return not await self._data_to_delete()
 
-    async def _drain(self) -> None:
-        await drain.drain(self._client, self._host.name, self._drain_timeout)
-
     async def _is_empty(self) -> bool:
         return not await drain.pods_to_evict(self._client, self._host.name)
-
-    async def _give_up_pods(self) -> None:
-        await drain.force_delete_pods(self._client, self._host.name)
 
     async def _has_given_up_pods(self) -> bool:
         return not await drain.has_active_pods(self._client, self._host.name)
@@ -155,6 +187,7 @@ class Leaving:
         except ApiError as error:  # the API may pause when a master leaves
             self._run.progress.line(f"warning: cannot check the load balancers: {error}", self._host.name)
         if self._run.spec.provider.makes_machines:
+            await disconnect(self._run, [self._host])
             await self._run.provider.remove([self._host], self._run.progress.line)
         elif failures := await clean_hosts(self._run, [self._host]):
             raise failures[0]

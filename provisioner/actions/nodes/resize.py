@@ -1,7 +1,7 @@
 """Compute the spec, the record and the new hosts of a cluster after adding or replacing hosts. Changes nothing."""
 
 import dataclasses
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 import yaml
@@ -12,7 +12,6 @@ from inventory.sources.placement import placed_evenly
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
 from provisioner.actions.inventory_file import InventoryFile, read_inventory
 from provisioner.actions.nodes.new_inventory import with_listed_hosts
-from provisioner.actions.nodes.plan import roles_of
 from provisioner.errors import InventoryError
 from provisioner.pools.record import with_successor, without_hosts
 from provisioner.state import ClusterHome, ClusterRecord
@@ -89,6 +88,21 @@ def with_replaced_hosts(
         roles = {host.name: tuple(sorted(host.roles)) for host in new}
     without = without_hosts(wider, leaving.keys(), shrink=False)
     return _final(home, without, {name: host_roles for name, host_roles in kept.items() if name not in leaving}, roles)
+
+
+def check_addition(spec: ClusterSpec, new: Sequence[HostSpec]) -> None:
+    """Raise InventoryError if there is no host to add."""
+    if not new:
+        raise InventoryError(
+            f"cluster {spec.name} has all of these hosts already",
+            why="there is no host to add",
+            next_step="Specify how many to add with --count, or list new hosts in --inventory.",
+        )
+
+
+def roles_of(spec: ClusterSpec, without: Collection[str] = ()) -> dict[str, tuple[str, ...]]:
+    """Return each host's roles for the record. The ingress role is omitted, because it is derived."""
+    return {host.name: tuple(sorted(host.roles - {Role.INGRESS})) for host in spec.hosts if host.name not in without}
 
 
 def _enlarged_record(

@@ -5,25 +5,29 @@ Masters are updated one at a time, then workers in batches. A host is drained be
 disruption budgets, and must be healthy again before the next one starts.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import NotFound
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import admin_client, run_plan
+from provisioner.actions.action_log import admin_client
 from provisioner.actions.etcd.federation_store import back_up_store
-from provisioner.actions.etcd.snapshot import take_snapshot
+from provisioner.actions.etcd.snapshot import SNAPSHOT, take_snapshot
+from provisioner.actions.execute import execute
 from provisioner.actions.hooks import AROUND_DRAIN, with_hooks
-from provisioner.actions.os_update.plan import OsState, plan_os_update
-from provisioner.actions.upgrade.steps import KEPT_SNAPSHOTS
-from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import Step
+from provisioner.actions.upgrade.plan import batches, health_gate
+from provisioner.execution.actions import Action, ActionPlan, Approval, Difference
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.execute import Step, run_once
 from provisioner.execution.fan_out import for_each
 from provisioner.machines.base import MachineState
 from provisioner.operations import drain, reboot
 from provisioner.operations.packages.detect import package_manager_of
+from provisioner.operations.packages.model import Package
 from provisioner.phases.connect import HostLocks, connect_hosts, disconnect
 from provisioner.phases.health_gate import wait_serving
 from provisioner.run import Run
@@ -34,7 +38,28 @@ CORDONED_FOR = "hanse.io/closed-for"
 _VALUE = "os-update"
 
 
-async def find_updates(run: Run, *, dry: bool = False) -> Mapping[str, OsState]:
+@dataclass(frozen=True, slots=True)
+class OsState:
+    """The pending updates of a host."""
+
+    packages: tuple[Package, ...] = ()
+    reboot_due: str = ""
+    """Why the host must reboot; empty if it need not."""
+    cordoned: bool = False
+    """An interrupted run left the Node cordoned."""
+
+
+@dataclass(frozen=True, slots=True)
+class UpdateOptions:
+    reboot: bool
+    """Whether to drain and reboot hosts that require a reboot."""
+    batch_percent: int
+    """Percentage of the workers that are updated concurrently. The first worker is updated alone."""
+    drain_timeout: float
+    """Seconds to wait for a host's Pods to be evicted."""
+
+
+async def _find_updates(run: Run, *, dry: bool) -> Mapping[str, OsState]:
     """
     Connect to all hosts and return their pending updates. Only the hosts' package indexes are changed.
 
@@ -61,122 +86,117 @@ async def find_updates(run: Run, *, dry: bool = False) -> Mapping[str, OsState]:
     return await for_each(run.spec.hosts, inspect)
 
 
-async def update_os(
-    run: Run, states: Mapping[str, OsState], *, boot: bool, batch_percent: int, drain_timeout: float
-) -> ActionPlan:
+async def update_os(run: Run, options: UpdateOptions, approve: Approval, *, dry: bool) -> ActionPlan | None:
     """
-    Install the updates. The caller holds the cluster lock. Repeating the command resumes an interrupted run.
-
-    Args:
-        run: A run that is connected to all hosts.
-        states: The result of `find_updates`.
-        boot: Whether to reboot hosts that require it.
-        batch_percent: Percentage of the workers that are updated concurrently.
-        drain_timeout: Seconds to wait for a host's Pods to be evicted.
+    Install the updates, and return the plan if it was approved. The caller holds the cluster lock.
 
     Raises:
-        ProvisionError: An update, reboot or health check failed. The remaining hosts were not changed.
+        ProvisionError: An update, reboot or health check failed. The remaining hosts were not changed, and the same
+            command resumes.
     """
-    plan = plan_os_update(run.spec, states, reboot=boot, batch_percent=batch_percent)
+    with run.progress.phase("Inspect the current state"):
+        states = await _find_updates(run, dry=dry)
     async with HostLocks(run) as locks, admin_client(run) as client:
+        builder = plan_os_update(run, client, locks, states, options)
+        if not approve(builder.plan):
+            return None
         await locks.take(run.spec.hosts)
-        work = _UpdateSteps(run, client, locks, states, drain_timeout)
         description = f"update packages on {pluralize(len(states), 'host')}"
-        await run_plan(run, plan, work.steps(), phase="Update the operating system", description=description)
-    return plan
+        await execute(run, builder, description, phase="Update the operating system")
+    return builder.plan
 
 
-class _UpdateSteps:
-    """The implementation and the completion check of each action."""
+def plan_os_update(
+    run: Run, client: ApiClient, locks: HostLocks, states: Mapping[str, OsState], options: UpdateOptions
+) -> PlanBuilder:
+    """`states` has the pending updates by host name."""
+    builder = PlanBuilder("os-update", run.spec.name)
+    work = {
+        host.name: list(_HostUpdate(run, client, locks, host, states[host.name]).actions(options))
+        for host in run.spec.hosts
+    }
+    if any(work.values()):
+        builder.add(SNAPSHOT, run_once(partial(take_snapshot if run.spec.with_role(Role.ETCD) else back_up_store, run)))
+    for batch in batches(run.spec, options.batch_percent):
+        before = builder.last
+        for host in batch:
+            builder.add_chain(work[host.name], after=before)
+    return builder
 
-    def __init__(
-        self, run: Run, client: ApiClient, locks: HostLocks, states: Mapping[str, OsState], drain_timeout: float
-    ) -> None:
+
+class _HostUpdate:
+    def __init__(self, run: Run, client: ApiClient, locks: HostLocks, host: HostSpec, state: OsState) -> None:
         self._run, self._client, self._locks = run, client, locks
-        self._found, self._drain_timeout = states, drain_timeout
-        self._passed: set[str] = set()
+        self._host, self._state = host, state
 
-    def steps(self) -> dict[str, Step]:
-        steps = {"snapshot": Step(self._take_snapshot, self._has_snapshot)}
-        for host in self._run.spec.hosts:
-            steps |= self._steps_of(host)
-        return steps
+    def actions(self, options: UpdateOptions) -> Iterator[tuple[Action, Step]]:
+        run, host, name, state = self._run, self._host, self._host.name, self._state
+        if state.packages:
+            changes = tuple(Difference(package.name, package.before, package.after) for package in state.packages)
+            install = Action(f"{name}/packages", "install packages", name, changes=changes)
+            yield install, Step(self._install, self._is_installed)
+        may_reboot = options.reboot and bool(state.packages or state.reboot_due)
+        if may_reboot and host.has(Role.NODE):
+            yield Action(f"{name}/cordon", "cordon the Node", name), Step(self._cordon, self._is_cordoned)
+            evict = Step(partial(drain.drain, self._client, name, options.drain_timeout), self._is_drained)
+            evict = with_hooks(run, host, evict, **AROUND_DRAIN, unless=self._needs_no_reboot)
+            yield Action(f"{name}/drain", "evict its Pods", name), evict
+        if may_reboot:
+            why = state.reboot_due or "if the packages require it"
+            yield Action(f"{name}/reboot", f"reboot ({why})", name), Step(self._reboot, self._needs_no_reboot)
+        if state.packages or may_reboot or state.cordoned:
+            yield health_gate(host), run_once(partial(wait_serving, run, self._client, host))
+        if host.has(Role.NODE) and (may_reboot or state.cordoned):
+            yield Action(f"{name}/uncordon", "uncordon the Node", name), Step(self._uncordon, self._is_uncordoned)
 
-    def _steps_of(self, host: HostSpec) -> dict[str, Step]:
-        newer = self._found[host.name].packages
+    @property
+    def _transport(self) -> Transport:
+        return self._run.transport(self._host)  # a reboot replaces the transport
 
-        async def install() -> None:
-            await (await package_manager_of(self._transport(host))).install(self._transport(host), newer)
+    async def _install(self) -> None:
+        await (await package_manager_of(self._transport)).install(self._transport, self._state.packages)
 
-        async def is_installed() -> bool:
-            return await (await package_manager_of(self._transport(host))).is_installed(self._transport(host), newer)
+    async def _is_installed(self) -> bool:
+        return await (await package_manager_of(self._transport)).is_installed(self._transport, self._state.packages)
 
-        async def needs_no_reboot() -> bool:
-            return not await (await package_manager_of(self._transport(host))).reboot_due(self._transport(host))
+    async def _needs_no_reboot(self) -> bool:
+        return not await (await package_manager_of(self._transport)).reboot_due(self._transport)
 
-        async def cordoned() -> bool:
-            return await needs_no_reboot() or await drain.is_cordoned(self._client, host.name)
-
-        async def drained() -> bool:
-            return await needs_no_reboot() or not await drain.pods_to_evict(self._client, host.name)
-
-        evict = Step(lambda: drain.drain(self._client, host.name, self._drain_timeout), drained)
-        return {
-            f"{host.name}/packages": Step(install, is_installed),
-            f"{host.name}/cordon": Step(lambda: self._cordon(host), cordoned),
-            f"{host.name}/drain": with_hooks(self._run, host, evict, **AROUND_DRAIN, unless=needs_no_reboot),
-            f"{host.name}/reboot": Step(lambda: self._reboot(host), needs_no_reboot),
-            f"{host.name}/gate": Step(lambda: self._gate(host), lambda: self._has_passed(host)),
-            f"{host.name}/uncordon": Step(lambda: self._uncordon(host), lambda: self._is_uncordoned(host)),
-        }
-
-    def _transport(self, host: HostSpec) -> Transport:
-        return self._run.transport(host)  # a reboot replaces the transport
-
-    async def _take_snapshot(self) -> None:
-        run = self._run
-        await (take_snapshot(run, keep=KEPT_SNAPSHOTS) if run.spec.with_role(Role.ETCD) else back_up_store(run))
-        self._passed.add("")
-
-    async def _has_snapshot(self) -> bool:
-        return "" in self._passed
-
-    async def _cordon(self, host: HostSpec) -> None:
+    async def _cordon(self) -> None:
         change = {"metadata": {"annotations": {CORDONED_FOR: _VALUE}}, "spec": {"unschedulable": True}}
-        await self._client.patch(resources.NODES, host.name, change)
+        await self._client.patch(resources.NODES, self._host.name, change)
 
-    async def _uncordon(self, host: HostSpec) -> None:
+    async def _is_cordoned(self) -> bool:
+        return await self._needs_no_reboot() or await drain.is_cordoned(self._client, self._host.name)
+
+    async def _is_drained(self) -> bool:
+        return await self._needs_no_reboot() or not await drain.pods_to_evict(self._client, self._host.name)
+
+    async def _uncordon(self) -> None:
         change = {"metadata": {"annotations": {CORDONED_FOR: None}}, "spec": {"unschedulable": None}}
-        await self._client.patch(resources.NODES, host.name, change)
+        await self._client.patch(resources.NODES, self._host.name, change)
 
-    async def _is_uncordoned(self, host: HostSpec) -> bool:
+    async def _is_uncordoned(self) -> bool:
         try:
-            node = await self._client.get(resources.NODES, host.name)
+            node = await self._client.get(resources.NODES, self._host.name)
         except NotFound:
             return True
         return CORDONED_FOR not in (node["metadata"].get("annotations") or {})
 
-    async def _reboot(self, host: HostSpec) -> None:
-        run, before = self._run, await reboot.boot_id(self._transport(host))
+    async def _reboot(self) -> None:
+        run, host, before = self._run, self._host, await reboot.boot_id(self._transport)
         await self._locks.let_go(host)
-        await reboot.start(self._transport(host))
+        await reboot.start(self._transport)
         await disconnect(run, [host])
 
         async def read_boot_id() -> str:
             if run.provider.observe([host])[host.name] is not MachineState.RUNNING:
                 await run.provider.create([host], lambda text: run.progress.line(text, host.name))
             await connect_hosts(run, [host], booting=False)
-            boot_id = await reboot.boot_id(self._transport(host))
+            boot_id = await reboot.boot_id(self._transport)
             if boot_id == before:
                 await disconnect(run, [host])
             return boot_id
 
         await reboot.wait(host.name, before, read_boot_id)
         await self._locks.take([host])
-
-    async def _gate(self, host: HostSpec) -> None:
-        await wait_serving(self._run, self._client, host)
-        self._passed.add(host.name)
-
-    async def _has_passed(self, host: HostSpec) -> bool:
-        return host.name in self._passed

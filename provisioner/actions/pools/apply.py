@@ -14,9 +14,8 @@ from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_pla
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named
 from provisioner.actions.lost_data.find import find_losses, mark_losses
 from provisioner.actions.nodes.add import add_nodes
-from provisioner.actions.nodes.master_taints import master_taint_steps
-from provisioner.actions.nodes.plan import plan_removal
-from provisioner.actions.nodes.remove import remove_nodes
+from provisioner.actions.nodes.master_taints import master_taint_step
+from provisioner.actions.nodes.remove import Removal
 from provisioner.actions.pools.plan import forget_action, join_action, leave_action, pool_action
 from provisioner.actions.settings.roll_out import api_is_ready, roll_out_settings
 from provisioner.errors import ProvisionError
@@ -161,8 +160,8 @@ class PoolUpdater:
                 await gather_facts(run, [host for host in changed if host.name in run.transports])
                 await roll_out_settings(run, previous)
             async with admin_client(run) as client:
-                for step in master_taint_steps(run, client, taint_actions(previous, run.spec)).values():
-                    await step.do()
+                for action in taint_actions(previous, run.spec):
+                    await master_taint_step(run, client, action).do()
                 nodes = {node["metadata"]["name"] for node in (await client.list(resources.NODES))["items"]}
                 await label_nodes(client, run.narrowed(host for host in members if host.name in nodes).spec)
         self._home.write_record(wanted)
@@ -247,8 +246,7 @@ class PoolUpdater:
                 if may_be_dead and is_dead:
                     # The machine may be half created, or may still run the Pods that are about to be force-deleted.
                     await run.provider.remove(leaving, run.progress.line)
-                plan = plan_removal(run.spec, leaving, dead=is_dead, data=data)
-                await remove_nodes(run, leaving, after, plan, drain_timeout=self._drain_timeout)
+                await Removal(run, leaving, after, dead=is_dead, data=data, drain_timeout=self._drain_timeout).execute()
             else:
                 await run.provider.remove(leaving, run.progress.line)
                 self._home.write_record(after)

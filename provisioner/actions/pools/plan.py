@@ -5,7 +5,7 @@ from typing import Any
 
 from inventory.load_pools import AUTOSCALING_KEYS, as_declared
 from inventory.pools.model import MachineSettings, MemberState, NodePool, NodePools, PoolMember
-from provisioner.actions.nodes.plan import lost_claims
+from provisioner.actions.nodes.remove import lost_claims
 from provisioner.execution.actions import Action, ActionPlan, Change, Difference
 from provisioner.pools.steps import PoolContext, is_outdated, is_settled
 

@@ -1,14 +1,17 @@
 """
 `provision secrets rotate-key`: rotate the key that encrypts Secrets at rest, without downtime.
 
-See `plan_rotate_key` for the plan. Progress is derived from the key file and from etcd, so the same command resumes an
-interrupted run. Retired keys are kept on the operator's machine for older snapshots.
+Every master must be able to decrypt what any other encrypts. The new key is therefore added to all masters as a
+secondary key before it becomes the first, and the old key is removed once no Secret uses it.
+
+Progress is derived from the key file and from etcd, so the same command resumes an interrupted run. Retired keys are
+kept on the operator's machine for older snapshots.
 """
 
 import asyncio
 import contextlib
 import hashlib
-from functools import partial
+from collections.abc import Sequence
 
 import aiohttp
 
@@ -18,17 +21,18 @@ from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.net import connection_errors
 from cluster.pki import encryption_config
 from inventory.model import HostSpec, Role
-from provisioner.actions.action_log import admin_client, run_plan
-from provisioner.actions.secrets.plan_rotate_key import plan_key_rotation, target_of
+from provisioner.actions.action_log import admin_client
+from provisioner.actions.execute import execute
 from provisioner.actions.write_files import are_written, files_step
-from provisioner.errors import ProvisionError
-from provisioner.execution.actions import ActionPlan
+from provisioner.errors import InventoryError, ProvisionError
+from provisioner.execution.actions import Action, Approval, Difference
+from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import operator_tls
 from provisioner.operations.secret_key_usage import KeyUsage, scan_secrets
-from provisioner.phases.connect import connect_hosts, locked_hosts
+from provisioner.phases.connect import locked_hosts
 from provisioner.phases.encryption_keys import (
     first,
     make_key,
@@ -38,7 +42,7 @@ from provisioner.phases.encryption_keys import (
     retired_names,
     write_keys,
 )
-from provisioner.phases.gather_facts import gather_facts
+from provisioner.phases.gather_facts import find_releases
 from provisioner.phases.health_gate import require_no_alarm
 from provisioner.polling import still_pending
 from provisioner.run import Run
@@ -52,39 +56,48 @@ _METRIC = "apiserver_encryption_config_controller_last_config_info"
 _ONE_TRY = aiohttp.ClientTimeout(total=5)
 
 
-async def plan_for(run: Run, *, back: bool) -> tuple[ActionPlan, str]:
+async def rotate_secret_key(run: Run, approve: Approval, *, back: bool) -> str:
     """
-    Connect to the hosts and return the plan and its target key. Raises InventoryError if there is nothing to roll back.
-    """
-    await connect_hosts(run, run.spec.hosts, booting=False)
-    await gather_facts(run, run.spec.hosts)
-    keys = [key.name for key in read_keys(run.home.pki)]
-    behind = len(keys) == 1 and not back and not are_written(run, masters_of(run))
-    target = keys[0] if behind else target_of(keys, back=back) or newer_name([*keys, *retired_names(run.home.pki)])
-    return plan_key_rotation(run.spec.name, keys, target, behind=behind), target
-
-
-async def rotate_key(run: Run, plan: ActionPlan, target: str) -> None:
-    """
-    Execute a plan from `plan_for`. The caller holds the cluster lock.
+    Return the key that remains, or "" if the plan was not approved. The caller holds the cluster lock.
 
     Raises:
+        InventoryError: There is nothing to roll back.
         ProvisionError: A step failed. All needed keys remain active, and the same command resumes.
     """
-    async with locked_hosts(run), admin_client(run) as client:
+    await find_releases(run)
+    keys = [key.name for key in read_keys(run.home.pki)]
+    behind = len(keys) == 1 and not back and not are_written(run, run.spec.masters)
+    target = keys[0] if behind else target_of(keys, back=back) or newer_name([*keys, *retired_names(run.home.pki)])
+    builder = KeyRotation(run, target).plan(keys, behind=behind)
+    if not approve(builder.plan):
+        return ""
+    async with locked_hosts(run):
         await require_no_alarm(run)
-        work = _KeyRotationSteps(run, client, target)
-        await run_plan(
-            run,
-            plan,
-            work.steps(),
-            phase="Rotate the Secret encryption key",
-            description="rotate the Secret encryption key",
+        await execute(run, builder, "rotate the Secret encryption key", phase="Rotate the Secret encryption key")
+    return target
+
+
+def target_of(keys: Sequence[str], *, back: bool) -> str:
+    """
+    Return the name of the key that remains after the rotation, or "" if it has yet to be created.
+
+    Args:
+        keys: Key names in file order. Their numbers give their age.
+        back: Whether to roll back to the oldest key.
+
+    Raises:
+        InventoryError: There is no rotation to roll back.
+    """
+    ages = sorted(keys, key=lambda name: int(name.removeprefix("key")))
+    if len(keys) > 1:
+        return ages[0] if back else ages[-1]
+    if back:
+        raise InventoryError(
+            "no key rotation is in progress",
+            why=f"{keys[0]} is the only key in use",
+            next_step="`provision secrets status` shows which keys encrypt the Secrets.",
         )
-
-
-def masters_of(run: Run) -> list[HostSpec]:
-    return [host for host in run.spec.hosts if host.serves_api]
+    return ""
 
 
 async def read_key_usage(run: Run, wanted: str) -> KeyUsage:
@@ -99,24 +112,43 @@ async def read_key_usage(run: Run, wanted: str) -> KeyUsage:
     )
 
 
-class _KeyRotationSteps:
-    """Implements each action and its postcondition."""
+class KeyRotation:
+    """The rotation to the key `target`, which the first action creates if needed."""
 
-    def __init__(self, run: Run, client: ApiClient, target: str) -> None:
+    def __init__(self, run: Run, target: str) -> None:
         self._run = run
         self._pki = run.home.pki
-        self._client = client
         self._target = target
 
-    def steps(self) -> dict[str, Step]:
-        steps = {"rewrite": Step(self._rewrite, self._is_rewritten)}
-        for step in ("add", "use", "drop"):
-            steps |= {
-                f"{step}/key": step_for(self._write, self._is_written, step),
-                f"{step}/files": files_step(self._run, masters_of(self._run)),
-                f"{step}/gate": run_once(partial(self._gate, step)),
-            }
-        return steps
+    def plan(self, keys: Sequence[str], *, behind: bool) -> PlanBuilder:
+        """
+        Args:
+            keys: Key names in file order; the first encrypts.
+            behind: The file has a single key but not all masters have that file, because an earlier run was
+                interrupted in its last step. Only that step is planned.
+        """
+        builder, target = PlanBuilder("rotate-key", self._run.spec.name), self._target
+        if behind:
+            self._roll_out(builder, "drop", (), keys)
+            return builder
+        added = tuple(keys) if target in keys else (*keys, target)
+        used = (target, *(name for name in added if name != target))
+        if keys[0] != target:
+            self._roll_out(builder, "add", keys, added)
+        self._roll_out(builder, "use", added, used)
+        builder.add(
+            Action("rewrite", f"re-encrypt every Secret with {target}"), Step(self._rewrite, self._is_rewritten)
+        )
+        self._roll_out(builder, "drop", used, (target,))
+        return builder
+
+    def _roll_out(self, builder: PlanBuilder, step: str, now: Sequence[str], following: Sequence[str]) -> None:
+        changes = (Difference("keys", ", ".join(now), ", ".join(following)),) if now != following else ()
+        store = Action(f"{step}/key", f"store the keys {', '.join(following)}; the first one encrypts", changes=changes)
+        builder.add(store, step_for(self._write, self._is_written, step))
+        files = Action(f"{step}/files", "write the encryption configuration on every master")
+        builder.add(files, files_step(self._run, self._run.spec.masters))
+        builder.add(Action(f"{step}/gate", "wait until every API server has loaded it"), run_once(self._gate))
 
     async def _write(self, step: str) -> None:
         keys = read_keys(self._pki)
@@ -136,11 +168,11 @@ class _KeyRotationSteps:
             return self._target in names
         return names[0] == self._target and (step == "use" or len(names) == 1)
 
-    async def _gate(self, step: str) -> None:
+    async def _gate(self) -> None:
         """Wait until every apiserver has loaded the file. Raises ProvisionError after RELOAD_TIMEOUT."""
         content = (self._pki / encryption_config.FILE).read_bytes()
         wanted = f'hash="sha256:{hashlib.sha256(content).hexdigest()}"'
-        await for_each(masters_of(self._run), lambda host: _wait_read(self._run, host, wanted))
+        await for_each(self._run.spec.masters, lambda host: _wait_read(self._run, host, wanted))
 
     async def _rewrite(self) -> None:
         """Rewrite every Secret that is encrypted with another key, unchanged. Concurrent updates are preserved."""
@@ -148,13 +180,14 @@ class _KeyRotationSteps:
 
         async def reencrypt(namespace: str, name: str) -> None:
             async with slots:
-                await _rewrite_unchanged(self._client, namespace, name)
+                await _rewrite_unchanged(client, namespace, name)
 
-        for _ in range(ROUNDS):
-            left = await read_key_usage(self._run, self._target)
-            if not left.others:
-                return
-            await asyncio.gather(*(reencrypt(namespace, name) for namespace, name in left.others))
+        async with admin_client(self._run) as client:
+            for _ in range(ROUNDS):
+                left = await read_key_usage(self._run, self._target)
+                if not left.others:
+                    return
+                await asyncio.gather(*(reencrypt(namespace, name) for namespace, name in left.others))
 
     async def _is_rewritten(self) -> bool:
         return not (await read_key_usage(self._run, self._target)).others

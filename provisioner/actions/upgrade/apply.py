@@ -11,23 +11,29 @@ import asyncio
 import contextlib
 import dataclasses
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
-from provisioner.actions.execute import log_actions
+from provisioner.actions.etcd.snapshot import SNAPSHOT, take_snapshot
+from provisioner.actions.execute import execute, log_actions
 from provisioner.actions.upgrade.plan import (
     EtcdVersions,
+    batches,
+    batches_until,
     check_containerd,
     check_etcd,
-    plan_upgrade,
+    health_gate,
+    host_changes,
     releases_of,
 )
-from provisioner.actions.upgrade.steps import Failing, UpgradeSteps, is_upgraded
+from provisioner.actions.upgrade.steps import UpgradeSteps, is_upgraded
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import UNKNOWN_VERSIONS, minor_of
 from provisioner.errors import ProvisionError
-from provisioner.execution.actions import ActionPlan
-from provisioner.execution.execute import execute_plan
+from provisioner.execution.actions import Action, Difference
+from provisioner.execution.builder import PlanBuilder
+from provisioner.execution.execute import Step, run_once, step_for
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.operations.etcd_members import cluster_version
@@ -36,7 +42,14 @@ from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.join_nodes import require_bird
 from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.start_monitoring import require_prometheus
-from provisioner.releases import begin_upgrade, end_upgrade, keep_release, read_release_state, unpacked_bundle
+from provisioner.releases import (
+    begin_upgrade,
+    end_upgrade,
+    keep_release,
+    pause_upgrade,
+    read_release_state,
+    unpacked_bundle,
+)
 from provisioner.run import Run
 
 
@@ -61,52 +74,145 @@ class UpgradeOptions:
     ignore_removed_apis: bool = False
 
 
-def planned_upgrade(run: Run, bundle: Bundle, options: UpgradeOptions) -> ActionPlan:
-    """Plan the upgrade from the gathered facts. Raises InventoryError."""
-    current = releases_of([run.facts_of(host).release for host in run.spec.hosts])
-    return plan_upgrade(
-        run.spec,
-        current,
-        bundle.digest,
-        batch_percent=options.batch_percent,
-        etcd=etcd_versions(run, bundle),
-        pause_after=next_pause(run, bundle, options),
-    )
+class Installation:
+    """The installation of `bundle` on all hosts. Requires their facts. Raises InventoryError."""
+
+    def __init__(self, run: Run, client: ApiClient, bundle: Bundle, options: UpgradeOptions) -> None:
+        self._run, self._client, self._bundle, self._options = run, client, bundle, options
+        self._etcd = etcd_versions(run, bundle)
+        self._work = UpgradeSteps(run, bundle, client, etcd_apart=self._etcd.moves_apart)
+        self._sender = ReleaseSender(run, bundle, run.spec.hosts)
+        pause_after = _next_pause(run, bundle, options)
+        self._batches = batches_until(batches(run.spec, options.batch_percent), pause_after)
+        ahead = {host.name for batch in self._batches for host in batch}
+        self._waiting = [host.name for host in run.spec.hosts if host.name not in ahead]
+        self.pauses = bool(pause_after and (self._waiting or self._etcd.moves_apart))
+
+    def add_to(self, builder: PlanBuilder) -> PlanBuilder:
+        """Append the actions, and return `builder`."""
+        run, work, etcd = self._run, self._work, self._etcd
+        members = run.spec.with_role(Role.ETCD)
+        if members:
+            builder.add(SNAPSHOT, run_once(partial(take_snapshot, run)))
+        before = builder.last
+        for host in run.spec.hosts:
+            unpack = Action(f"{host.name}/release", "unpack the release", host.name)
+            builder.add(unpack, step_for(self._sender.send, work.has_release, host), after=before)
+        current = releases_of([run.facts_of(host).release for host in run.spec.hosts])
+        for batch in self._batches:
+            before = builder.last
+            for host in batch:
+                name, changes = host.name, host_changes(host, current, self._bundle.digest, etcd)
+                install = Action(f"{name}/upgrade", "install the files and restart the services", name, changes=changes)
+                builder.add(install, step_for(work.upgrade_with_hook, work.is_upgraded, host), after=before)
+                builder.add(health_gate(host), run_once(partial(work.gate_with_hook, host)), after=[install.id])
+        if self.pauses:
+            what = f"pause until the same command is run again; remaining: {', '.join(self._waiting) or 'etcd'}"
+            builder.add(Action("pause", what), Step(self._pause, self._is_paused))
+        elif etcd.moves_apart:
+            what, changes = "restart its etcd member with the new version", (Difference("etcd", etcd.now, etcd.then),)
+            for host in members:
+                move = Action(f"{host.name}/etcd", what, host.name, changes=changes)
+                builder.add(move, step_for(work.move_etcd, work.has_moved, host))
+        return builder
+
+    async def execute(self) -> None:
+        """
+        Run or resume the installation. The caller has locked the hosts.
+
+        Raises RolledBackError after a failed health check, and EtcdMovedError if an etcd member is unhealthy and the
+        old release can no longer open its data. Raises ProvisionError if a step failed before any host was changed, or
+        if the rollback failed too.
+        """
+        run, bundle = self._run, self._bundle
+        _remember_current(run)
+        before, builder = releases_before(run, bundle), self.add_to(PlanBuilder("upgrade", run.spec.name))
+        begin_upgrade(run.home, bundle, back=self._options.back)
+
+        async def undo(failure: ProvisionError, ledger: Ledger) -> None:
+            await sending.aclose()  # its temporary files may be what has filled a disk
+            await self._roll_back(before, failure, ledger)
+
+        async with contextlib.AsyncExitStack() as sending:
+            await sending.enter_async_context(self._sender)
+            await execute(run, builder, f"upgrade to {bundle.digest}", phase="Upgrade", undo=undo)
+        if not self.pauses:
+            await asyncio.to_thread(keep_release, run.home, bundle)
+
+    async def _pause(self) -> None:
+        pause_upgrade(self._run.home, self._options.pause_after)
+
+    async def _is_paused(self) -> bool:
+        kept = read_release_state(self._run.home)
+        return kept is not None and kept.paused
+
+    async def _roll_back(self, before: Mapping[str, str], failure: ProvisionError, ledger: Ledger) -> None:
+        """Return each host to its release in `before`. If any had changed, raise an error that names the outcome."""
+        run, new = self._run, self._bundle.digest
+        await gather_facts(run, run.spec.hosts)
+        # Find the changed hosts first: rolling back etcd installs the old files without restarting the other services.
+        changed = [host for host in run.spec.hosts if run.facts_of(host).release == new != before[host.name]]
+        if self._etcd.moves_apart:
+            await self._roll_back_etcd(before, failure)
+        if changed:
+            await self._roll_back_hosts(before, changed, ledger)
+        end_upgrade(run.home)
+        if changed:
+            raise RolledBackError(
+                "the new release failed a health check, and all hosts were rolled back",
+                why=str(failure),
+                next_step="Read the logs that the error names. The cluster runs the previous release.",
+            ) from failure
+
+    async def _roll_back_etcd(self, before: Mapping[str, str], failure: ProvisionError) -> None:
+        """
+        Roll back the upgraded etcd members in reverse order, which starts with the one that failed.
+
+        Raises EtcdMovedError if the etcd cluster version has already been raised.
+        """
+        run, new = self._run, self._bundle.digest
+        members = run.spec.with_role(Role.ETCD)
+        moved = [host for host in members if run.facts_of(host).etcd_release == new != before[host.name]]
+        if not moved:
+            return
+        cluster_versions = await for_each(members, lambda host: cluster_version(run.transport(host)))
+        old = min((run.facts_of(moved[0]).releases[before[host.name]].etcd for host in moved), key=minor_of)
+        if any(minor_of(version) > minor_of(old) for version in cluster_versions.values() if version):
+            raise _etcd_moved_error(run, failure)
+        for host in reversed(moved):
+            try:
+                await self._steps_to(before[host.name]).move_etcd(host)
+            except ProvisionError as error:
+                if host is not moved[-1]:
+                    raise
+                # The cluster version was raised in the meantime, so the member can only run the new release.
+                with contextlib.suppress(ProvisionError):
+                    await self._steps_to(new).move_etcd(host)
+                raise _etcd_moved_error(run, failure) from error
+
+    async def _roll_back_hosts(self, before: Mapping[str, str], changed: Sequence[HostSpec], ledger: Ledger) -> None:
+        """Roll back the hosts in reverse order. Raises ProvisionError if that fails."""
+        on_entry = log_actions(self._run)
+        with self._run.progress.phase("Roll back"):
+            for host in reversed(changed):
+                action, old = f"{host.name}/roll back", before[host.name]
+                await on_entry(ledger.write("begun", action=action, host=host.name, what="roll back"))
+                work = self._steps_to(old)
+                await work.upgrade(host)
+                await work.gate(host)
+                await on_entry(ledger.write("done", action=action, host=host.name, what=f"runs {old} again"))
+
+    def _steps_to(self, release: str) -> UpgradeSteps:
+        run, apart = self._run, self._etcd.moves_apart
+        bundle = unpacked_bundle(run.home, release)
+        return UpgradeSteps(run, bundle, self._client, etcd_apart=apart, failing=self._work.failing)
 
 
-def next_pause(run: Run, bundle: Bundle, options: UpgradeOptions) -> str:
+def _next_pause(run: Run, bundle: Bundle, options: UpgradeOptions) -> str:
     """Return where to pause. It is empty if the upgrade has already paused there, so that the same command resumes."""
     kept = read_release_state(run.home)
     passed = kept is not None and (kept.going_to, kept.paused_after) == (bundle.digest, options.pause_after)
     return "" if passed else options.pause_after
-
-
-async def install_release(
-    run: Run, client: ApiClient, bundle: Bundle, plan: ActionPlan, options: UpgradeOptions
-) -> None:
-    """
-    Run or resume an upgrade to `bundle`. The caller has locked the hosts and gathered their facts.
-
-    Raises RolledBackError after a failed health check, and EtcdMovedError if an etcd member is unhealthy and the old
-    release can no longer open its data. Raises ProvisionError if a step failed before any host was changed, or if the
-    rollback failed too.
-    """
-    _remember_current(run)
-    before = releases_before(run, bundle)
-    apart = etcd_versions(run, bundle).moves_apart
-    ledger = Ledger(run.home.ledger, plan.verb)
-    work = UpgradeSteps(run, bundle, client, etcd_apart=apart, pause_after=options.pause_after)
-    begin_upgrade(run.home, bundle, back=options.back)
-    with run.progress.phase("Upgrade"), ledger.running(f"upgrade to {bundle.digest}"):
-        try:
-            async with ReleaseSender(run, bundle, run.spec.hosts) as sender:
-                await execute_plan(plan, work.steps(sender), ledger, on_entry=log_actions(run))
-        except ProvisionError as failure:
-            await _roll_back_and_raise(
-                run, bundle.digest, client, before, ledger, failure, work.failing, etcd_apart=apart
-            )
-    if not any(action.id == "pause" for action in plan):
-        await asyncio.to_thread(keep_release, run.home, bundle)
 
 
 def _remember_current(run: Run) -> None:
@@ -164,67 +270,6 @@ def _versions_of_members(run: Run) -> set[str]:
     return {host_facts.releases.get(host_facts.etcd_release, UNKNOWN_VERSIONS).etcd for host_facts in facts} - {""}
 
 
-async def _roll_back_and_raise(
-    run: Run,
-    new: str,
-    client: ApiClient,
-    before: Mapping[str, str],
-    ledger: Ledger,
-    failure: ProvisionError,
-    failing: Failing,
-    *,
-    etcd_apart: bool,
-) -> None:
-    """Roll back the failed upgrade to the release `new`, and raise an error that describes the outcome."""
-    await gather_facts(run, run.spec.hosts)
-    # Find the changed hosts first: rolling back etcd installs the old files without restarting the other services.
-    changed = [host for host in run.spec.hosts if run.facts_of(host).release == new != before[host.name]]
-    if etcd_apart:
-        await _roll_back_etcd(run, new, client, before, failure)
-    if changed:
-        await _roll_back(run, client, before, changed, ledger, failing, etcd_apart=etcd_apart)
-    end_upgrade(run.home)
-    if not changed:
-        raise failure
-    raise RolledBackError(
-        "the new release failed a health check, and all hosts were rolled back",
-        why=str(failure),
-        next_step="Read the logs that the error names. The cluster runs the previous release.",
-    ) from failure
-
-
-async def _roll_back_etcd(
-    run: Run, new: str, client: ApiClient, before: Mapping[str, str], failure: ProvisionError
-) -> None:
-    """
-    Roll back the upgraded etcd members in reverse order, which starts with the one that failed.
-
-    Raises EtcdMovedError if the etcd cluster version has already been raised.
-    """
-    members = run.spec.with_role(Role.ETCD)
-    moved = [host for host in members if run.facts_of(host).etcd_release == new != before[host.name]]
-    if not moved:
-        return
-    cluster_versions = await for_each(members, lambda host: cluster_version(run.transport(host)))
-    old = min((run.facts_of(moved[0]).releases[before[host.name]].etcd for host in moved), key=minor_of)
-    if any(minor_of(version) > minor_of(old) for version in cluster_versions.values() if version):
-        raise _etcd_moved_error(run, failure)
-    for host in reversed(moved):
-        try:
-            await _etcd_of(run, client, before[host.name]).move_etcd(host)
-        except ProvisionError as error:
-            if host is not moved[-1]:
-                raise
-            # The cluster version was raised in the meantime, so the member can only run the new release.
-            with contextlib.suppress(ProvisionError):
-                await _etcd_of(run, client, new).move_etcd(host)
-            raise _etcd_moved_error(run, failure) from error
-
-
-def _etcd_of(run: Run, client: ApiClient, release: str) -> UpgradeSteps:
-    return UpgradeSteps(run, unpacked_bundle(run.home, release), client, etcd_apart=True)
-
-
 def _etcd_moved_error(run: Run, failure: ProvisionError) -> EtcdMovedError:
     return EtcdMovedError(
         "an etcd member is unhealthy, and the upgrade cannot be rolled back",
@@ -232,27 +277,3 @@ def _etcd_moved_error(run: Run, failure: ProvisionError) -> EtcdMovedError:
         next_step=f"Fix the cause, then run `{run.home.command('upgrade')}` again to resume; "
         f"`{run.home.command('etcd repair')} --replace HOST` lets a member copy its data from the others.",
     )
-
-
-async def _roll_back(
-    run: Run,
-    client: ApiClient,
-    before: Mapping[str, str],
-    changed: Sequence[HostSpec],
-    ledger: Ledger,
-    failing: Failing,
-    *,
-    etcd_apart: bool,
-) -> None:
-    """Roll back the hosts in reverse order. Raises ProvisionError if that fails."""
-    on_entry = log_actions(run)
-    with run.progress.phase("Roll back"):
-        for host in reversed(changed):
-            old = unpacked_bundle(run.home, before[host.name])
-            await on_entry(ledger.write("begun", action=f"{host.name}/roll back", host=host.name, what="roll back"))
-            work = UpgradeSteps(run, old, client, etcd_apart=etcd_apart, failing=failing)
-            await work.upgrade(host)
-            await work.gate(host)
-            await on_entry(
-                ledger.write("done", action=f"{host.name}/roll back", host=host.name, what=f"runs {old.digest} again")
-            )

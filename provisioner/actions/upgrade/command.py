@@ -9,18 +9,17 @@ import dataclasses
 from dataclasses import dataclass
 
 from cluster.client.rest import ApiClient
-from provisioner.actions.action_log import admin_client, run_plan
+from provisioner.actions.action_log import admin_client
+from provisioner.actions.execute import execute
 from provisioner.actions.hooks import require_playbooks
 from provisioner.actions.upgrade.apply import (
+    Installation,
     RolledBackError,
     UpgradeOptions,
     check_components,
-    install_release,
     needs_upgrade,
-    planned_upgrade,
 )
 from provisioner.actions.upgrade.plan import check_skew
-from provisioner.actions.upgrade.plan_version import in_sequence, plan_version_change
 from provisioner.actions.upgrade.version_checks import (
     require_no_newer_objects,
     require_no_newer_settings,
@@ -33,6 +32,7 @@ from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import minor_of
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import ActionPlan
+from provisioner.execution.builder import PlanBuilder
 from provisioner.operation_record import VersionChange, VersionStage, end_operation, read_operation, record_operation
 from provisioner.phases.connect import locked_hosts
 from provisioner.phases.gather_facts import gather_facts
@@ -48,58 +48,65 @@ class Upgrade:
     bundle: Bundle
     change: VersionChange | None
     options: UpgradeOptions
-    installation: ActionPlan
-    """Empty if the hosts have the release."""
+    client: ApiClient
+    installation: Installation | None
+    """None if the hosts have the release."""
 
     @property
     def pauses(self) -> bool:
-        return any(action.id == "pause" for action in self.installation)
+        return self.installation is not None and self.installation.pauses
 
     @property
     def plan(self) -> ActionPlan:
-        if self.change is None or (self.change.raises and self.pauses):
-            return self.installation
-        parts = (self.installation, self._version_plan(self.change))
-        return in_sequence(*(parts if self.change.raises else reversed(parts)))
+        builder, change = PlanBuilder("upgrade", self.run.spec.name), self.change
+        if change and not change.raises:
+            self._add_version_change(builder, VersionSteps(self.run, self.client, change))
+        if self.installation:
+            self.installation.add_to(builder)
+        if change and change.raises and not self.pauses:
+            self._add_version_change(builder, VersionSteps(self.run, self.client, change))
+        return builder.plan
 
     async def execute(self) -> None:
         """Run or resume it. The caller holds the cluster's lock. Raises ProvisionError."""
         run, change = self.run, self.change
-        if len(self.installation):
+        if self.installation:
             require_playbooks(run.spec, "upgrade")
-        async with locked_hosts(run), admin_client(run) as client:
+        async with locked_hosts(run), self.client:
             if change:
                 record_operation(run.home, change)
             try:
                 if change and not change.raises:
-                    await self._change_version(VersionSteps(run, client, change), self._version_plan(change))
-                if len(self.installation):
-                    await install_release(run, client, self.bundle, self.installation, self.options)
+                    await self._change_version(VersionSteps(run, self.client, change))
+                if self.installation:
+                    await self.installation.execute()
                 if change and change.raises and not self.pauses:
-                    await self._raise_version(client, change)
+                    await self._raise_version(change)
             except ProvisionError:
                 self._end_if_uniform()
                 raise
             self._end_if_uniform()
 
-    def _version_plan(self, change: VersionChange) -> ActionPlan:
-        installs = bool(len(self.installation))
-        return plan_version_change(self.run.spec, change, self.options.batch_percent, installs=installs)
+    def _add_version_change(self, builder: PlanBuilder, work: VersionSteps) -> PlanBuilder:
+        # A raise that is rolled back keeps the release.
+        installs = bool(self.installation and self.change and self.change.raises == work.change.raises)
+        return work.add_to(builder, self.options.batch_percent, installs=installs)
 
-    async def _change_version(self, work: VersionSteps, plan: ActionPlan) -> None:
+    async def _change_version(self, work: VersionSteps) -> None:
+        builder = self._add_version_change(PlanBuilder("upgrade", self.run.spec.name), work)
         phase = f"{'Raise' if work.change.raises else 'Lower'} the Kubernetes version"
-        await run_plan(self.run, plan, work.steps(), phase=phase, description=f"serve Kubernetes {work.change.target}")
+        await execute(self.run, builder, f"serve Kubernetes {work.change.target}", phase=phase)
 
-    async def _raise_version(self, client: ApiClient, change: VersionChange) -> None:
-        work = VersionSteps(self.run, client, change)
+    async def _raise_version(self, change: VersionChange) -> None:
+        work = VersionSteps(self.run, self.client, change)
         try:
-            await self._change_version(work, self._version_plan(change))
+            await self._change_version(work)
         except ProvisionError as failure:
             if work.change.is_uniform:
                 raise
             what, command = f"Kubernetes {change.higher} failed a health check", self.run.home.command("upgrade")
             try:
-                await self._roll_back(client, dataclasses.replace(work.change, raises=False))
+                await self._roll_back(dataclasses.replace(work.change, raises=False))
             except ProvisionError as second:
                 raise ProvisionError(
                     f"{what}, and the rollback stopped",
@@ -113,14 +120,13 @@ class Upgrade:
                 next_step=f"Read the logs that the error names. The hosts run release {self.bundle.digest}.",
             ) from failure
 
-    async def _roll_back(self, client: ApiClient, change: VersionChange) -> None:
+    async def _roll_back(self, change: VersionChange) -> None:
         """The release stays, because it has passed its health checks with the lower version."""
         run = self.run
         await gather_facts(run, run.spec.hosts)
         await require_no_newer_objects(run, change, ProvisionError)
         record_operation(run.home, change)
-        plan = plan_version_change(run.spec, change, self.options.batch_percent, installs=False)
-        await self._change_version(VersionSteps(run, client, change), plan)
+        await self._change_version(VersionSteps(run, self.client, change))
 
     def _end_if_uniform(self) -> None:
         home = self.run.home
@@ -144,7 +150,8 @@ async def prepare_upgrade(run: Run, bundle: Bundle, change: VersionChange | None
             why=f"--pause-after applies to the installation of a release, and the hosts already run {bundle.digest}",
             next_step="Remove the option.",
         )
-    installation = planned_upgrade(run, bundle, options) if installs else ActionPlan("upgrade", run.spec.name)
+    client = admin_client(run)
+    installation = Installation(run, client, bundle, options) if installs else None
     for warning in await upgrade_warnings(run, bundle) if installs and not options.back else ():
         run.progress.line(f"warning: {warning}")
     if change and change.raises and change.stage is VersionStage.LOWER:
@@ -154,7 +161,8 @@ async def prepare_upgrade(run: Run, bundle: Bundle, change: VersionChange | None
     elif change and not change.raises and change.stage is not VersionStage.LOWER:
         require_no_newer_settings(run, change.lower)
         await require_no_newer_objects(run, change, InventoryError)
-    return Upgrade(run, bundle, change and dataclasses.replace(change, release=bundle.digest), options, installation)
+    change = change and dataclasses.replace(change, release=bundle.digest)
+    return Upgrade(run, bundle, change, options, client, installation)
 
 
 def _installable(run: Run, bundle: Bundle, change: VersionChange | None, options: UpgradeOptions) -> Bundle:

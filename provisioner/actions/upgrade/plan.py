@@ -1,4 +1,4 @@
-"""Plan an upgrade: the order of the hosts, where to pause, and whether the versions are compatible. No I/O."""
+"""An upgrade's order of the hosts, where to pause, and whether the versions are compatible. No I/O."""
 
 import functools
 import math
@@ -9,7 +9,7 @@ from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.bundle.debian.versions import compare_versions
 from provisioner.bundle.versions import minor_of
 from provisioner.errors import InventoryError
-from provisioner.execution.actions import Action, ActionPlan, Difference
+from provisioner.execution.actions import Action, Difference
 
 SKIPPED_MINORS = 1
 """How many minor versions one upgrade may advance, as in the version skew policies of Kubernetes and etcd."""
@@ -35,58 +35,8 @@ class EtcdVersions:
         return bool(self.now and self.then) and minor_of(self.now) != minor_of(self.then)
 
 
-UNKNOWN = EtcdVersions()
-
-
-def plan_upgrade(
-    spec: ClusterSpec,
-    current: str,
-    wanted: str,
-    *,
-    batch_percent: int = 20,
-    etcd: EtcdVersions = UNKNOWN,
-    pause_after: str = "",
-) -> ActionPlan:
-    """
-    Plan the upgrade from the release `current`, which is empty if the hosts differ, to `wanted`.
-
-    After the first worker, `batch_percent` of the workers are upgraded concurrently. `pause_after` is MASTERS, CANARY,
-    a host name or empty. Raises InventoryError for any other value.
-    """
-    members = spec.with_role(Role.ETCD)
-    snapshot = [Action("snapshot", "take a snapshot of etcd")] if members else []
-    ready = tuple(action.id for action in snapshot)
-    pushes = [Action(f"{host.name}/release", "unpack the release", host.name, ready) for host in spec.hosts]
-    actions: list[Action] = [*snapshot, *pushes]
-    before = tuple(action.id for action in pushes)
-    ahead = batches_until(batches(spec, batch_percent), pause_after)
-    for batch in ahead:
-        gates = []
-        for host in batch:
-            changes = _changes(host, current, wanted, etcd)
-            upgrade = Action(
-                f"{host.name}/upgrade", "install the files and restart the services", host.name, before, changes
-            )
-            gate = Action(f"{host.name}/gate", f"check its health: {gate_text(host)}", host.name, (upgrade.id,))
-            actions += [upgrade, gate]
-            gates.append(gate.id)
-        before = tuple(gates)
-    done = {host.name for batch in ahead for host in batch}
-    waiting = [host.name for host in spec.hosts if host.name not in done]
-    if pause_after and (waiting or etcd.moves_apart):
-        description = f"pause until the same command is run again; remaining: {', '.join(waiting) or 'etcd'}"
-        actions.append(Action("pause", description, after=before))
-        members = ()
-    for host in members if etcd.moves_apart else ():
-        change = (Difference("etcd", etcd.now, etcd.then),)
-        actions.append(
-            Action(f"{host.name}/etcd", "restart its etcd member with the new version", host.name, before, change)
-        )
-        before = (actions[-1].id,)
-    return ActionPlan("upgrade", spec.name, tuple(actions))
-
-
-def _changes(host: HostSpec, current: str, wanted: str, etcd: EtcdVersions) -> tuple[Difference, ...]:
+def host_changes(host: HostSpec, current: str, wanted: str, etcd: EtcdVersions) -> tuple[Difference, ...]:
+    """Return what changes when the host moves from the release `current`, which is empty if the hosts differ."""
     release = Difference("release", current, wanted)
     if host.has(Role.ETCD) and etcd.now != etcd.then and not etcd.moves_apart:
         return release, Difference("etcd", etcd.now, etcd.then)
@@ -132,8 +82,8 @@ def _is_control_plane(host: HostSpec) -> bool:
     return host.serves_api or host.has(Role.ETCD)
 
 
-def gate_text(host: HostSpec) -> str:
-    """Describe the health checks that `phases.health_gate` runs for a host."""
+def health_gate(host: HostSpec) -> Action:
+    """Return the action for the health checks that `phases.health_gate` runs for a host."""
     parts = []
     if host.has(Role.ETCD):
         parts.append("its etcd member is healthy")
@@ -143,7 +93,7 @@ def gate_text(host: HostSpec) -> str:
         parts.append("its controller manager is healthy and its name server responds")
     if host.has(Role.NODE):
         parts.append("its Node is Ready and runs a Pod")
-    return ", ".join(parts)
+    return Action(f"{host.name}/gate", f"check its health: {', '.join(parts)}", host.name)
 
 
 def check_skew(served: str, newest: str, way_out: str) -> None:

@@ -1,29 +1,23 @@
-"""Execute and verify each action of an upgrade. `plan` decides their order."""
+"""Move one host to a release and check it. Upgrades, their rollbacks and changes of the version share these steps."""
 
 import dataclasses
-from collections.abc import Awaitable, Callable
 
 from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
-from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.hooks import run_hook
 from provisioner.actions.write_files import with_etcd_as_it_runs
 from provisioner.bundle.model import Bundle
-from provisioner.execution.execute import Step
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, ETCD_UNIT, LOG_SHIPPER_UNIT, HostFacts, units_of
 from provisioner.phases.configure_hosts import BatchedFiles, configure_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.health_gate import Check, checks_of, failing_checks, wait_api, wait_for_units, wait_passing
 from provisioner.phases.join_nodes import start_node_services, start_runtime
-from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import restart_member
 from provisioner.phases.start_monitoring import start_monitoring
 from provisioner.phases.start_name_servers import start_name_servers
-from provisioner.releases import pause_upgrade, read_release_state
 from provisioner.run import Run
 
-KEPT_SNAPSHOTS = 48
 Failing = dict[str, set[Check]]
 """Host name -> the checks that it failed before it was changed. They say nothing about the release."""
 
@@ -45,52 +39,20 @@ class UpgradeSteps:
     """The steps of an upgrade to `bundle`. With `etcd_apart`, etcd members keep their release until `move_etcd`."""
 
     def __init__(
-        self,
-        run: Run,
-        bundle: Bundle,
-        client: ApiClient,
-        *,
-        etcd_apart: bool,
-        pause_after: str = "",
-        failing: Failing | None = None,
+        self, run: Run, bundle: Bundle, client: ApiClient, *, etcd_apart: bool, failing: Failing | None = None
     ) -> None:
         self.failing = {} if failing is None else failing
         self._run = run
         self._digest = bundle.digest
         self._client = client
         self._etcd_apart = etcd_apart
-        self._pause_after = pause_after
         self._files = BatchedFiles(self._install_run, bundle.digest)
-        self._snapshot = False
-        self._passed: set[str] = set()
 
-    def steps(self, sender: ReleaseSender) -> dict[str, Step]:
-        steps = {
-            "snapshot": Step(self._take_snapshot, self._has_snapshot),
-            "pause": Step(self._pause, self._is_paused),
-        }
-        for host in self._run.spec.hosts:
-            table: dict[str, tuple[Callable[[HostSpec], Awaitable[None]], Callable[[HostSpec], Awaitable[bool]]]] = {
-                "release": (sender.send, self._has_release),
-                "upgrade": (self._upgrade_with_hook, self.is_upgraded),
-                "gate": (self._gate_with_hook, self._has_passed),
-                "etcd": (self.move_etcd, self._has_moved),
-            }
-            steps |= {f"{host.name}/{name}": _step(perform, done, host) for name, (perform, done) in table.items()}
-        return steps
-
-    async def _take_snapshot(self) -> None:
-        await take_snapshot(self._run, keep=KEPT_SNAPSHOTS)
-        self._snapshot = True
-
-    async def _has_snapshot(self) -> bool:
-        return self._snapshot
-
-    async def _has_release(self, host: HostSpec) -> bool:
+    async def has_release(self, host: HostSpec) -> bool:
         await gather_facts(self._run, [host])
         return self._digest in self._run.facts_of(host).releases
 
-    async def _upgrade_with_hook(self, host: HostSpec) -> None:
+    async def upgrade_with_hook(self, host: HostSpec) -> None:
         if self._run.facts_of(host).release != self._digest:
             await self.find_existing_failures(host)
         await run_hook(self._run, "before_upgrade", [host])
@@ -105,7 +67,7 @@ class UpgradeSteps:
                 f"warning: unhealthy before the upgrade, so not checked after it: {names}", host.name
             )
 
-    async def _gate_with_hook(self, host: HostSpec) -> None:
+    async def gate_with_hook(self, host: HostSpec) -> None:
         await self.gate(host)
         await run_hook(self._run, "after_upgrade", [host])
 
@@ -139,10 +101,6 @@ class UpgradeSteps:
         for check in checks_of(host):
             if check not in self.failing.get(host.name, ()):
                 await wait_passing(self._run, self._client, host, check)
-        self._passed.add(host.name)
-
-    async def _has_passed(self, host: HostSpec) -> bool:
-        return host.name in self._passed
 
     async def move_etcd(self, host: HostSpec) -> None:
         """Restart the host's etcd member from the release. Raises ProvisionError if it or the API stays unhealthy."""
@@ -152,18 +110,11 @@ class UpgradeSteps:
         await _restart_etcd(moving, host)
         await wait_api(moving, host)
 
-    async def _has_moved(self, host: HostSpec) -> bool:
+    async def has_moved(self, host: HostSpec) -> bool:
         await gather_facts(self._run, [host])
         facts = self._run.facts_of(host)
         unit = facts.unit(ETCD_UNIT)
         return facts.etcd_release == self._digest and unit.active and not unit.stale
-
-    async def _pause(self) -> None:
-        pause_upgrade(self._run.home, self._pause_after)
-
-    async def _is_paused(self) -> bool:
-        kept = read_release_state(self._run.home)
-        return kept is not None and kept.paused
 
 
 async def _restart_etcd(run: Run, host: HostSpec) -> None:
@@ -171,9 +122,3 @@ async def _restart_etcd(run: Run, host: HostSpec) -> None:
     unit = run.facts_of(host).unit(ETCD_UNIT)
     if host.has(Role.ETCD) and (unit.stale or not unit.active):
         await restart_member(run, host)
-
-
-def _step(
-    perform: Callable[[HostSpec], Awaitable[None]], done: Callable[[HostSpec], Awaitable[bool]], host: HostSpec
-) -> Step:
-    return Step(lambda: perform(host), lambda: done(host))

@@ -5,15 +5,18 @@ from collections.abc import Mapping
 
 import pytest
 
+from inventory.model import ClusterSpec, HostSpec, Role
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.etcd.plan_repair import MemberSpace, plan_repair, require_free_space
-from provisioner.actions.etcd.replace import plan_replacement
+from provisioner.actions.etcd.repair import Repair
+from provisioner.actions.etcd.replace import Replacement
+from provisioner.actions.etcd.space import MemberSpace, require_free_space
 from provisioner.actions.etcd.status import MemberStatus, as_json, lines
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
 from provisioner.operations.membership import Member
 from provisioner.transports.base import CommandResult
 from tests.fakes.fake_transport import FakeTransport
+from tests.unit.provisioner.planning import planning_run
 
 MB = 1 << 20
 HEALTHY = tuple(
@@ -24,6 +27,11 @@ HEALTHY = tuple(
 
 def changed(**of: Mapping[str, object]) -> list[MemberSpace]:
     return [dataclasses.replace(member, **of.get(member.host, {})) for member in HEALTHY]  # type: ignore[arg-type]
+
+
+def plan_repair(cluster, spaces):
+    hosts = tuple(HostSpec(name=space.host, address="", roles=frozenset({Role.ETCD})) for space in spaces)
+    return Repair(planning_run(ClusterSpec(name=cluster, hosts=hosts)), spaces).plan().plan
 
 
 def ids(*spaces: MemberSpace) -> list[str]:
@@ -112,7 +120,9 @@ def members(*, healthy: str = "123", voters: str = "123", there: str = "123") ->
 
 
 def replacement(current: tuple[Member, ...]) -> list[str]:
-    return [action.id for action in plan_replacement(SPEC, current, "dev-3")]
+    run = planning_run(SPEC)
+    run.transports["dev-3"] = FakeTransport()
+    return [action.id for action in Replacement(run, SPEC.hosts[2], "id").plan(current).plan]
 
 
 def test_corrupt_member_is_removed_before_it_rejoins() -> None:

@@ -5,7 +5,6 @@ import pathlib
 
 import pytest
 
-from cluster.client.rest import ApiClient
 from inventory.sources.nspawn import local_cluster
 from inventory.topology import with_ingress
 from provisioner.actions.nodes import add
@@ -32,5 +31,5 @@ async def test_a_host_has_joined_when_all_of_its_services_run(
     monkeypatch.setattr(add, "gather_facts", known)
     for running, joined in ((NODE_UNITS, False), (units_of(host), True)):
         run.facts[host.name] = HostFacts(units={unit: UnitFacts(active=True) for unit in running})
-        steps = add.Joining(run, UNBUILT, host, ApiClient.__new__(ApiClient), contextlib.AsyncExitStack()).steps()
-        assert await steps["dev-2/services"].done() is joined
+        _, step = add.Joining(run, UNBUILT, host, None, contextlib.AsyncExitStack(), files=None).services()
+        assert await step.done() is joined

@@ -9,13 +9,18 @@ import pytest
 from cluster.pki import encryption_config
 from cluster.store import encryption_config as served
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.etcd.plan_restore import plan_restore
-from provisioner.actions.secrets.plan_rotate_key import plan_key_rotation, target_of
+from provisioner.actions.secrets.rotate_key import KeyRotation, target_of
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.phases import encryption_keys as keys_file
 from provisioner.phases.encryption_keys import make_key, newer_name, parse_keys, read_keys, write_keys
+from tests.unit.provisioner.planning import plan_restore, planning_run
 
 KEYS = tuple(make_key(name) for name in ("key1", "key2", "key10"))
+
+
+def plan_key_rotation(cluster, keys, target, *, behind):
+    run = planning_run(local_cluster(cluster, 3, "10.89.0.0/24", "/key"))
+    return KeyRotation(run, target).plan(keys, behind=behind).plan
 
 
 def ids(keys: list[str], target: str, *, behind: bool = False) -> list[str]:

@@ -2,8 +2,9 @@
 
 from cluster.machinery.objects import Object
 from inventory.model import ClusterSpec, HostSpec, Role
-from provisioner.actions.nodes.plan import plan_removal
+from provisioner.actions.nodes import remove
 from provisioner.operations.node_volumes import data_on
+from tests.unit.provisioner.planning import planning_run
 from tests.unit.provisioner.volume_objects import HOST, claim, node, volume
 
 
@@ -35,17 +36,22 @@ def test_terminating_objects_do_not_block_removal() -> None:
     assert names(data_on({"n1"}, [node("n1"), node("n2")], volumes, [going])) == {"n1": ["volume kept"]}
 
 
-def test_claims_are_deleted_before_pods_are_evicted() -> None:
+def test_claims_are_deleted_before_pods_are_evicted(monkeypatch) -> None:
     hosts = tuple(HostSpec(name=name, address="192.0.2.1", roles=frozenset({Role.NODE})) for name in ("n1", "n2"))
     spec = ClusterSpec(name="c", hosts=hosts)
+    monkeypatch.setattr(remove, "admin_client", lambda _: None)
+    monkeypatch.setattr(remove, "describe_record", lambda *_: spec)
 
-    plan = plan_removal(spec, hosts[:1], dead=False, data={"n1": ["shop/db"]})
+    def plan_removal(data):
+        return remove.Removal(planning_run(spec), hosts[:1], None, dead=False, data=data, drain_timeout=0).builder.plan
+
+    plan = plan_removal({"n1": ["shop/db"]})
 
     steps = [action.id for action in plan]
     assert steps.index("n1/cordon") < steps.index("n1/volumes") < steps.index("n1/drain")
     [changes] = [action.changes for action in plan if action.id == "n1/volumes"]
     assert str(changes[0]) == "claims: shop/db -> (none)"
-    assert "n1/volumes" not in [action.id for action in plan_removal(spec, hosts[:1], dead=False)]
+    assert "n1/volumes" not in [action.id for action in plan_removal({})]
 
 
 def test_a_host_path_volume_needs_consent_for_each_node_and_is_deleted_with_the_last() -> None:

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 import pytest
 
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.os_update.plan import OsState, plan_os_update
+from provisioner.actions.os_update import apply
+from provisioner.actions.os_update.apply import OsState, UpdateOptions
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.operations import reboot
 from provisioner.operations.packages import apt, dnf
@@ -14,6 +15,7 @@ from provisioner.operations.packages.detect import package_manager_of
 from provisioner.operations.packages.model import Package
 from provisioner.transports.base import CommandResult
 from tests.fakes.fake_transport import FakeTransport
+from tests.unit.provisioner.planning import planning_run
 
 SIMULATED = """\
 Reading package lists...
@@ -27,6 +29,11 @@ Inst  broken line
 Remv old-thing [1.0]
 """
 NEWER = OsState((Package("libc6", "1", "2"),))
+
+
+def plan_os_update(spec, states, *, reboot):
+    states = {host.name: OsState() for host in spec.hosts} | states
+    return apply.plan_os_update(planning_run(spec), None, None, states, UpdateOptions(reboot, 20, 300)).plan
 
 
 def test_the_output_of_an_apt_simulation_is_parsed() -> None:

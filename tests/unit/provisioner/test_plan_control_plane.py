@@ -6,10 +6,11 @@ import itertools
 import pytest
 
 from inventory.model import ClusterSpec, HostSpec, Provider, Role
-from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, check_change, plan_change
+from provisioner.actions.nodes.control_plane_change import ControlPlaneChange, check_change
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import ActionPlan
 from provisioner.operations.membership import Member, plan_membership
+from tests.unit.provisioner.planning import plan_change
 
 MASTER = frozenset({Role.CONTROL_PLANE, Role.ETCD, Role.NODE})
 WORKER = frozenset({Role.NODE})

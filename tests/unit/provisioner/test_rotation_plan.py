@@ -5,12 +5,18 @@ import itertools
 import pytest
 
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.certs.plan_rotate_ca import plan_rotation, stage_before, stages_ahead, starts_new_rotation
+from provisioner.actions.certs.rotate_ca import AuthorityRotation
+from provisioner.actions.certs.rotation_stages import stage_before, stages_ahead, starts_new_rotation
 from provisioner.errors import InventoryError
 from provisioner.operation_record import CaRotation, Stage
+from tests.unit.provisioner.planning import planning_run
 
 SPEC = local_cluster("dev", 5, "10.89.0.0/24", "/key")
 TRUST, SIGN, DROP, RETIRE = Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.RETIRE
+
+
+def plan_rotation(spec, progress, stages, *, dead=False):
+    return AuthorityRotation(planning_run(spec), progress, stages, back=False, dead=dead).plan().plan
 
 
 @pytest.mark.parametrize(

@@ -8,14 +8,14 @@ from cluster.snapshots.seal import SnapshotLabel, public_key, sealed
 from inventory.model import FederationSettings
 from inventory.sources.nspawn import local_cluster, local_federation
 from provisioner.actions import describe
-from provisioner.actions.etcd.plan_restore import plan_restore, without_hosts
-from provisioner.actions.etcd.restore import BUMP, bump
+from provisioner.actions.etcd.restore import BUMP, bump, without_hosts
 from provisioner.actions.etcd.restore_on_new_hosts import has_begun, kept_workers, planned_move
 from provisioner.errors import InventoryError
 from provisioner.operation_record import record_operation
 from provisioner.snapshots.check import check_snapshot
 from provisioner.snapshots.keys import PRIVATE_FILE, PUBLIC_FILE, ensure_keys, keys_pending, private_key
 from provisioner.state import ClusterHome, ClusterRecord
+from tests.unit.provisioner.planning import plan_restore
 
 KEY = bytes(range(32))
 

@@ -29,7 +29,7 @@ def upgrade_host(tmp_path, monkeypatch):
         run = run_of(tmp_path, 1)
         run.facts["dev-1"] = HostFacts(release=release)
         work = steps.UpgradeSteps(run, Bundle("new"), None, etcd_apart=False)
-        await work._upgrade_with_hook(run.spec.hosts[0])
+        await work.upgrade_with_hook(run.spec.hosts[0])
         await work.gate(run.spec.hosts[0])
 
     return upgrade_host

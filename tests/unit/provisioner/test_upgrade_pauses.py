@@ -5,7 +5,7 @@ import pathlib
 import pytest
 
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.upgrade.plan import EtcdVersions, batches, batches_until, check_etcd, plan_upgrade
+from provisioner.actions.upgrade.plan import EtcdVersions, batches, batches_until, check_etcd
 from provisioner.actions.upgrade.state import describe_upgrade, upgrade_state
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import ReleaseVersions, versions_in
@@ -20,6 +20,7 @@ from provisioner.releases import (
     recorded_bundle,
 )
 from provisioner.state import FEDERATION, ClusterHome
+from tests.unit.provisioner.planning import plan_upgrade
 
 SPEC = local_cluster("dev", 8, "10.89.0.0/24", "/key")  # three masters, five workers
 APART = EtcdVersions("3.4.23", "3.5.16")

@@ -10,7 +10,7 @@ import tarfile
 import pytest
 
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.upgrade.plan import batches, check_skew, plan_upgrade
+from provisioner.actions.upgrade.plan import batches, check_skew
 from provisioner.actions.upgrade.steps import is_upgraded
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.archive import join_segments, write_segment
@@ -18,6 +18,7 @@ from provisioner.bundle.files import export_bundle, import_bundle, imported
 from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError
 from provisioner.facts.host_facts import HostFacts, UnitFacts, units_of
+from tests.unit.provisioner.planning import plan_upgrade
 
 AMD64 = Architecture.AMD64
 

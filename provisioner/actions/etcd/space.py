@@ -1,16 +1,10 @@
-"""
-Plan the steps that make etcd writable again, based on the members' status. Pure.
-
-A NOSPACE alarm makes all members reject writes that add data until it is disarmed. Space must be freed first: old
-revisions are compacted, then the members are defragmented one at a time, the leader last.
-"""
+"""The storage status of etcd's members, and whether a repair can make them writable. Pure."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from provisioner.errors import ProvisionError
-from provisioner.execution.actions import Action, ActionPlan, Difference
-from provisioner.operations.etcd import CORRUPT as CORRUPT, MAX_QUOTA_FRACTION, NOSPACE as NOSPACE
+from provisioner.operations.etcd import CORRUPT, MAX_QUOTA_FRACTION
 
 _SPARE = 64 << 20  # free disk bytes required in addition to a second copy of the database
 
@@ -40,47 +34,6 @@ class MemberSpace:
         return self.answers and self.db_bytes > MAX_QUOTA_FRACTION * self.quota
 
 
-def plan_repair(cluster: str, members: Sequence[MemberSpace]) -> ActionPlan:
-    """
-    Return the repair plan, which is empty if there is nothing to do.
-
-    Raises:
-        ProvisionError: There is no quorum, or a member's data is corrupt.
-    """
-    _check(cluster, members)
-    actions = [
-        Action(
-            f"{member.host}/clear",
-            "remove files left by an earlier restore",
-            member.host,
-            (),
-            (Difference("bytes left over", str(member.left_over), "0"),),
-        )
-        for member in members
-        if member.left_over and short_of_disk(member)
-    ]
-    waiting = [member.host for member in members if member.waits]
-    serving = [Action(f"{host}/serve", "serve without waiting for the other members", host) for host in waiting]
-    alarmed = [member for member in members if NOSPACE in member.alarms]
-    if not alarmed and not any(member.full for member in members):
-        return ActionPlan("etcd repair", cluster, (*actions, *serving))
-    cleared = {action.host: action.id for action in actions}
-    last = "etcd/compact"
-    actions.append(Action(last, "compact old revisions to free space inside the databases"))
-    for answering in sorted((member for member in members if member.answers), key=lambda member: member.leads):
-        after = (last, *((cleared[answering.host],) if answering.host in cleared else ()))
-        last = f"{answering.host}/defragment"
-        size = Difference(
-            "database", f"{answering.db_bytes} bytes", f"about {answering.db_in_use} of {answering.quota}"
-        )
-        actions.append(Action(last, "defragment the database to free disk space", answering.host, after, (size,)))
-    if alarmed:
-        names = ", ".join(sorted(member.host for member in alarmed))
-        change = Difference("alarm", f"{NOSPACE} ({names})", "")
-        actions.append(Action("etcd/disarm", "disarm the alarm so that etcd accepts writes", "", (last,), (change,)))
-    return ActionPlan("etcd repair", cluster, (*actions, *serving))
-
-
 def short_of_disk(member: MemberSpace) -> bool:
     """Return whether the disk lacks space for the second copy of the database that defragmenting writes."""
     return 0 <= member.disk_free < member.db_bytes + _SPARE
@@ -100,7 +53,8 @@ def require_free_space(cluster: str, members: Sequence[MemberSpace]) -> None:
         )
 
 
-def _check(cluster: str, members: Sequence[MemberSpace]) -> None:
+def require_repairable(cluster: str, members: Sequence[MemberSpace]) -> None:
+    """Raise ProvisionError if there is no quorum, or if a member's data is corrupt."""
     responding = [member for member in members if member.answers]
     if 2 * len(responding) <= len(members):
         unresponsive = ", ".join(member.host for member in members if not member.answers)

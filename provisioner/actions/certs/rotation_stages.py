@@ -1,17 +1,14 @@
 """
-Plan a CA rotation: the remaining stages, and the order of hosts and etcd members in each. Pure.
+The remaining stages of a CA rotation. Pure.
 
 Decision 0005 explains the stages and their effect on clients.
 """
 
-from inventory.model import ClusterSpec, Role
 from provisioner.errors import InventoryError
-from provisioner.execution.actions import Action, ActionPlan, Difference
 from provisioner.operation_record import CaRotation, Stage
 from provisioner.phases.ca_generations import trusted
 from provisioner.state import ClusterHome
 
-VERB = "rotate-ca"
 ORDER = (Stage.START, Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.RETIRE)
 
 
@@ -70,52 +67,6 @@ def stage_before(progress: CaRotation) -> Stage:
             next_step="Finish it with `provision certs rotate-ca`. A new rotation can then replace the CAs again.",
         )
     return ORDER[ORDER.index(progress.stage) - 1]
-
-
-def plan_rotation(
-    spec: ClusterSpec, progress: CaRotation, stages: tuple[Stage, ...], *, dead: bool = False
-) -> ActionPlan:
-    """
-    Plan the actions for the given stages.
-
-    Args:
-        spec: The cluster.
-        progress: The current state of the rotation.
-        stages: The stages to run, from `stages_ahead` or `stage_before`.
-        dead: Whether a CA has expired. TLS then fails until new certificates are signed, so earlier stages have no gate
-    and all etcd members restart together.
-    """
-    actions: list[Action] = []
-    before: tuple[str, ...] = ()
-    now = progress.stage
-    for stage in stages:
-        blind = dead and stage is Stage.TRUST
-        part = _stage(spec, now, stage, before, blind=blind)
-        actions += part
-        before, now = (part[-1].id,), stage
-    return ActionPlan(VERB, spec.name, tuple(actions))
-
-
-def _stage(spec: ClusterSpec, now: Stage, stage: Stage, before: tuple[str, ...], *, blind: bool) -> list[Action]:
-    changes = (Difference("CAs", now.effect, stage.effect),) if now is not stage else ()
-    actions = []
-    if stage is Stage.RETIRE:
-        actions.append(
-            Action(f"{stage}/tokens", "check that no Pod still has a token signed with the old key", "", before)
-        )
-        before = (actions[-1].id,)
-    actions.append(Action(f"{stage}/authorities", f"issue the certificates for stage {stage}", "", before, changes))
-    actions.append(Action(f"{stage}/files", "write certificates on every host", "", (actions[-1].id,)))
-    members = spec.with_role(Role.ETCD) if restarts_etcd(now, stage) else []
-    if members and blind:
-        actions.append(Action(f"{stage}/etcd", "restart every etcd member", "", (actions[-1].id,)))
-        members = []
-    for host in members:
-        after = (actions[-1].id,)
-        actions.append(Action(f"{stage}/etcd {host.name}", "restart the etcd member", host.name, after))
-    description = "record the progress" if blind else f"wait until all components reach stage {stage}"
-    actions.append(Action(f"{stage}/gate", description, "", (actions[-1].id,)))
-    return actions
 
 
 def restarts_etcd(now: Stage, stage: Stage) -> bool:

@@ -1,0 +1,32 @@
+"""The actions that every plan uses to change etcd's members."""
+
+from functools import partial
+
+from inventory.model import HostSpec
+from provisioner.execution.actions import Action, Difference
+from provisioner.execution.execute import Step
+from provisioner.facts.host_facts import ETCD_UNIT
+from provisioner.operations.membership import MembershipStep, StepKind
+from provisioner.operations.units import start_units
+from provisioner.phases.gather_facts import gather_facts
+from provisioner.run import Run
+
+
+def membership_action(step: MembershipStep) -> Action:
+    name, learner = step.member, f"{step.member} (learner)"
+    what, before, after = {
+        StepKind.ADD: (f"add {name} as a learner", "", learner),
+        StepKind.PROMOTE: (f"promote {name} to a voting member once it has caught up", learner, name),
+        StepKind.REMOVE: (f"remove {name}", name, ""),
+    }[step.kind]
+    return Action(f"etcd/{step.kind} {name}", what, changes=(Difference("etcd member", before, after),))
+
+
+def member_start(run: Run, host: HostSpec) -> tuple[Action, Step]:
+    step = Step(lambda: start_units(run.transport(host), (ETCD_UNIT,)), partial(is_member_running, run, host))
+    return Action(f"{host.name}/etcd", "start the etcd member", host.name), step
+
+
+async def is_member_running(run: Run, host: HostSpec) -> bool:
+    await gather_facts(run, [host])
+    return run.facts_of(host).unit(ETCD_UNIT).active
